@@ -35,7 +35,7 @@ tensorflow: ## ./tidemill with the engine tensorflow; needs cc, and Python with 
 
 test-tensorflow: ## the tests of the engine tensorflow
 	$(TENSORFLOW) && go vet -tags tensorflow ./internal/engine/tensorflow ./internal/e2e ./cmd/tidemill \
-		&& go test -tags tensorflow ./internal/engine/tensorflow/... ./internal/model ./internal/trial \
+		&& go test -tags tensorflow ./internal/engine/tensorflow/... ./internal/model ./internal/scorer \
 		&& go test -tags tensorflow -run TensorFlow ./internal/e2e
 
 kernels: ## what GPUs run, compiled again after a change to internal/engine/cuda; needs Python with pip

@@ -11,7 +11,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 )
 
 // The counting job learns how often each id was seen. It is an ordinary linear model whose
@@ -80,7 +80,7 @@ func countsQuestions(most int64) questions {
 		rows: func(r *rand.Rand) arrow.RecordBatch {
 			return integers(columns, 1+r.IntN(4), func(c int) int64 { return r.Int64N(limits[c]) })
 		},
-		wrong: func(a infer.Answer, rows int) string {
+		wrong: func(a oipclient.Answer, rows int) string {
 			bad := len(a.Predictions) != rows
 			for _, p := range a.Predictions {
 				x := float64(p)

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
@@ -25,7 +25,7 @@ import (
 // next. A prediction changes nothing, so asking again is always right.
 type load struct {
 	conns   []*grpc.ClientConn
-	clients []*infer.Client
+	clients []*oipclient.Client
 	ask     questions
 
 	mu       sync.Mutex
@@ -40,8 +40,8 @@ type load struct {
 type questions struct {
 	model   string
 	columns []string
-	rows    func(r *rand.Rand) arrow.RecordBatch  // the caller releases it
-	wrong   func(a infer.Answer, rows int) string // "" when the answer may be right
+	rows    func(r *rand.Rand) arrow.RecordBatch      // the caller releases it
+	wrong   func(a oipclient.Answer, rows int) string // "" when the answer may be right
 }
 
 const (
@@ -60,7 +60,7 @@ func newLoad(addrs []string, ask questions) (*load, error) {
 			return nil, err
 		}
 		l.conns = append(l.conns, conn)
-		l.clients = append(l.clients, infer.New(conn))
+		l.clients = append(l.clients, oipclient.New(conn))
 	}
 	return l, nil
 }
@@ -123,7 +123,7 @@ func (l *load) request(ctx context.Context, n int, rows arrow.RecordBatch) {
 		if attempt >= len(l.clients) {
 			l.reach(ctx, (n+attempt)%len(l.clients))
 		}
-		var a infer.Answer
+		var a oipclient.Answer
 		if a, err = l.try(ctx, (n+attempt)%len(l.clients), rows); err != nil {
 			continue
 		}
@@ -168,7 +168,7 @@ func (l *load) problem(s string) {
 	}
 }
 
-func (l *load) try(ctx context.Context, replica int, rows arrow.RecordBatch) (infer.Answer, error) {
+func (l *load) try(ctx context.Context, replica int, rows arrow.RecordBatch) (oipclient.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, tryFor)
 	defer cancel()
 	return l.clients[replica].Predict(ctx, l.ask.model, "", l.ask.columns, rows)

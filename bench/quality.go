@@ -20,9 +20,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/demo"
-	"github.com/tidemill/tidemill/internal/learn"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/tableload"
 )
 
 // QualityConfig says what Quality learns. Binary, Dir and Venv are required.
@@ -182,7 +182,7 @@ func (e *environment) sets(ctx context.Context, cfg *QualityConfig) ([]set, erro
 
 // learn learns one table here and with the peers.
 func (e *environment) learn(ctx context.Context, cfg *QualityConfig, s set, r *QualityResult) error {
-	table, err := learn.Open(ctx, learn.Config{Files: []string{s.File}, Label: s.Label, Seed: cfg.Seed, Read: cfg.Read})
+	table, err := tableload.Open(ctx, tableload.Config{Files: []string{s.File}, Label: s.Label, Seed: cfg.Seed, Read: cfg.Read})
 	if err != nil {
 		return err
 	}
@@ -250,7 +250,7 @@ func (l *learning) end() error {
 }
 
 // ours has a process of Tidemill learn the table, and asks the versions that served about the rows after them.
-func (e *environment) ours(ctx context.Context, cfg *QualityConfig, s set, table *learn.Table, label *tidemill.LabelSpec, r *QualityResult) error {
+func (e *environment) ours(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
 	l, err := startLearn(ctx, cfg, s.File, s.Label)
 	if err != nil {
 		return err
@@ -280,7 +280,7 @@ func (e *environment) ours(ctx context.Context, cfg *QualityConfig, s set, table
 }
 
 // replay has a node train the job on the table's rows as they come, and asks it about each before.
-func replay(ctx context.Context, cfg *QualityConfig, job []byte, table *learn.Table, r *QualityResult) error {
+func replay(ctx context.Context, cfg *QualityConfig, job []byte, table *tableload.Table, r *QualityResult) error {
 	doc, err := spec.Parse(job, "the job")
 	if err != nil {
 		return err
@@ -305,7 +305,7 @@ func replay(ctx context.Context, cfg *QualityConfig, job []byte, table *learn.Ta
 				return nil
 			})
 		},
-		Labels: func(rec arrow.RecordBatch) ([]float64, error) { return learn.Numbers(&doc.Spec.Label, rec), nil },
+		Labels: func(rec arrow.RecordBatch) ([]float64, error) { return tableload.Numbers(&doc.Spec.Label, rec), nil },
 	}})
 	if err != nil {
 		return fmt.Errorf("the replay: %w", err)
@@ -319,7 +319,7 @@ func replay(ctx context.Context, cfg *QualityConfig, job []byte, table *learn.Ta
 }
 
 // theirs has the peers learn the same rows.
-func (e *environment) theirs(ctx context.Context, cfg *QualityConfig, s set, table *learn.Table, label *tidemill.LabelSpec, r *QualityResult) error {
+func (e *environment) theirs(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
 	if err := e.missing["vw"]; err != nil {
 		r.Missing = map[string]string{"vw": err.Error()}
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/learn"
+	"github.com/tidemill/tidemill/internal/tableload"
 )
 
 // firstRows is how many of n rows are learned before the others are asked about.
@@ -19,7 +19,7 @@ func firstRows(n int64) int64 { return n * 7 / 10 }
 
 // later has a process learn the first rows of a table, as if there were no others yet, and returns the mean loss of what it serves then
 // on the rest; nil where nothing serves.
-func later(ctx context.Context, cfg *QualityConfig, s set, table *learn.Table, label *tidemill.LabelSpec) (*float64, error) {
+func later(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec) (*float64, error) {
 	cut := firstRows(table.Rows())
 	name := filepath.Join(cfg.Dir, s.Set+".arrow")
 	defer os.Remove(name)
@@ -49,10 +49,10 @@ func later(ctx context.Context, cfg *QualityConfig, s set, table *learn.Table, l
 }
 
 // labelled counts the rows that have a label among the first n.
-func labelled(ctx context.Context, table *learn.Table, label *tidemill.LabelSpec, n int64) (int, error) {
+func labelled(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec, n int64) (int, error) {
 	row, have := int64(0), 0
 	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
-		for _, y := range learn.Numbers(label, rec) {
+		for _, y := range tableload.Numbers(label, rec) {
 			if row < n && y == y {
 				have++
 			}
@@ -64,7 +64,7 @@ func labelled(ctx context.Context, table *learn.Table, label *tidemill.LabelSpec
 }
 
 // writeFirst writes the first n rows to an Arrow file, with the types that they have, but for columns that count the rows of a shuffled table.
-func writeFirst(ctx context.Context, name string, table *learn.Table, n int64) error {
+func writeFirst(ctx context.Context, name string, table *tableload.Table, n int64) error {
 	counting := map[string]bool{}
 	for _, c := range table.Counting {
 		counting[c] = true

@@ -17,15 +17,15 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/demo"
-	"github.com/tidemill/tidemill/internal/infer"
-	"github.com/tidemill/tidemill/internal/learn"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // reign is from which row on a version answered, which had learned the rows before cut.
@@ -42,7 +42,7 @@ type served struct {
 }
 
 // whatWasServed scores the versions that learn has made. One that was published serves from behind the rows that it was judged on.
-func (l *learning) whatWasServed(ctx context.Context, table *learn.Table, label *tidemill.LabelSpec) (*served, error) {
+func (l *learning) whatWasServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*served, error) {
 	published, all, err := reignsOf(ctx, l.binary, l.dir, l.said.Model)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (l *learning) whatWasServed(ctx context.Context, table *learn.Table, label 
 }
 
 // scale returns what asks the process about the rows of a table, and what ends that.
-func (l *learning) scale(table *learn.Table, label *tidemill.LabelSpec) (*scale, func(), error) {
+func (l *learning) scale(table *tableload.Table, label *tidemill.LabelSpec) (*scale, func(), error) {
 	info, err := node.ReadInfo(l.dir)
 	if err != nil {
 		return nil, nil, err
@@ -90,12 +90,12 @@ func (l *learning) scale(table *learn.Table, label *tidemill.LabelSpec) (*scale,
 		conn.Close()
 		return nil, nil, err
 	}
-	s := &scale{client: infer.New(conn), store: store, model: l.said.Model, label: label, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
+	s := &scale{client: oipclient.New(conn), store: store, model: l.said.Model, label: label, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
 	return s, func() { store.Close(); conn.Close() }, nil
 }
 
 // pass returns the mean loss of a table's rows, each answered by the version that reigns.
-func (s *scale) pass(ctx context.Context, table *learn.Table, reigns []reign) (float64, error) {
+func (s *scale) pass(ctx context.Context, table *tableload.Table, reigns []reign) (float64, error) {
 	s.row, s.sum, s.n = 0, 0, 0
 	if s.memory != nil {
 		s.pages = s.memory.Pages(1 << 24)
@@ -187,7 +187,7 @@ func reignsOf(ctx context.Context, binary, dir, model string) (published, all []
 
 // scale sums losses.
 type scale struct {
-	client   *infer.Client
+	client   *oipclient.Client
 	store    *blob.Bucket
 	model    string
 	newest   int64 // version that was published
@@ -198,8 +198,8 @@ type scale struct {
 	first  int64 // row from which losses count
 	sum, n float64
 	// Columns that remember are made here, of the rows before each: the node knows those after it too by now. Nil: there are none.
-	memory *remember.Plan
-	pages  *remember.Pages
+	memory *windowed.Plan
+	pages  *windowed.Pages
 
 	columns map[int64][]string        // by version
 	former  map[int64]*predict.Scorer // versions that the node no longer has loaded
@@ -222,7 +222,7 @@ func (s *scale) remember(ctx context.Context, version int64) error {
 
 // add adds the losses of rows that a version answered, or the constant (0).
 func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) error {
-	labels := learn.Numbers(s.label, rows)
+	labels := tableload.Numbers(s.label, rows)
 	var answer []float32
 	if version > 0 {
 		var err error

@@ -14,8 +14,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
 )
@@ -372,7 +372,7 @@ func recoveryQuestions(known int) questions {
 		rows: func(r *rand.Rand) arrow.RecordBatch {
 			return integers(recoveryNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
 		},
-		wrong: func(a infer.Answer, rows int) string {
+		wrong: func(a oipclient.Answer, rows int) string {
 			if len(a.Predictions) != rows {
 				return fmt.Sprintf("version %d answers %d rows with %d predictions", a.Version, rows, len(a.Predictions))
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
@@ -129,8 +129,8 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 		defer conn.Close()
 		rows := questionRows(clicks, 100, 16)
 		defer rows.Release()
-		client := infer.New(conn)
-		request, err := infer.Prepare(servedModel, "", columnsOf(rows), rows)
+		client := oipclient.New(conn)
+		request, err := oipclient.Prepare(servedModel, "", columnsOf(rows), rows)
 		if err != nil {
 			return err
 		}

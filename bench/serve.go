@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
@@ -222,15 +222,15 @@ func (cfg *ServeConfig) askerOf(s *servedNode, model, protocol string, clicks *w
 
 // askGRPC sends requests for rows, which are encoded beforehand, over so many connections in turn.
 func askGRPC(addr, model string, rows []arrow.RecordBatch, conns int) (a ask, done func(), err error) {
-	var requests []*infer.Prepared
+	var requests []*oipclient.Prepared
 	for _, rec := range rows {
-		p, err := infer.Prepare(model, "", columnsOf(rec), rec)
+		p, err := oipclient.Prepare(model, "", columnsOf(rec), rec)
 		if err != nil {
 			return nil, nil, err
 		}
 		requests = append(requests, p)
 	}
-	var clients []*infer.Client
+	var clients []*oipclient.Client
 	var open []io.Closer
 	done = func() {
 		for _, c := range open {
@@ -243,7 +243,7 @@ func askGRPC(addr, model string, rows []arrow.RecordBatch, conns int) (a ask, do
 			done()
 			return nil, nil, err
 		}
-		clients, open = append(clients, infer.New(conn)), append(open, conn)
+		clients, open = append(clients, oipclient.New(conn)), append(open, conn)
 	}
 	batch := int(rows[0].NumRows())
 	return func(ctx context.Context, i int) (int64, error) {

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/faultnet"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -363,7 +363,7 @@ func (s *smallDisk) kill(ctx context.Context) error {
 func (s *smallDisk) watchDisk(ctx context.Context, rows *endless) {
 	said, over := time.Now(), false
 	for retry.Sleep(ctx, lookEvery) {
-		used := room.Used(s.data())
+		used := diskspace.Used(s.data())
 		_, produced, refused := rows.totals()
 		s.mu.Lock()
 		s.used = used

@@ -11,22 +11,22 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rehearse"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 const (
-	// recallRows is how many rows are learned to see whether columns that remember help, of at most recallBytes.
-	recallRows, recallBytes = 50_000, 64 << 20
-	// recallTime bounds how long a submit takes for that; without an answer by then there are none.
-	recallTime = 30 * time.Second
+	// countTrialRows is how many rows are learned to see whether columns that remember help, of at most countTrialBytes.
+	countTrialRows, countTrialBytes = 50_000, 64 << 20
+	// countTrialTime bounds how long a submit takes for that; without an answer by then there are none.
+	countTrialTime = 30 * time.Second
 )
 
-// recall gives a job whose features were chosen for architecture auto columns that count the rows before, where the topic has a time and
+// addCounts gives a job whose features were chosen for architecture auto columns that count the rows before, where the topic has a time and
 // keys whose rows come again, and where rows of it were predicted better with them.
-func (svc *Service) recall(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
+func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
 	if s.Architecture.Kind != tidemill.Auto || s.Remembers() || !slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime }) {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (svc *Service) recall(ctx context.Context, s *tidemill.Spec, topic source.T
 	if err != nil {
 		return err
 	}
-	keys, err := rehearse.Find(s, info.Schema, log)
+	keys, err := autospec.FindKeys(s, info.Schema, log)
 	if err != nil || len(keys.All) == 0 {
 		return err
 	}
@@ -49,27 +49,27 @@ func (svc *Service) recall(ctx context.Context, s *tidemill.Spec, topic source.T
 	if err := together(ctx, s, keys, topic, info); err != nil {
 		return err
 	}
-	rctx, stop := context.WithTimeout(ctx, recallTime)
+	rctx, stop := context.WithTimeout(ctx, countTrialTime)
 	defer stop()
 	helpful, gain, err := keys.Helpful(rctx, s, info.Schema, log)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, context.DeadlineExceeded):
-		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("whether columns that count rows help was not found out within %s: this machine is busy. Submit again later, or name them under columns", recallTime))
+		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("whether columns that count rows help was not found out within %s: this machine is busy. Submit again later, or name them under columns", countTrialTime))
 		return nil
 	case len(helpful) == 0:
 		return nil
 	case err != nil:
 		return err
 	}
-	with := rehearse.With(s, keys.Time, helpful)
+	with := autospec.WithCounts(s, keys.Time, helpful)
 	s.Time.Column, s.Columns, s.Features = with.Time.Column, with.Columns, with.Features
 	var names []string
 	for _, k := range helpful {
 		for _, m := range k.Columns() {
 			names = append(names, m.Name)
-			s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsCount, Why: fmt.Sprintf("rows with the same %s within %s", k.Column, remember.Span(m.Within))})
+			s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsCount, Why: fmt.Sprintf("rows with the same %s within %s", k.Column, windowed.Span(m.Within))})
 		}
 	}
 	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("%s count rows that came before: with them the loss was %.0f %% smaller. Requests count the rows that the topic has by then, so append them as they happen",
@@ -90,8 +90,8 @@ func begin(ctx context.Context, topic source.Topic, info source.Info) (log []arr
 		return nil, err
 	}
 	defer r.Close()
-	end, size := min(info.Next[most], info.First[most]+recallRows), 0
-	for r.Position() < end && size < recallBytes {
+	end, size := min(info.Next[most], info.First[most]+countTrialRows), 0
+	for r.Position() < end && size < countTrialBytes {
 		b, err := r.Next(ctx, int(min(4096, end-r.Position())))
 		if err != nil {
 			return log, err
@@ -102,7 +102,7 @@ func begin(ctx context.Context, topic source.Topic, info source.Info) (log []arr
 }
 
 // followed leaves the keys that replicas can count where they follow another topic than the job's.
-func (svc *Service) followed(ctx context.Context, s *tidemill.Spec, keys *rehearse.Keys, schema *arrow.Schema) error {
+func (svc *Service) followed(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
 	name := s.Stream.Follow
 	if name == "" && s.Stream.Kafka == nil {
 		var err error
@@ -128,18 +128,18 @@ func (svc *Service) followed(ctx context.Context, s *tidemill.Spec, keys *rehear
 		own, there := schema.FieldIndices(column), info.Schema.FieldIndices(column)
 		return len(there) > 0 && arrow.TypeEqual(schema.Field(own[0]).Type, info.Schema.Field(there[0]).Type)
 	}
-	keys.All = slices.DeleteFunc(keys.All, func(k rehearse.Key) bool { return !has(keys.Time) || !has(k.Column) })
+	keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool { return !has(keys.Time) || !has(k.Column) })
 	return nil
 }
 
 // together leaves the keys whose rows lie in one partition each, and says which do not.
-func together(ctx context.Context, s *tidemill.Spec, keys *rehearse.Keys, topic source.Topic, info source.Info) error {
+func together(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
 	if info.Partitions == 1 {
 		return nil
 	}
 	kept := keys.All[:0]
 	for _, k := range keys.All {
-		plan, err := remember.Compile(rehearse.With(s, keys.Time, []rehearse.Key{k}), info.Schema, nil)
+		plan, err := windowed.Compile(autospec.WithCounts(s, keys.Time, []autospec.Key{k}), info.Schema, nil)
 		if err != nil {
 			return err
 		}

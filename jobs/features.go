@@ -8,7 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/columns"
+	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/source"
 )
@@ -47,7 +47,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			})
 		}
 	}
-	var sample columns.Sample
+	var sample autospec.Sample
 	defer func() { sample.Release() }()
 	if _, err := doc.Columns(info.Schema); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	if err = errors.Join(err, broken); err != nil {
 		return err
 	}
-	labels := columns.NewLabels(doc.Spec.Label.Column).Keeping()
+	labels := autospec.NewLabels(doc.Spec.Label.Column).Keeping()
 	if former, err := svc.record(ctx, doc.Spec.Model); err == nil {
 		labels.Former = &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
@@ -89,7 +89,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		return err
 	}
 	return doc.Fill(func(s *tidemill.Spec) error {
-		if err := columns.Choose(s, schema, sample, labels); err != nil {
+		if err := autospec.Choose(s, schema, sample, labels); err != nil {
 			return err
 		}
 		for _, m := range s.Columns { // they are there to be used
@@ -97,6 +97,6 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				s.Features = append(s.Features, tidemill.FeatureSpec{Name: m.Name, Column: m.Name})
 			}
 		}
-		return svc.recall(ctx, s, topic, info)
+		return svc.addCounts(ctx, s, topic, info)
 	})
 }

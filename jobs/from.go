@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/carry"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/warmstart"
 )
 
 // SubmitStatus answers VerbSubmit: how the job stands, and what became of the snapshot that it
@@ -26,7 +26,7 @@ import (
 type SubmitStatus struct {
 	Status
 	From    *snapshot.Ancestor `json:"from,omitempty"`
-	Carried []carry.Item       `json:"carried,omitempty"` // what is dropped comes first
+	Carried []warmstart.Item   `json:"carried,omitempty"` // what is dropped comes first
 	Notes   []string           `json:"notes,omitempty"`   // on keys that have no effect any more
 }
 
@@ -113,8 +113,8 @@ func (svc *Service) manifestOf(ctx context.Context, job string, number int64) (*
 
 // planFrom decides what becomes of m in a job of spec doc, which says by offsets where to begin
 // or does not, on a topic.
-func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*carry.Plan, error) {
-	from, err := carry.Compile(ctx, svc.cfg.Bucket, m)
+func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
+	from, err := warmstart.Compile(ctx, svc.cfg.Bucket, m)
 	if err != nil {
 		return nil, fmt.Errorf("the snapshot's own spec: %w", err)
 	}
@@ -122,11 +122,11 @@ func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info sourc
 	if err != nil {
 		return nil, err
 	}
-	source := carry.Source{Model: from, Topic: m.StreamTopic, Identity: m.StreamIdentity, Cut: m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)}
+	source := warmstart.Source{Model: from, Topic: m.StreamTopic, Identity: m.StreamIdentity, Cut: m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)}
 	if m.Ancestor != nil {
 		source.Retired = m.Ancestor.Retired
 	}
-	p := carry.New(source, carry.Target{
+	p := warmstart.New(source, warmstart.Target{
 		Model: to, Topic: doc.Spec.Stream.Topic, Identity: info.Identity, First: info.First, Next: info.Next,
 		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.Says("stream.from"), Offsets: offsets,
 	})
@@ -191,7 +191,7 @@ func (svc *Service) inherit(ctx context.Context, a *tidemill.Assignment, m *snap
 }
 
 // agree returns an error that lists what would be lost, unless somebody agreed to it.
-func agree(p *carry.Plan, yes bool) error {
+func agree(p *warmstart.Plan, yes bool) error {
 	losses := p.Losses()
 	if len(losses) == 0 || yes {
 		return nil
@@ -205,7 +205,7 @@ func agree(p *carry.Plan, yes bool) error {
 
 // seed makes the first snapshot of a new lineage of a's job: m, as the plan changes it. a is
 // then told to begin there. The job must not be running.
-func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, label string, p *carry.Plan) (*snapshot.Manifest, error) {
+func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, label string, p *warmstart.Plan) (*snapshot.Manifest, error) {
 	b := svc.cfg.Bucket
 	if label == "" {
 		// Nothing else keeps a collector from what is read here.

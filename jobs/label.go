@@ -7,7 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/columns"
+	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/source"
 )
@@ -40,7 +40,7 @@ func (j *newJob) readLabel(ctx context.Context) error {
 	if len(at) == 0 {
 		return nil // Check says so
 	}
-	rows, labels := feature.NewRows(doc.Spec, j.info.Schema), columns.NewLabels(l.Column)
+	rows, labels := feature.NewRows(doc.Spec, j.info.Schema), autospec.NewLabels(l.Column)
 	rctx, stop := context.WithTimeout(ctx, sampleTime)
 	defer stop()
 	err := source.Sample(rctx, j.topic, j.info, taskRows, func(_ int, rec arrow.RecordBatch) {
@@ -56,7 +56,7 @@ func (j *newJob) readLabel(ctx context.Context) error {
 		return err
 	}
 	completed := tidemill.LabelSpec{Column: l.Column, Missing: l.Missing}
-	what, _, err := columns.Task(&completed, schema.Field(at[0]), labels)
+	what, _, err := autospec.Task(&completed, schema.Field(at[0]), labels)
 	if err != nil {
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
 			in.Place = doc.Place("label")

@@ -9,12 +9,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/carry"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/warmstart"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // dealtRows is how many rows are looked at to see how a topic is dealt.
@@ -27,7 +27,7 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 	if len(s.Columns) == 0 {
 		return nil, nil
 	}
-	plan, err := remember.Compile(s, info.Schema, doc.Place)
+	plan, err := windowed.Compile(s, info.Schema, doc.Place)
 	if err != nil || len(plan.Made()) == 0 {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 }
 
 // follows refuses a topic that does not have what the job's columns remember.
-func follows(ctx context.Context, stream source.Stream, doc *spec.Document, plan *remember.Plan) error {
+func follows(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
 	events := doc.Spec.Stream
 	events.Topic = events.Follow
 	wrong := func(remedy, what string, args ...any) error {
@@ -101,8 +101,8 @@ func follows(ctx context.Context, stream source.Stream, doc *spec.Document, plan
 }
 
 // recollect reads the rows before a's cut for the columns whose pages the snapshot lacks that the job goes on from.
-func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic source.Topic, info source.Info, p *carry.Plan) ([]string, error) {
-	memory := p.Recall()
+func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic source.Topic, info source.Info, p *warmstart.Plan) ([]string, error) {
+	memory := p.Backfill()
 	if memory == nil {
 		return nil, nil
 	}
@@ -131,7 +131,7 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 		if err := note(ctx, topic, o.Partition, from, to, features, memory, pages); err != nil {
 			return nil, err
 		}
-		p.Remember(k, pages)
+		p.AddPages(k, pages)
 	}
 	return notes, nil
 }
@@ -140,7 +140,7 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 const mostPages = 1 << 26
 
 // note remembers the rows of a partition in [from, to).
-func note(ctx context.Context, topic source.Topic, partition int, from, to int64, features *feature.Plan, memory *remember.Plan, pages *remember.Pages) error {
+func note(ctx context.Context, topic source.Topic, partition int, from, to int64, features *feature.Plan, memory *windowed.Plan, pages *windowed.Pages) error {
 	if from >= to {
 		return nil
 	}
@@ -166,8 +166,8 @@ func note(ctx context.Context, topic source.Topic, partition int, from, to int64
 	return nil
 }
 
-func lostFirst(plan *remember.Plan) string {
-	return fmt.Sprintf("the topic no longer holds its first rows: columns that remember are whole %s after the first that it has", remember.Span(plan.Longest()))
+func lostFirst(plan *windowed.Plan) string {
+	return fmt.Sprintf("the topic no longer holds its first rows: columns that remember are whole %s after the first that it has", windowed.Span(plan.Longest()))
 }
 
 // at gives an input error the place of a part of the spec.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/carry"
 	"github.com/tidemill/tidemill/internal/deadletter"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/jobrecord"
@@ -18,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -32,7 +32,7 @@ func (svc *Service) SubmitSpec(ctx context.Context, doc *spec.Document) (Status,
 // carried over, or would be lost without an agreement, is listed in an error that wraps
 // tidemill.ErrInvalid; then nothing is changed.
 func (svc *Service) SubmitFrom(ctx context.Context, doc *spec.Document, from From) (SubmitStatus, error) {
-	svc.outlast(ctx, doc.Spec.Model)
+	svc.awaitCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
 	j := &newJob{svc: svc, doc: doc, from: from, out: SubmitStatus{Notes: doc.Outdated()}}
@@ -81,7 +81,7 @@ type newJob struct {
 
 	origin  *snapshot.Manifest // of the snapshot that it starts from; nil: it starts from nothing
 	label   string             // the savepoint that keeps that; "": none does
-	plan    *carry.Plan        // what becomes of that; nil: it starts from nothing
+	plan    *warmstart.Plan    // what becomes of that; nil: it starts from nothing
 	offsets bool               // the file itself says by offsets where to begin
 
 	a tidemill.Assignment // the record
@@ -317,8 +317,8 @@ func (svc *Service) create(ctx context.Context, a tidemill.Assignment) error {
 // or whose last dead letters are being written.
 const lastRites = 30 * time.Second
 
-// outlast waits until nothing is left to do of a job that is over.
-func (svc *Service) outlast(ctx context.Context, job string) {
+// awaitCleanup waits until nothing is left to do of a job that is over.
+func (svc *Service) awaitCleanup(ctx context.Context, job string) {
 	if a, err := svc.record(ctx, job); err == nil && tidemill.JobOver(a.State) {
 		svc.cfg.Leader.Idle(ctx, job, lastRites)
 	}

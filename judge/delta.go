@@ -134,7 +134,7 @@ func (j *Judge) Follow(ctx context.Context, model string, f func(*delta.Delta) e
 	d.signal()
 	d.mu.Unlock()
 	defer d.leave()
-	look := time.NewTicker(calmEvery)
+	look := time.NewTicker(idleEvery)
 	defer look.Stop()
 	for sent := int64(0); ; {
 		d.mu.Lock()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // This file is about columns that remember. The judge makes them as the worker does: from what the job remembered at a cut, and the
@@ -14,9 +14,9 @@ import (
 // wholeRows is how many rows before those that are wanted are read of a partition where no snapshot says what was remembered.
 const wholeRows = 1 << 20
 
-// recall returns where reading has to begin for the rows from a cut on to have their columns, and what is remembered there. first is
+// windowsAt returns where reading has to begin for the rows from a cut on to have their columns, and what is remembered there. first is
 // where the topic begins.
-func (r *run) recall(ctx context.Context, from, first tidemill.Cut) (tidemill.Cut, []*remember.Pages, error) {
+func (r *run) windowsAt(ctx context.Context, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	if r.memory == nil {
 		return from, nil, nil
 	}
@@ -25,7 +25,7 @@ func (r *run) recall(ctx context.Context, from, first tidemill.Cut) (tidemill.Cu
 	if err != nil {
 		return nil, nil, err
 	}
-	pages := make([]*remember.Pages, len(start))
+	pages := make([]*windowed.Pages, len(start))
 	for p := range start {
 		if past != nil && p < len(past.Pages) {
 			start[p], pages[p] = past.Cut[p], past.Pages[p]

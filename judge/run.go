@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -40,8 +40,8 @@ type run struct {
 
 	spec    tidemill.Spec     // of the newest version
 	plan    *feature.Plan     // of spec, to tell which rows can be used; nil: the topic cannot be read
-	memory  *remember.Plan    // of spec's columns that remember; nil: there are none
-	past    []*remember.Pages // by partition: of the rows before those that are read next
+	memory  *windowed.Plan    // of spec's columns that remember; nil: there are none
+	past    []*windowed.Pages // by partition: of the rows before those that are read next
 	trained string            // the job that trained the newest version
 	job     job               // that trains the model; versions of earlier ones of its name are no candidates
 	rule    gate.Rule         // what decides: book or line
@@ -77,8 +77,8 @@ type run struct {
 	unsaid bool            // something is to be written there soon
 	watch  string
 
-	stirred time.Time // when rows or versions came last
-	looked  time.Time // for versions
+	lastActive time.Time // when rows or versions came last
+	looked     time.Time // for versions
 }
 
 // follower is what was read of one partition after the oldest cut that is still of interest.
@@ -106,11 +106,11 @@ const (
 // sayEvery bounds how often the lease is written to say how judging stands.
 const sayEvery = lookEvery / 2
 
-// A model for which nothing has come for calmAfter is looked at every calmEvery: who makes a version says so (Judge.Offered, Judge.leads),
+// A model for which nothing has come for idleAfter is looked at every idleEvery: who makes a version says so (Judge.Offered, Judge.leads),
 // and there may be as many models as jobs.
 const (
-	calmAfter = 5 * time.Second
-	calmEvery = 30 * time.Second
+	idleAfter = 5 * time.Second
+	idleEvery = 30 * time.Second
 )
 
 // pause is how long main waits for something to come.
@@ -118,10 +118,10 @@ func (r *run) pause() time.Duration {
 	switch {
 	case r.unsaid:
 		return sayEvery
-	case time.Since(r.stirred) < calmAfter, r.line != nil && r.line.held != nil:
+	case time.Since(r.lastActive) < idleAfter, r.line != nil && r.line.held != nil:
 		return lookEvery
 	}
-	return calmEvery
+	return idleEvery
 }
 
 // Reasons to begin again from what is stored that are no trouble.
@@ -148,7 +148,7 @@ func (r *run) do(t task) {
 	r.mu.Lock()
 	r.queue = append(r.queue, t)
 	r.mu.Unlock()
-	r.stir()
+	r.wakeUp()
 }
 
 // wake has main look for versions.
@@ -156,10 +156,10 @@ func (r *run) wake() {
 	r.mu.Lock()
 	r.news = true
 	r.mu.Unlock()
-	r.stir()
+	r.wakeUp()
 }
 
-func (r *run) stir() {
+func (r *run) wakeUp() {
 	select {
 	case r.kick <- struct{}{}:
 	default:
@@ -260,7 +260,7 @@ func (r *run) main(ctx context.Context) error {
 	if err := retry.Do(ctx, r.log, "read the model's versions", func() error { return r.recover(ctx) }); err != nil {
 		return err
 	}
-	r.stirred = time.Now()
+	r.lastActive = time.Now()
 	timer := time.NewTimer(lookEvery)
 	defer timer.Stop()
 	for ctx.Err() == nil {
@@ -314,12 +314,12 @@ func (r *run) main(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 		case <-r.kick:
-			r.stirred = time.Now()
+			r.lastActive = time.Now()
 		case <-timer.C:
 		case err := <-r.broken:
 			return err
 		case b := <-pieces:
-			r.stirred = time.Now()
+			r.lastActive = time.Now()
 			if r.end != nil && r.readTo(b.Partition) {
 				b.Rows.Release()
 				continue

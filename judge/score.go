@@ -49,7 +49,7 @@ func (r *run) follow(ctx context.Context, wg *sync.WaitGroup) error {
 		r.first = first
 		return errDropped
 	}
-	start, past, err := r.recall(ctx, from, first)
+	start, past, err := r.windowsAt(ctx, from, first)
 	if err != nil {
 		topic.Close()
 		return err

@@ -116,7 +116,7 @@ func (r *run) read(ctx context.Context, over []tidemill.Range) ([]tidemill.Batch
 			from[p] = over[p].First
 		}
 	}
-	start, past, err := r.recall(ctx, from, r.pad(info.First))
+	start, past, err := r.windowsAt(ctx, from, r.pad(info.First))
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/pipe/core"
 )
 
@@ -364,5 +364,5 @@ func (s *settler) trouble() string {
 	if !s.core.Silent() {
 		return ""
 	}
-	return fmt.Sprintf("topic %s has been silent for longer than %v of the rows' time, so rows wait: their labels may be missing. Where it may be so for longer, submit the pipe again WITH (labels.silence = …)", s.l.Topic, remember.Span(s.l.Silence))
+	return fmt.Sprintf("topic %s has been silent for longer than %v of the rows' time, so rows wait: their labels may be missing. Where it may be so for longer, submit the pipe again WITH (labels.silence = …)", s.l.Topic, windowed.Span(s.l.Silence))
 }

@@ -23,10 +23,10 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/pipe/core"
 )
@@ -309,7 +309,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	}
 	want := make([][]int64, len(logs)) // numbers of the rows that pass
 	all := make([]map[int64]row, len(logs))
-	plan, err := remember.Compile(q.spec, topic(), nil)
+	plan, err := windowed.Compile(q.spec, topic(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

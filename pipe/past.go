@@ -14,19 +14,19 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // past is what columns remember of one partition, up to the row that comes next. Those of the statement have one, and those of each
 // model that scores: it follows the log at the lane's own place, since what the model's job remembers may hold later rows.
 type past struct {
-	plan *remember.Plan
+	plan *windowed.Plan
 	// without returns the rows that are not remembered, rising, since a condition is not true for them.
 	without func(arrow.RecordBatch) ([]int, error)
-	pages   *remember.Pages
+	pages   *windowed.Pages
 	next    int64 // offset of the row that comes next
-	looker  remember.Looker
+	looker  windowed.Looker
 }
 
 // mostPages is how many pages of a length are kept of a partition where nothing says how many.
@@ -62,7 +62,7 @@ func (m *past) columns(b tidemill.Batch) ([]arrow.Array, error) {
 		defer rows.Release()
 		var some []arrow.Array
 		if looks {
-			seen, err := m.plan.Look(&m.looker, []*remember.Pages{m.pages}, rows, b.Appended.UnixMilli())
+			seen, err := m.plan.Look(&m.looker, []*windowed.Pages{m.pages}, rows, b.Appended.UnixMilli())
 			if err != nil {
 				return err
 			}
@@ -160,7 +160,7 @@ type pasts struct {
 }
 
 // take returns what a job remembered of a partition of its topic at or before an offset, and where that was; nil where no snapshot says.
-func (s *pasts) take(ctx context.Context, of, job string, plan *remember.Plan, p, partitions int, offset int64) (*remember.Pages, int64, error) {
+func (s *pasts) take(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fits := func() bool {

@@ -14,9 +14,9 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -29,7 +29,7 @@ type Config struct {
 	Bucket   *blob.Bucket
 	Source   source.Stream
 	// Parts lists what the partitions of Source's own topics take; nil: nobody knows.
-	Parts  func(ctx context.Context) ([]room.Part, error)
+	Parts  func(ctx context.Context) ([]diskspace.Part, error)
 	Logger *slog.Logger
 	Events Events
 	// Isolator computes for engines that may end their process; nil computes all in this one.

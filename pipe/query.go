@@ -15,9 +15,9 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // query is what a pipe makes of rows. It is immutable.
@@ -25,7 +25,7 @@ type query struct {
 	rec    *Record
 	spec   *tidemill.Spec
 	made   *expr.Columns  // may be nil
-	memory *remember.Plan // nil: the statement remembers nothing
+	memory *windowed.Plan // nil: the statement remembers nothing
 	schema *arrow.Schema  // of what is appended
 	models []string       // that score, each once
 	deal   *produce.Dealer
@@ -45,7 +45,7 @@ func compile(rec *Record) (*query, error) {
 		return nil, err
 	}
 	if q.spec.Remembers() {
-		if q.memory, err = remember.Compile(q.spec, topic, nil); err != nil {
+		if q.memory, err = windowed.Compile(q.spec, topic, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -144,7 +144,7 @@ func (h *hand) make(ctx context.Context, b tidemill.Batch) (m made, err error) {
 	defer func() { release(own) }()
 	if h.q.memory != nil {
 		if h.own == nil || h.own.next != b.Range.First {
-			if h.own, err = h.recall(ctx, h.q.memory, h.where.Excluded, "", "", b.Range.First); err != nil {
+			if h.own, err = h.windowsAt(ctx, h.q.memory, h.where.Excluded, "", "", b.Range.First); err != nil {
 				return made{}, err
 			}
 		}
@@ -210,7 +210,7 @@ func (h *hand) follow(ctx context.Context, name string, v *version, b tidemill.B
 		if s := &v.model.Spec().Stream; s.Topic == h.q.spec.Stream.Topic && (s.Kafka == nil) == (h.q.spec.Stream.Kafka == nil) {
 			job = v.model.Version().Job
 		}
-		if x.past, err = h.recall(ctx, plan, excluded, v.memory, job, b.Range.First); err != nil {
+		if x.past, err = h.windowsAt(ctx, plan, excluded, v.memory, job, b.Range.First); err != nil {
 			return err
 		}
 		x.memory = v.memory
@@ -220,7 +220,7 @@ func (h *hand) follow(ctx context.Context, name string, v *version, b tidemill.B
 }
 
 // widest returns the plan that looks back farthest, nil where nothing remembers.
-func (h *hand) widest() (w *remember.Plan) {
+func (h *hand) widest() (w *windowed.Plan) {
 	w = h.q.memory
 	for _, x := range h.models {
 		if x.past != nil && (w == nil || x.past.plan.Longest() > w.Longest()) {
@@ -230,8 +230,8 @@ func (h *hand) widest() (w *remember.Plan) {
 	return w
 }
 
-// recall returns what is remembered of the rows before an offset: from what a job remembered at or before it, or from one window back.
-func (h *hand) recall(ctx context.Context, plan *remember.Plan, without func(arrow.RecordBatch) ([]int, error), of, job string, offset int64) (*past, error) {
+// windowsAt returns what is remembered of the rows before an offset: from what a job remembered at or before it, or from one window back.
+func (h *hand) windowsAt(ctx context.Context, plan *windowed.Plan, without func(arrow.RecordBatch) ([]int, error), of, job string, offset int64) (*past, error) {
 	first, err := h.first(ctx)
 	if err != nil {
 		return nil, err

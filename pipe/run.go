@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -54,7 +54,7 @@ type run struct {
 	none     map[string]int64 // values that are no numbers, by column, likewise
 	versions map[string]int64
 	trouble  map[int]string // by partition; -1: of the pipe
-	widest   *remember.Plan // that looks back farthest; nil: nothing remembers
+	widest   *windowed.Plan // that looks back farthest; nil: nothing remembers
 	said     wire.Piping
 	later    *settler // nil: no label comes later
 }
@@ -516,7 +516,7 @@ func (k *keeper) look(ctx context.Context) error {
 }
 
 // needed returns where the rows begin that the pipe would read if it began anew behind cut.
-func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, widest *remember.Plan) (tidemill.Cut, error) {
+func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, widest *windowed.Plan) (tidemill.Cut, error) {
 	if widest == nil {
 		return cut, nil
 	}

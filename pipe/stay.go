@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/remember"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // stay is about how much of a topic waits for its labels. Of a topic that has yet to come up to its speed, all is 0.
@@ -23,7 +23,7 @@ const (
 
 // stays returns how much waits once the pipe has come to the end of its topic, at the rate of the newest rows. It goes by the rows' own
 // times, as the waiting does: those of files may have been appended within seconds.
-func (s *settler) stays(ctx context.Context, parts []room.Part) (all stay, err error) {
+func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, err error) {
 	info, err := s.from.Info(ctx)
 	if err != nil {
 		return stay{}, err
@@ -75,7 +75,7 @@ func (s *settler) stays(ctx context.Context, parts []room.Part) (all stay, err e
 
 // costs says how much disk it takes that rows wait for their labels.
 func (s *submission) costs(ctx context.Context, l *settler) (string, error) {
-	var parts []room.Part
+	var parts []diskspace.Part
 	if s.t.cfg.Parts != nil && s.spec.Stream.Kafka == nil {
 		var err error
 		if parts, err = s.t.cfg.Parts(ctx); err != nil {
@@ -88,7 +88,7 @@ func (s *submission) costs(ctx context.Context, l *settler) (string, error) {
 	}
 	var much []string
 	if all.bytes >= 1 {
-		much = append(much, room.Size(int64(all.bytes)))
+		much = append(much, diskspace.Size(int64(all.bytes)))
 	}
 	if all.rows >= 1 {
 		much = append(much, fmt.Sprintf("%.0f rows", all.rows))
@@ -97,5 +97,5 @@ func (s *submission) costs(ctx context.Context, l *settler) (string, error) {
 	if len(much) > 0 {
 		at = ": " + strings.Join(much, ", ") + " at the present rate"
 	}
-	return fmt.Sprintf("rows wait for their labels in the log, which keeps %s of topic %s%s", remember.Span(l.l.Within+s.spec.Time.MaxOutOfOrder), s.info.Name, at), nil
+	return fmt.Sprintf("rows wait for their labels in the log, which keeps %s of topic %s%s", windowed.Span(l.l.Within+s.spec.Time.MaxOutOfOrder), s.info.Name, at), nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -45,8 +45,8 @@ func TestWaitingTakesDisk(t *testing.T) {
 	fill("few", 5)
 	fill("chargebacks", 1)
 	cfg := w.cfg
-	cfg.Parts = func(context.Context) ([]room.Part, error) {
-		return []room.Part{{Topic: "payments", Partition: 0, Bytes: 1024 * rows}, {Topic: "payments", Partition: 1, Bytes: 1024 * rows}, {Topic: "chargebacks", Bytes: 1 << 40}}, nil
+	cfg.Parts = func(context.Context) ([]diskspace.Part, error) {
+		return []diskspace.Part{{Topic: "payments", Partition: 0, Bytes: 1024 * rows}, {Topic: "payments", Partition: 1, Bytes: 1024 * rows}, {Topic: "chargebacks", Bytes: 1 << 40}}, nil
 	}
 	for _, c := range []struct{ topic, within, want string }{
 		{"payments", "'1' DAY", "keeps 1d of topic payments: 2.8 MiB, 29"}, // 2 × 1440 rows, about

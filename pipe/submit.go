@@ -20,12 +20,12 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -187,7 +187,7 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 	if !s.spec.Remembers() {
 		return nil
 	}
-	plan, err := remember.Compile(s.spec, s.info.Schema, s.doc.Place)
+	plan, err := windowed.Compile(s.spec, s.info.Schema, s.doc.Place)
 	if err != nil {
 		return s.stmt.Located(err)
 	}
@@ -200,7 +200,7 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 }
 
 // dealt refuses a topic whose partitions are dealt otherwise than columns that remember need it.
-func (s *submission) dealt(ctx context.Context, plan *remember.Plan) error {
+func (s *submission) dealt(ctx context.Context, plan *windowed.Plan) error {
 	if s.info.Partitions == 1 {
 		return nil
 	}
@@ -222,7 +222,7 @@ func (s *submission) dealt(ctx context.Context, plan *remember.Plan) error {
 // columns finds those of the target, and returns their schema.
 func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 	topic := s.info.Schema
-	computed, remembered := expr.Sound(s.spec, topic).Schema(topic), remember.Extend(s.spec, topic)
+	computed, remembered := expr.Sound(s.spec, topic).Schema(topic), windowed.Extend(s.spec, topic)
 	own := func(name string) bool {
 		return slices.ContainsFunc(s.stmt.Items, func(it sql.Item) bool { return it.Column != "*" && it.Name == name })
 	}
@@ -418,7 +418,7 @@ func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 			return
 		}
 		m := &s.Columns[at]
-		names = append(append(names, expr.Names(m.Expr)...), remember.Reads(m, s.Stream.Topic, topic)...)
+		names = append(append(names, expr.Names(m.Expr)...), windowed.Reads(m, s.Stream.Topic, topic)...)
 		if m.Expr == "" {
 			names = append(names, s.Time.Column)
 		}

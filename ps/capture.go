@@ -210,11 +210,11 @@ func (l *loader) Aux(s int, name string, data []byte) error {
 		h.learned, err = l.model.LoadLearned(data)
 		h.stale = true
 		if err == nil && l.recent != nil {
-			err = h.recall(l.recent)
+			err = h.loadRecent(l.recent)
 		}
 	case snapshot.AuxRecent:
 		l.recent = data
-		err = h.recall(data)
+		err = h.loadRecent(data)
 	case snapshot.AuxProgress:
 		h.progress, err = progress.Load(data)
 	case auxNotes:
@@ -231,9 +231,9 @@ func (l *loader) Aux(s int, name string, data []byte) error {
 	return err
 }
 
-// recall loads what an engine needs of recent rows.
-func (h *home) recall(data []byte) error {
-	if r, ok := h.learned.(engine.Recaller); ok {
+// loadRecent loads what an engine needs of recent rows.
+func (h *home) loadRecent(data []byte) error {
+	if r, ok := h.learned.(engine.RecentKeeper); ok {
 		return r.LoadRecent(data)
 	}
 	return nil

@@ -2,17 +2,17 @@ package ps
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// This file is what is different in tables of pages, which columns that remember are made of (internal/remember).
+// This file is what is different in tables of pages, which columns that remember are made of (internal/windowed).
 
 // blank writes what is answered for a page that is not there: whoever adds to it has to know whether it will be kept. No other page
 // stands in for it, which would be the busiest of all.
 func (t *table) blank(dst []float32) {
 	clear(dst)
 	if t.full() {
-		dst[len(dst)-1] = remember.NoRoom
+		dst[len(dst)-1] = windowed.NoRoom
 	}
 }
 
@@ -35,7 +35,7 @@ func (t *table) forget(partition int, clock int64, rng tidemill.Range) {
 	for n := max(from, to-slicesOfRows); n < to; n++ {
 		t.look(uint32(n%slicesOfRows), func(row int) bool {
 			page := t.layout.Weight(t.row(row))
-			if until := remember.Until(page); remember.Owner(page) != partition || until >= now && until <= now+2*t.layout.Lasts {
+			if until := windowed.Until(page); windowed.Owner(page) != partition || until >= now && until <= now+2*t.layout.Lasts {
 				return false
 			}
 			if t.layout.StateOf(t.row(row))[0] == old {

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -62,7 +62,7 @@ func TestFullOfPages(t *testing.T) {
 		t.Errorf("a page that is not there: %v", row)
 	}
 	tab.update(1, -1, page(100, 0), 1, 0, 1)
-	if tab.read(row, 2, tab.find(2)); !slices.Equal(row, []float32{0, 0, 0, remember.NoRoom}) {
+	if tab.read(row, 2, tab.find(2)); !slices.Equal(row, []float32{0, 0, 0, windowed.NoRoom}) {
 		t.Errorf("where there is no room: %v", row)
 	}
 	tab.update(2, -1, page(101, 0), 1, 0, 1) // it was asked for before

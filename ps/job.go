@@ -481,7 +481,7 @@ func (h *home) since(known uint64) (_ []byte, err error) {
 
 // served returns what answers need of what was learned.
 func (h *home) served() ([]byte, error) {
-	if _, ok := h.learned.(engine.Recaller); ok {
+	if _, ok := h.learned.(engine.RecentKeeper); ok {
 		return h.learned.AppendPublic(nil)
 	}
 	return h.learned.AppendBinary(nil)
@@ -528,7 +528,7 @@ func (h *home) capture() (map[string][]byte, *wire.Home, error) {
 		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
 	aux := map[string][]byte{snapshot.AuxTransforms: state, snapshot.AuxProgress: prog, auxNotes: facts}
-	if r, ok := h.learned.(engine.Recaller); ok {
+	if r, ok := h.learned.(engine.RecentKeeper); ok {
 		recent, err := r.AppendRecent(nil)
 		if err != nil {
 			return nil, nil, err

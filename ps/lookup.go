@@ -80,9 +80,9 @@ func (f *found) look(ids []uint64, size int) {
 	}
 }
 
-// recall is look for ids that had the row numbers known, or -1, a moment ago. Those without one are not looked
+// lookKnown is look for ids that had the row numbers known, or -1, a moment ago. Those without one are not looked
 // up; only the lines where they would be found are asked for.
-func (f *found) recall(known []int32, size int) {
+func (f *found) lookKnown(known []int32, size int) {
 	var lines [1]*kernel.Line
 	for _, r := range f.runs[:f.n] {
 		for i := r.from; i < r.end; i++ {
@@ -150,7 +150,7 @@ func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, sca
 		j.route(&f, t, some, true)
 		size := 4 * f.runs[0].tab.stride
 		if rows != nil {
-			f.recall(rows, size)
+			f.lookKnown(rows, size)
 			rows = rows[len(some):]
 		} else {
 			f.look(some, size)

@@ -17,11 +17,11 @@ type former struct {
 	missed int64 // an anchor that could not be loaded
 }
 
-// maxRecalled is how many records are looked at for them.
-const maxRecalled = 1000
+// maxFormerRecords is how many records are looked at for them.
+const maxFormerRecords = 1000
 
-// recall loads one former champion, if one is missing, and reports whether there may be more.
-func (s *Server) recall(ctx context.Context, m *served, chain *snapshot.Chain, f *former) (more bool, err error) {
+// loadFormer loads one former champion, if one is missing, and reports whether there may be more.
+func (s *Server) loadFormer(ctx context.Context, m *served, chain *snapshot.Chain, f *former) (more bool, err error) {
 	now := m.champion.Load()
 	if now == nil {
 		return false, nil
@@ -45,7 +45,7 @@ func (s *Server) recall(ctx context.Context, m *served, chain *snapshot.Chain, f
 		}
 		f.began, f.next = true, rec.Seq-1
 	}
-	for looked := 0; f.next > 0 && looked < maxRecalled; looked++ {
+	for looked := 0; f.next > 0 && looked < maxFormerRecords; looked++ {
 		if !m.lacks(now) {
 			break
 		}

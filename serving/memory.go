@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // past is what a model's columns remember, for requests. It begins with what the job remembered at its newest snapshot and follows
@@ -28,20 +28,20 @@ type past struct {
 	of       string // what it remembers
 	spec     *tidemill.Spec
 	job      string
-	plan     *remember.Plan
+	plan     *windowed.Plan
 	features *feature.Plan
 	log      *slog.Logger
 	store    *blob.Bucket
 	src      source.Stream
 
 	mu    sync.RWMutex // guards pages; those who look share it
-	pages []*remember.Pages
+	pages []*windowed.Pages
 
 	next    tidemill.Cut // of the goroutine that follows
 	through atomic.Int64 // when the newest row was appended that it knows, Unix milliseconds; 0: none
 	deaf    atomic.Bool  // the log cannot be read
 	ready   chan struct{}
-	lookers sync.Pool // of *remember.Looker
+	lookers sync.Pool // of *windowed.Looker
 
 	users int // guarded by served.mu
 	stop  context.CancelFunc
@@ -71,7 +71,7 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 			of: string(of), spec: spec, job: p.Version().Job, plan: plan, features: p.Features(), log: s.log.With("model", m.name), store: s.cfg.Store, src: s.cfg.Source,
 			ready: make(chan struct{}),
 		}
-		f.lookers.New = func() any { return new(remember.Looker) }
+		f.lookers.New = func() any { return new(windowed.Looker) }
 		var fctx context.Context
 		fctx, f.stop = context.WithCancel(ctx)
 		m.past = f
@@ -289,7 +289,7 @@ func (f *past) take(b tidemill.Batch) error {
 
 // look returns a request's rows with the columns that they lack. The caller releases both.
 func (f *past) look(rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
-	l := f.lookers.Get().(*remember.Looker)
+	l := f.lookers.Get().(*windowed.Looker)
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()

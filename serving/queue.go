@@ -23,17 +23,17 @@ type queue struct {
 	born  time.Time
 	slots int
 
-	mu      sync.Mutex
-	busy    int
-	waiting turns
-	under   float64 // seconds of work that are under way
-	costs   map[string]*costs
-	usual   float64 // seconds that a request takes, a moving average
-	calm    float64 // when nobody waited last
-	weeded  float64 // when it was last looked who waits in vain
-	pace    pace
-	coming  coming
-	clients map[any]int // requests that each has here
+	mu        sync.Mutex
+	busy      int
+	waiting   turns
+	under     float64 // seconds of work that are under way
+	costs     map[string]*costs
+	usual     float64 // seconds that a request takes, a moving average
+	lastEmpty float64 // when nobody waited last
+	lastShed  float64 // when shed last scanned the queue
+	pace      pace
+	coming    coming
+	clients   map[any]int // requests that each has here
 }
 
 // turn is a request that waits or is computed.
@@ -81,11 +81,11 @@ type waitsFor struct{}
 // every moment of the last standing seconds, four times as long. Who is refused at once can ask elsewhere, who waits in vain cannot; and a queue
 // that does not end answers no more for being long.
 const (
-	doubt        = 1.5
-	standing     = 0.2
-	doubtOfQueue = 4
+	waitMargin       = 1.5
+	standing         = 0.2
+	queuedWaitMargin = 4
 	// Where reading takes long, so does all that the server cannot see: what comes before the headers and after the answer.
-	doubtOfReading = 2
+	readMargin = 2
 )
 
 // inTime reports whether a request would be answered before its deadline, as far as one can tell. The caller holds mu.
@@ -100,9 +100,9 @@ func (q *queue) inTime(now, key, cost, deadline, before float64) bool {
 		}
 		wait += work / q.pace.is
 	}
-	more := doubt
-	if len(q.waiting) > 0 && now-q.calm > standing {
-		more = doubtOfQueue
+	more := waitMargin
+	if len(q.waiting) > 0 && now-q.lastEmpty > standing {
+		more = queuedWaitMargin
 	}
 	return now+more*wait+cost <= deadline
 }
@@ -126,7 +126,7 @@ func (q *queue) enter(ctx context.Context, client any, model string, rows int) (
 	}
 	q.clients[client]++
 	if idle {
-		q.calm = now
+		q.lastEmpty = now
 		q.begin(t, now)
 		q.mu.Unlock()
 		return t, nil
@@ -141,7 +141,7 @@ func (q *queue) enter(ctx context.Context, client any, model string, rows int) (
 func (t *turn) wait(ctx context.Context) error {
 	q := t.q
 	if len(q.waiting) == 0 {
-		q.calm = q.seconds()
+		q.lastEmpty = q.seconds()
 	}
 	t.ready = make(chan error, 1)
 	heap.Push(&q.waiting, t)
@@ -245,7 +245,7 @@ func (q *queue) gone(t *turn) {
 // call lets in those whose turn it is. The caller holds mu.
 func (q *queue) call() {
 	now := q.seconds()
-	q.weed(now)
+	q.shed(now)
 	for q.busy < q.slots && len(q.waiting) > 0 {
 		t := heap.Pop(&q.waiting).(*turn)
 		if q.busy > 0 && now+t.cost > t.deadline {
@@ -256,19 +256,19 @@ func (q *queue) call() {
 		t.ready <- nil
 	}
 	if len(q.waiting) == 0 {
-		q.calm = now
+		q.lastEmpty = now
 	}
 }
 
-// weedEvery is for how many seconds nobody looks who waits in vain.
-const weedEvery = 0.01
+// shedEvery is the least time, in seconds, between two scans for requests that will miss their deadline.
+const shedEvery = 0.01
 
-// weed refuses those who wait and will not be answered in time after all, since they can still ask elsewhere. The caller holds mu.
-func (q *queue) weed(now float64) {
-	if len(q.waiting) < 2 || now-q.weeded < weedEvery {
+// shed refuses waiting requests that will not be answered in time after all, since they can still ask elsewhere. The caller holds mu.
+func (q *queue) shed(now float64) {
+	if len(q.waiting) < 2 || now-q.lastShed < shedEvery {
 		return
 	}
-	q.weeded = now
+	q.lastShed = now
 	work := q.under / 2
 	for _, t := range slices.SortedFunc(slices.Values(q.waiting), func(a, b *turn) int { return cmp.Compare(a.key, b.key) }) {
 		if now+work/q.pace.is+t.cost > t.deadline {
@@ -294,7 +294,7 @@ func (q *queue) crowded(ctx context.Context, client any, decoding bool) bool {
 	if !math.IsInf(deadline, 1) {
 		before := 0.0
 		if !patient || decoding {
-			before = max(doubtOfReading*q.coming.lag(now), q.coming.count(now)*q.usual/q.pace.is)
+			before = max(readMargin*q.coming.lag(now), q.coming.count(now)*q.usual/q.pace.is)
 		}
 		if !q.inTime(now, now+q.usual*float64(q.clients[client]+1), q.usual, deadline, before) {
 			return true

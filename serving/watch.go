@@ -134,7 +134,7 @@ func (s *Server) follow(ctx context.Context, m *served) {
 			complain, backoff = "", 0
 			wait = max(wait, s.idle())
 			m.trouble.Store(nil)
-			if more, err := s.recall(ctx, m, chain, &earlier); err == nil && more {
+			if more, err := s.loadFormer(ctx, m, chain, &earlier); err == nil && more {
 				wait = 0
 			}
 			if time.Since(m.loaded) > memoryLasts {

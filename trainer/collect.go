@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -171,7 +171,7 @@ const mostRecords = 1000
 func (k *keeper) retire(ctx context.Context, keep int) error {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
 	most := max(keep, tidemill.KeepVersions)
-	if room.IsCrowded(b) {
+	if diskspace.IsCrowded(b) {
 		most = keep
 	}
 	gone, err := registry.Retirable(ctx, b, model, most, max(2, k.r.spec.Serve.Keep))

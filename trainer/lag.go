@@ -71,9 +71,9 @@ func (r *run) lag(ctx context.Context) {
 	}()
 	var marks []ending
 	var seen int64
-	var calm time.Duration
-	for ; ctx.Err() == nil; r.stirs.rest(ctx, seen, lagEvery, calm) {
-		seen, calm = r.stirs.count(), lagEvery
+	var idle time.Duration
+	for ; ctx.Err() == nil; r.activity.pause(ctx, seen, lagEvery, idle) {
+		seen, idle = r.activity.count(), lagEvery
 		r.t.mu.Lock()
 		a := r.asg
 		r.t.mu.Unlock()
@@ -105,7 +105,7 @@ func (r *run) lag(ctx context.Context) {
 		}
 		lags := lagOf(marks, st.Cut)
 		if !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
-			calm = restEvery // rows that come are heard of by a worker, unless there is none
+			idle = idleEvery // rows that come are heard of by a worker, unless there is none
 		}
 		tell(lags)
 	}
@@ -114,7 +114,7 @@ func (r *run) lag(ctx context.Context) {
 // topicInfo returns what a topic is like that the job reads.
 func (r *run) topicInfo(ctx context.Context, name string) (source.Info, error) {
 	if name == r.spec.Stream.Topic {
-		return r.glance(ctx)
+		return r.cachedInfo(ctx)
 	}
 	r.t.mu.Lock()
 	a := r.asg

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/census"
+	"github.com/tidemill/tidemill/internal/columnstats"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/source"
@@ -36,13 +36,13 @@ func (r *run) notice(ctx context.Context) {
 		}
 	}
 	none := func() {
-		tell(census.Column, 0)
-		tell(census.Time, 0)
+		tell(columnstats.Column, 0)
+		tell(columnstats.Time, 0)
 	}
 	none()       // the series are there from the start
 	defer none() // nobody looks any more
 	for wait := lookEvery; ; {
-		r.stirs.rest(ctx, r.stirs.count(), wait, restEvery)
+		r.activity.pause(ctx, r.activity.count(), wait, idleEvery)
 		if ctx.Err() != nil {
 			return
 		}
@@ -62,7 +62,7 @@ func (r *run) notice(ctx context.Context) {
 		if len(found) == 0 {
 			past.Add(now)
 		}
-		kinds, all := map[string]int{census.Column: 0, census.Time: 0}, map[string]bool{}
+		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0}, map[string]bool{}
 		for _, n := range found {
 			kinds[n.Kind]++
 			all[n.Column] = true
@@ -88,10 +88,10 @@ func (r *run) notice(ctx context.Context) {
 
 // newest reads the newest rows of the partitions that have more than at the look before, and for the
 // first look some of the oldest into past. What is no number in any of them is added to odd.
-func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *census.Census, odd *notNumbers) (*census.Census, tidemill.Cut, error) {
+func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.Census, odd *notNumbers) (*columnstats.Census, tidemill.Cut, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookWait)
 	defer cancel()
-	info, err := r.glance(ctx)
+	info, err := r.cachedInfo(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -140,7 +140,7 @@ func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *census.Census
 }
 
 // census returns an empty one of the columns that the job reads.
-func (r *run) census() *census.Census {
+func (r *run) census() *columnstats.Census {
 	var names []string
 	for _, c := range r.model.Plan.Columns() {
 		names = append(names, c.Name)
@@ -163,7 +163,7 @@ func (r *run) census() *census.Census {
 			}
 		}
 	}
-	c := census.New(names, r.spec.Time.Column)
+	c := columnstats.New(names, r.spec.Time.Column)
 	if r.spec.Time.Zone == "" && r.model.Plan.TimeIsLocal() {
 		c.Near = func(ahead time.Duration) string { return zone.Near(ahead, time.Now()) }
 	}
@@ -184,7 +184,7 @@ func (o *notNumbers) notices() (all []wire.Notice) {
 }
 
 // count adds rows [from, to) of a partition to c and odd.
-func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int64, c *census.Census, odd *notNumbers) error {
+func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int64, c *columnstats.Census, odd *notNumbers) error {
 	if from >= to {
 		return nil
 	}

@@ -8,16 +8,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// stirs counts what happens to a job. Whoever looks at the job now and then looks often while something does and seldom else: a
+// activity counts the events of a job, so that its pollers run often while it is busy and seldom otherwise: a
 // node may have very many jobs that wait for rows.
-type stirs struct {
+type activity struct {
 	mu   sync.Mutex
 	n    int64         // guarded by mu
 	next chan struct{} // guarded by mu: closed when n grows; nil: nobody waits for that
 }
 
-// stir notes that something has happened.
-func (s *stirs) stir() {
+// note records that something has happened.
+func (s *activity) note() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.n++
@@ -28,14 +28,14 @@ func (s *stirs) stir() {
 }
 
 // count returns how often something has happened so far.
-func (s *stirs) count() int64 {
+func (s *activity) count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n
 }
 
-// rest returns after busy if more has happened than seen says, else as soon as something does, or after calm, or when ctx ends.
-func (s *stirs) rest(ctx context.Context, seen int64, busy, calm time.Duration) {
+// pause returns after busy if more has happened than seen says, else as soon as something does, or after idle, or when ctx ends.
+func (s *activity) pause(ctx context.Context, seen int64, busy, idle time.Duration) {
 	timer := time.NewTimer(busy)
 	defer timer.Stop()
 	select {
@@ -43,7 +43,7 @@ func (s *stirs) rest(ctx context.Context, seen int64, busy, calm time.Duration) 
 		return
 	case <-timer.C:
 	}
-	if calm <= busy {
+	if idle <= busy {
 		return
 	}
 	s.mu.Lock()
@@ -56,7 +56,7 @@ func (s *stirs) rest(ctx context.Context, seen int64, busy, calm time.Duration) 
 	}
 	next := s.next
 	s.mu.Unlock()
-	timer.Reset(calm - busy)
+	timer.Reset(idle - busy)
 	select {
 	case <-ctx.Done():
 	case <-next:
@@ -64,34 +64,34 @@ func (s *stirs) rest(ctx context.Context, seen int64, busy, calm time.Duration) 
 	}
 }
 
-// restEvery is how often a job is looked at for which nothing happens.
-const restEvery = time.Minute
+// idleEvery is how often a job is looked at for which nothing happens.
+const idleEvery = time.Minute
 
-// glance is what the job's topic said last. Those who look at it now and then share what one of them has asked.
-type glance struct {
+// infoCache holds the last description of the job's topic, shared by the goroutines that poll it.
+type infoCache struct {
 	turn chan struct{} // holds one token: whose turn it is to ask
 	at   time.Time
 	seen int64 // what had happened to the job by then
 	info source.Info
 }
 
-func newGlance() *glance {
-	g := &glance{turn: make(chan struct{}, 1)}
+func newInfoCache() *infoCache {
+	g := &infoCache{turn: make(chan struct{}, 1)}
 	g.turn <- struct{}{}
 	return g
 }
 
-// glance returns what the job's topic is like, or was a moment ago.
-func (r *run) glance(ctx context.Context) (source.Info, error) {
-	g := r.looked
+// cachedInfo returns the description of the job's topic, from the cache if that is recent.
+func (r *run) cachedInfo(ctx context.Context) (source.Info, error) {
+	g := r.infoCache
 	select {
 	case <-g.turn:
 		defer func() { g.turn <- struct{}{} }()
 	case <-ctx.Done():
 		return source.Info{}, ctx.Err()
 	}
-	seen := r.stirs.count()
-	if age := time.Since(g.at); !g.at.IsZero() && (age < lagEvery/5 || seen == g.seen && age < restEvery*9/10) {
+	seen := r.activity.count()
+	if age := time.Since(g.at); !g.at.IsZero() && (age < lagEvery/5 || seen == g.seen && age < idleEvery*9/10) {
 		return g.info, nil
 	}
 	topic, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.spec.Stream)

@@ -19,16 +19,16 @@ import (
 // Whoever rests wakes when something happens, and looks again at last also when nothing does.
 func TestStirs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s stirs
-		rested := func(seen int64, stirred time.Duration) time.Duration {
+		var s activity
+		rested := func(seen int64, active time.Duration) time.Duration {
 			began := time.Now()
-			if stirred > 0 {
+			if active > 0 {
 				go func() {
-					retry.Sleep(t.Context(), stirred)
-					s.stir()
+					retry.Sleep(t.Context(), active)
+					s.note()
 				}()
 			}
-			s.rest(t.Context(), seen, time.Second, time.Minute)
+			s.pause(t.Context(), seen, time.Second, time.Minute)
 			return time.Since(began)
 		}
 		if got := rested(0, 0); got != time.Minute {

@@ -25,20 +25,20 @@ import (
 type run struct {
 	// Set before main begins, or by it before anybody else reads them.
 
-	t      *Trainer
-	log    *slog.Logger
-	job    string
-	spec   tidemill.Spec
-	line   string        // lineage
-	schema *arrow.Schema // of the topic when the job was submitted
-	model  *model.Model
-	chain  *snapshot.Chain
-	left   leftover // of a job that is over
-	dead   *deadLetters
-	offer  *offerer
-	keep   *keeper
-	stirs  stirs
-	looked *glance
+	t         *Trainer
+	log       *slog.Logger
+	job       string
+	spec      tidemill.Spec
+	line      string        // lineage
+	schema    *arrow.Schema // of the topic when the job was submitted
+	model     *model.Model
+	chain     *snapshot.Chain
+	left      leftover // of a job that is over
+	dead      *deadLetters
+	offer     *offerer
+	keep      *keeper
+	activity  activity
+	infoCache *infoCache
 
 	// How others reach main.
 
@@ -92,7 +92,7 @@ func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
 	}
 	r.wrote.Store(rev)
-	r.dead, r.looked = newDeadLetters(r), newGlance()
+	r.dead, r.infoCache = newDeadLetters(r), newInfoCache()
 	return r
 }
 

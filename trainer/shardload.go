@@ -29,7 +29,7 @@ type measured struct {
 // tells the core.
 func (r *run) measure(ctx context.Context) {
 	for ctx.Err() == nil {
-		seen, calm := r.stirs.count(), loadEvery
+		seen, idle := r.activity.count(), loadEvery
 		r.t.mu.Lock()
 		a, last := r.asg, r.load
 		r.t.mu.Unlock()
@@ -37,7 +37,7 @@ func (r *run) measure(ctx context.Context) {
 			now := r.look(ctx, &a)
 			known := now.rates(last)
 			if now.still() {
-				calm = restEvery
+				idle = idleEvery
 			}
 			r.t.mu.Lock()
 			r.load = now
@@ -50,7 +50,7 @@ func (r *run) measure(ctx context.Context) {
 				r.post(ctx.Done(), core.Event{Kind: core.Loaded, Routes: now.routes, Loads: loads})
 			}
 		}
-		r.stirs.rest(ctx, seen, loadEvery, calm)
+		r.activity.pause(ctx, seen, loadEvery, idle)
 	}
 }
 

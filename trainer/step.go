@@ -33,7 +33,7 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	switch ev.Kind {
 	case core.Loaded, core.Due, core.Members, core.DeltaDue, core.DeltaFrozen, core.DeltaTaken, core.DeltaMissed: // they come whether or not something happens
 	default:
-		r.stirs.stir()
+		r.activity.note()
 	}
 	owners := r.core.Assignment().Shards
 	effects := r.core.Step(ev)

@@ -72,11 +72,11 @@ func (o *offerer) retain(ctx context.Context) {
 // retainIn returns how long it is until the streams are looked after again.
 func (o *offerer) retainIn() time.Duration {
 	if o.all == nil { // there is no snapshot yet
-		return restEvery
+		return idleEvery
 	}
 	every := max(time.Second, time.Duration(len(o.all))*partitionShare)
 	if o.still {
-		every = restEvery
+		every = idleEvery
 	}
 	return every - time.Since(o.retained)
 }
@@ -140,7 +140,7 @@ func (r *run) watchTopic(ctx context.Context) {
 	}
 	wait := time.Second
 	for {
-		r.stirs.rest(ctx, r.stirs.count(), wait, restEvery)
+		r.activity.pause(ctx, r.activity.count(), wait, idleEvery)
 		if ctx.Err() != nil {
 			return
 		}
@@ -162,7 +162,7 @@ func (r *run) watchTopic(ctx context.Context) {
 
 // joining returns the partitions of the topic that the job does not read yet.
 func (r *run) joining(ctx context.Context) ([]tidemill.Origin, error) {
-	info, err := r.glance(ctx)
+	info, err := r.cachedInfo(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // block is rows as they were read, and where that takes no more than the rows, what the features
@@ -32,7 +32,7 @@ type block struct {
 // early makes the inputs that rows have before their batch is computed.
 type early struct {
 	plan   *feature.Plan  // nil: none
-	memory *remember.Plan // nil: no column remembers
+	memory *windowed.Plan // nil: no column remembers
 	late   []int          // numbers that come later; see feature.Plan.LateNumbers
 }
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -16,7 +16,7 @@ import (
 
 // paged is what prepared has for that.
 type paged struct {
-	asked  remember.Asked
+	asked  windowed.Asked
 	asks   []ask // by ps: pages that are read
 	gives  []ask // by ps: those that are written
 	ids    [][]uint64

@@ -14,12 +14,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Clients that people have, as they come: what they get must be what internal/infer gets.
+// Clients that people have, as they come: what they get must be what internal/oipclient gets.
 // With TIDEMILL_REQUIRE_CLIENTS=1 a client that cannot be had fails the test.
 
 // clientRows is how many rows each client asks about.
@@ -31,7 +31,7 @@ type clientCase struct {
 	Text   string        `json:"text"`   // a text input, or ""
 	Number string        `json:"number"` // a numeric input
 	Inputs []clientInput `json:"inputs"`
-	want   infer.Answer
+	want   oipclient.Answer
 }
 
 type clientInput struct {
@@ -157,10 +157,10 @@ gate: {mode: "off"}
 	return n.newCase("kinds", c.Rows)
 }
 
-// newCase asks a model about rows, as internal/infer does.
+// newCase asks a model about rows, as internal/oipclient does.
 func (n *liveNode) newCase(model string, rows arrow.RecordBatch) *clientCase {
 	n.t.Helper()
-	client := infer.New(n.dial())
+	client := oipclient.New(n.dial())
 	inputs, err := client.Inputs(n.ctx, model, "")
 	if err != nil {
 		n.t.Fatal(err)
@@ -216,7 +216,7 @@ func columnValues(t *testing.T, col arrow.Array) any {
 	return nil
 }
 
-// check compares what a client got with what internal/infer got, bit for bit.
+// check compares what a client got with what internal/oipclient got, bit for bit.
 func (c *clientCase) check(t *testing.T, who, answeredBy, version string, shape []int64, values []float64) {
 	t.Helper()
 	if answeredBy != c.Name || version != fmt.Sprint(c.want.Version) {

@@ -13,7 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -40,16 +40,16 @@ type explained struct {
 const explainedRows = 16
 
 // shower returns what asks about a chunk of rows, and shows the columns that the model makes of each and what each column adds to its prediction.
-func (a *app) shower(makes []infer.Input) func(context.Context, *question, []string, file.Chunk) error {
+func (a *app) shower(makes []oipclient.Input) func(context.Context, *question, []string, file.Chunk) error {
 	var made []string
 	for _, c := range makes {
 		made = append(made, c.Name)
 	}
-	contributing := !slices.Contains(made, infer.Contributing) // else that is a column of the model's own
-	ask := func(ctx context.Context, q *question, columns []string, part arrow.RecordBatch) (*infer.Explained, error) {
+	contributing := !slices.Contains(made, oipclient.Contributing) // else that is a column of the model's own
+	ask := func(ctx context.Context, q *question, columns []string, part arrow.RecordBatch) (*oipclient.Explained, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		return whileNotReady(ctx, readyTimeout, func() (*infer.Explained, error) {
+		return whileNotReady(ctx, readyTimeout, func() (*oipclient.Explained, error) {
 			return q.client.Explain(ctx, q.model, q.version, columns, part, made, contributing)
 		})
 	}
@@ -78,7 +78,7 @@ func (a *app) shower(makes []infer.Input) func(context.Context, *question, []str
 	}
 }
 
-func (a *app) showAll(e *infer.Explained, c file.Chunk) error {
+func (a *app) showAll(e *oipclient.Explained, c file.Chunk) error {
 	defer e.Made.Release()
 	if err := whole(e.Answer, c); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (a *app) showAll(e *infer.Explained, c file.Chunk) error {
 }
 
 // show prints row i of an answer.
-func (a *app) show(e *infer.Explained, c file.Chunk, i int) error {
+func (a *app) show(e *oipclient.Explained, c file.Chunk, i int) error {
 	row := c.First + int64(i)
 	if a.json {
 		out := explained{Row: row, Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: value(e.Answer, i)}
@@ -130,7 +130,7 @@ type contribution struct {
 }
 
 // contributionsOf returns those to the prediction of row i, the largest first, and the base value.
-func contributionsOf(e *infer.Explained, i int) (all []contribution, base any) {
+func contributionsOf(e *oipclient.Explained, i int) (all []contribution, base any) {
 	if e.Contributions == nil {
 		return nil, nil
 	}
@@ -173,7 +173,7 @@ func scoreName(prediction []float32, sum float64) string {
 const contributionsShown = 20
 
 // contributions writes for people what each column adds to the prediction of row i.
-func (a *app) contributions(e *infer.Explained, c file.Chunk, i int) {
+func (a *app) contributions(e *oipclient.Explained, c file.Chunk, i int) {
 	all, base := contributionsOf(e, i)
 	if all == nil {
 		return

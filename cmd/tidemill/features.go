@@ -18,10 +18,10 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // mostPages is how much features remembers of one key's windows where train.max_rows does not say: up to about a gigabyte.
@@ -113,7 +113,7 @@ type featured struct {
 	// NotNumbers counts by column the values that are missing because what was computed is no number, or could not be read.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	Future     int64            `json:"future,omitempty"`
-	// See remember.Pages.
+	// See windowed.Pages.
 	Forgotten int64 `json:"forgotten,omitempty"`
 	Late      int64 `json:"late,omitempty"`
 	Beyond    int64 `json:"beyond,omitempty"`
@@ -128,7 +128,7 @@ func (a *app) features(ctx context.Context, doc *spec.Document, l *rowLog, forma
 	if err != nil {
 		return err
 	}
-	plan, err := remember.Compile(doc.Spec, l.schema, doc.Place)
+	plan, err := windowed.Compile(doc.Spec, l.schema, doc.Place)
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (a *app) features(ctx context.Context, doc *spec.Document, l *rowLog, forma
 
 // tabler writes a table's rows and notes what was odd.
 type tabler struct {
-	plan    *remember.Plan
+	plan    *windowed.Plan
 	made    *expr.Columns
 	maker   *expr.Maker
 	w       file.Writer
@@ -215,7 +215,7 @@ type tabler struct {
 }
 
 // add writes rows of a partition, the first of which has that offset.
-func (t *tabler) add(p int, first int64, pages *remember.Pages, rows arrow.RecordBatch) error {
+func (t *tabler) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
 	excluded, err := t.maker.Excluded(rows)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
@@ -112,7 +112,7 @@ func (p *peer) answers(ctx context.Context, model, label string) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
-		_, err := infer.New(conn).Inputs(ctx, model, label)
+		_, err := oipclient.New(conn).Inputs(ctx, model, label)
 		if !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrNotReady) || !wait.Wait(ctx) {
 			return
 		}

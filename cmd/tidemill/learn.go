@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/learn"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/tableload"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -90,7 +90,7 @@ type learner struct {
 	a    *app
 	peer peer
 	url  string
-	cfg  learn.Config
+	cfg  tableload.Config
 	job  wanted
 	exit bool
 	bare bool // no job file is written
@@ -100,7 +100,7 @@ type learner struct {
 	known int64 // rows of other tables that the model had learned before
 	log   string
 
-	table *learn.Table
+	table *tableload.Table
 	notes []string
 }
 
@@ -108,7 +108,7 @@ type learner struct {
 func (l *learner) run(ctx context.Context) error {
 	b := newBar(l.a.err)
 	l.cfg.Progress = func(n int64) { b.show(-1, fmt.Sprintf("reading: %s rows", count(n))) }
-	table, err := learn.Open(ctx, l.cfg)
+	table, err := tableload.Open(ctx, l.cfg)
 	b.done()
 	if err != nil {
 		return err

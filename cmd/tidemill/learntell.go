@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -133,7 +133,7 @@ func (l *learner) figures(w io.Writer, r learned, st jobs.Status, task string) {
 			{"  each row, before it was learned", short(2 * r.Loss), fmt.Sprintf("%.1f %%", 100*st.Progress.NE)},
 			{"  always the mean label", short(2 * r.ConstantLoss), "100 %"},
 		})
-		fmt.Fprintf(w, "\n%s\n%s", l.beside(r), l.doubt(st.Choice))
+		fmt.Fprintf(w, "\n%s\n%s", l.beside(r), l.leakWarning(st.Choice))
 		return
 	}
 	rows := [][]string{
@@ -142,11 +142,11 @@ func (l *learner) figures(w io.Writer, r learned, st jobs.Status, task string) {
 		{"  repeating the last label", "", percent(st.Progress.NoChangeAccuracy)},
 	}
 	table(w, "  WHAT LOG-LOSS RIGHT", rows)
-	fmt.Fprintf(w, "\n%s\n%s", l.beside(r), l.doubt(st.Choice))
+	fmt.Fprintf(w, "\n%s\n%s", l.beside(r), l.leakWarning(st.Choice))
 }
 
-// doubt names columns that may have made a model look too good, and how to learn without them; "" where there are none.
-func (l *learner) doubt(c *tidemill.Choice) string {
+// leakWarning names columns that may have made a model look too good, and how to learn without them; "" where there are none.
+func (l *learner) leakWarning(c *tidemill.Choice) string {
 	if c == nil {
 		return ""
 	}
@@ -249,7 +249,7 @@ func (l *learner) questions(ctx context.Context, model string) (predict, curl st
 		return "", "", err
 	}
 	defer conn.Close()
-	inputs, err := whileNotReady(ctx, readyTimeout, func() ([]infer.Input, error) { return infer.New(conn).Inputs(ctx, model, "") })
+	inputs, err := whileNotReady(ctx, readyTimeout, func() ([]oipclient.Input, error) { return oipclient.New(conn).Inputs(ctx, model, "") })
 	if err != nil {
 		return "", "", err
 	}

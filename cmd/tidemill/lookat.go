@@ -79,7 +79,7 @@ func (a *app) look(ctx context.Context, name string, opts file.Options) (*looked
 	}
 	defer rs.Close()
 	l.Decision = file.Describe(rs)
-	l.Sure = len(l.Doubts) == 0
+	l.Sure = len(l.Warnings) == 0
 	b := newBar(a.err)
 	defer b.done()
 	for {
@@ -129,7 +129,7 @@ func (l *looked) show(w io.Writer) {
 		lines = append(lines, []string{c.Name, c.Type, clip(strings.Join(c.Samples, " · "), 48), c.Note})
 	}
 	table(w, "COLUMN TYPE VALUES NOTE", lines)
-	for _, d := range l.Doubts {
+	for _, d := range l.Warnings {
 		fmt.Fprintln(w, "not sure:", cell(d))
 	}
 	fmt.Fprintf(w, "%s rows would be produced, %s refused\n", count(l.Rows), count(l.Bad))

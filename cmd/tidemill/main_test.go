@@ -25,7 +25,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/demo"
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -290,7 +290,7 @@ func TestPredictSaysThatItWaits(t *testing.T) {
 	ctx, giveUp := context.WithCancel(t.Context())
 	var errs strings.Builder
 	a := &app{out: io.Discard, err: &errs}
-	err := a.predict(ctx, question{client: infer.New(unready{giveUp: giveUp}), model: "stars"}, "--row", strings.NewReader(""))
+	err := a.predict(ctx, question{client: oipclient.New(unready{giveUp: giveUp}), model: "stars"}, "--row", strings.NewReader(""))
 	if err == nil || errs.String() != "model stars has no published version yet: not ready; waiting for at most 20s\n" {
 		t.Errorf("predict says %q, %v", errs.String(), err)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 )
 
 // Metrics of a node are well-formed, and their series do not grow with versions or with what
@@ -29,7 +29,7 @@ func TestMetricsStayBounded(t *testing.T) {
 	job.Spec.Train.Snapshot = tidemill.Interval{Rows: rows}
 	job.Spec.Train.End = tidemill.Cut{versions * rows}
 	name := job.Spec.Model
-	client := infer.New(n.dial())
+	client := oipclient.New(n.dial())
 	question := firstRows(t, name, 1)
 	var columns []string
 	for _, f := range question.Schema().Fields() {

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 // terminal returns the file behind w and its width when it is a terminal, else nil.
@@ -111,7 +111,7 @@ func number(x float64) string {
 }
 
 // size writes a number of bytes.
-func size(n int64) string { return room.Size(n) }
+func size(n int64) string { return diskspace.Size(n) }
 
 // heading makes columns of a table's words; spaces before the first one indent it.
 func heading(s string) string {

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
@@ -114,7 +114,7 @@ func (a *app) about(ctx context.Context, p *peer, r *rowFlags, of string, shows 
 	}
 	defer conn.Close()
 	r.read.Format, r.read.Parquet = file.Format(r.format), parquet.Open
-	q := question{client: infer.New(conn), model: model, version: version, addr: addr, opts: r.read, shows: shows, asks: r.asks}
+	q := question{client: oipclient.New(conn), model: model, version: version, addr: addr, opts: r.read, shows: shows, asks: r.asks}
 	var in io.Reader = a.in
 	name := "standard input"
 	switch {
@@ -232,7 +232,7 @@ func isObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row)
 
 // question is what is asked, and whom.
 type question struct {
-	client  *infer.Client
+	client  *oipclient.Client
 	model   string
 	version string
 	addr    string
@@ -255,7 +255,7 @@ var arrowTypes = map[string]arrow.DataType{
 // predict reads all rows from in and prints their predictions.
 func (a *app) predict(ctx context.Context, q question, name string, in io.Reader) error {
 	told := false
-	takes, err := whileNotReady(ctx, readyTimeout, func() (infer.Description, error) {
+	takes, err := whileNotReady(ctx, readyTimeout, func() (oipclient.Description, error) {
 		takes, err := q.client.Describe(ctx, q.model, q.version)
 		if !errors.Is(err, tidemill.ErrNotReady) && (q.version != "" || !errors.Is(err, tidemill.ErrNotFound)) {
 			return takes, err
@@ -307,7 +307,7 @@ func (a *app) predict(ctx context.Context, q question, name string, in io.Reader
 			columns = append(columns, i.Name)
 		}
 	}
-	for _, d := range file.Describe(rows).Doubts {
+	for _, d := range file.Describe(rows).Warnings {
 		a.say("%s: %s", name, d)
 	}
 	ask := a.ask
@@ -350,10 +350,10 @@ func (a *app) predict(ctx context.Context, q question, name string, in io.Reader
 }
 
 // answers returns the predictions of one chunk of rows.
-func (a *app) answers(ctx context.Context, q *question, columns []string, c file.Chunk) (infer.Answer, error) {
+func (a *app) answers(ctx context.Context, q *question, columns []string, c file.Chunk) (oipclient.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	ans, err := whileNotReady(ctx, readyTimeout, func() (infer.Answer, error) {
+	ans, err := whileNotReady(ctx, readyTimeout, func() (oipclient.Answer, error) {
 		ans, err := q.client.Predict(ctx, q.model, q.version, columns, c.Rows)
 		if q.once && q.version != "" && q.version != "champion" && errors.Is(rpc.FromStatus(err), tidemill.ErrNotFound) {
 			a.say("version %s has been replaced and is no longer loaded; row %d and those after it are answered by its successor", q.version, c.First)
@@ -390,7 +390,7 @@ func (a *app) ask(ctx context.Context, q *question, columns []string, c file.Chu
 }
 
 // whole returns an error unless each row of a chunk has its prediction.
-func whole(ans infer.Answer, c file.Chunk) error {
+func whole(ans oipclient.Answer, c file.Chunk) error {
 	if n := int(c.Rows.NumRows()); ans.Outputs < 1 || len(ans.Predictions) != n*ans.Outputs {
 		return fmt.Errorf("%d predictions for %d rows: %w", len(ans.Predictions), n, tidemill.ErrCorrupt)
 	}
@@ -398,7 +398,7 @@ func whole(ans infer.Answer, c file.Chunk) error {
 }
 
 // value is the prediction of row i for JSON.
-func value(ans infer.Answer, i int) any {
+func value(ans oipclient.Answer, i int) any {
 	if ans.Outputs == 1 {
 		return ans.Predictions[i]
 	}
@@ -406,7 +406,7 @@ func value(ans infer.Answer, i int) any {
 }
 
 // words is the prediction of row i for people.
-func words(ans infer.Answer, i int) string {
+func words(ans oipclient.Answer, i int) string {
 	var words []string
 	for _, x := range ans.Predictions[i*ans.Outputs : (i+1)*ans.Outputs] {
 		words = append(words, fmt.Sprintf("%.4g", x))

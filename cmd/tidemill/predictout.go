@@ -15,7 +15,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
@@ -54,7 +54,7 @@ func newScored(name string) (*scored, error) {
 }
 
 // add writes rows and their predictions: a column prediction, or prediction_0, prediction_1, … of several classes, and version.
-func (s *scored) add(c file.Chunk, ans infer.Answer) error {
+func (s *scored) add(c file.Chunk, ans oipclient.Answer) error {
 	if s.w == nil {
 		if err := s.begin(c.Rows.Schema(), ans.Outputs); err != nil {
 			return err

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/infer"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
@@ -29,13 +29,13 @@ func TestScoredTable(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name string
-		ans  infer.Answer
+		ans  oipclient.Answer
 		want string
 	}{
-		{"one.csv", infer.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, "id,prediction,prediction_,version\na,1,0.25,7\nb,2,0.5,7\n"},
-		{"two.csv", infer.Answer{Version: 7, Outputs: 2, Predictions: []float32{.25, .75, .5, .5}}, "id,prediction,prediction_0,prediction_1,version\na,1,0.25,0.75,7\nb,2,0.5,0.5,7\n"},
-		{"one.parquet", infer.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
-		{"one.arrow", infer.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
+		{"one.csv", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, "id,prediction,prediction_,version\na,1,0.25,7\nb,2,0.5,7\n"},
+		{"two.csv", oipclient.Answer{Version: 7, Outputs: 2, Predictions: []float32{.25, .75, .5, .5}}, "id,prediction,prediction_0,prediction_1,version\na,1,0.25,0.75,7\nb,2,0.5,0.5,7\n"},
+		{"one.parquet", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
+		{"one.arrow", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
 	} {
 		name := filepath.Join(dir, c.name)
 		s, err := newScored(name)

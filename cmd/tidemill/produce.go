@@ -165,7 +165,7 @@ func (a *app) produce(ctx context.Context, stream source.Stream, cfg produce.Con
 		}
 		b.show(part, fmt.Sprintf("%s rows, %s/s", count(p.Rows+p.Skipped), count(int64(float64(p.Rows)/time.Since(began).Seconds()))))
 	}
-	cfg.Doubt = func(file, what string) { a.say("%s: %s", file, what) }
+	cfg.Warn = func(file, what string) { a.say("%s: %s", file, what) }
 	cfg.Waiting = func() {
 		if cfg.Timeout > 0 {
 			a.say("the stream does not answer; waiting for %v at most", cfg.Timeout)

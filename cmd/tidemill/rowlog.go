@@ -11,11 +11,11 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // rowLog is a topic or a file as it is at one moment: partitions of rows, each in its order.
@@ -88,7 +88,7 @@ func columnsOf(s *tidemill.Spec) []string {
 	var read []string // by expressions: columns of the file, also where one that is made has the name
 	for i := range s.Columns {
 		m := &s.Columns[i]
-		names = append(names, remember.Reads(m, s.Stream.Topic, nil)...)
+		names = append(names, windowed.Reads(m, s.Stream.Topic, nil)...)
 		made[m.Name] = true
 		read = append(read, expr.Names(m.Expr)...)
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
@@ -203,7 +203,7 @@ type load struct {
 	columns   []string
 	questions []arrow.RecordBatch
 	bodies    [][]byte // of questions in JSON
-	grpc      []*infer.Client
+	grpc      []*oipclient.Client
 	http      *http.Client
 	url       string
 }
@@ -213,7 +213,7 @@ func newLoad(n *liveNode, name string) *load {
 	n.t.Helper()
 	l := &load{n: n, model: name, url: "http://" + n.Info().HTTP + "/v2/models/" + name + "/infer"}
 	for range swapConns {
-		l.grpc = append(l.grpc, infer.New(n.dial()))
+		l.grpc = append(l.grpc, oipclient.New(n.dial()))
 	}
 	transport := &http.Transport{MaxIdleConnsPerHost: swapConns}
 	n.t.Cleanup(transport.CloseIdleConnections)
@@ -266,7 +266,7 @@ func (l *load) run(count int) []reply {
 			if r.http {
 				r.version, r.predictions, r.err = l.post(ctx, l.bodies[r.question])
 			} else {
-				var a infer.Answer
+				var a oipclient.Answer
 				a, r.err = l.grpc[i%len(l.grpc)].Predict(ctx, l.model, "", l.columns, l.questions[r.question])
 				r.version, r.predictions = a.Version, a.Predictions
 			}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 func newTopics(a *app) *cobra.Command {
@@ -34,12 +34,12 @@ go as well after: tidemill topic NAME --keep room`,
 			}
 			defer hangUp()
 			parts, err := stream.(interface {
-				Use(ctx context.Context, least int64) ([]room.Part, error)
+				Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 			}).Use(cmd.Context(), 0)
 			if err != nil {
 				return err
 			}
-			all := room.Topics(parts)
+			all := diskspace.Topics(parts)
 			if a.json {
 				for _, t := range all {
 					if err := a.line(t); err != nil {
@@ -58,7 +58,7 @@ go as well after: tidemill topic NAME --keep room`,
 	return cmd
 }
 
-func listTopics(w io.Writer, all []room.Topic, now time.Time) {
+func listTopics(w io.Writer, all []diskspace.Topic, now time.Time) {
 	if len(all) == 0 {
 		fmt.Fprintln(w, "no topics yet; make one with: tidemill produce NAME FILE")
 		return

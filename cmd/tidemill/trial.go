@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/trial"
+	"github.com/tidemill/tidemill/internal/scorer"
 )
 
 const trialVerb = "graph-trial"
@@ -16,7 +16,7 @@ const trialVerb = "graph-trial"
 func newTrial(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: trialVerb, Short: "Try a graph (started by a trainer)", Hidden: true, Args: args(0, 0),
-		RunE: func(*cobra.Command, []string) error { return trial.Child(a.in, raw(a.out)) },
+		RunE: func(*cobra.Command, []string) error { return scorer.AnswerTrial(a.in, raw(a.out)) },
 	}
 }
 
@@ -26,5 +26,5 @@ func tryGraph(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
 	if err != nil {
 		return err
 	}
-	return trial.Run(ctx, program, []string{trialVerb}, s, schema, graph)
+	return scorer.TryGraph(ctx, program, []string{trialVerb}, s, schema, graph)
 }

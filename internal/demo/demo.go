@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/spec"
@@ -109,7 +109,7 @@ type Result struct {
 // ServedRow is serving's answer to one row.
 type ServedRow struct {
 	Version    int64
-	Cut        string // see infer.Answer
+	Cut        string // see oipclient.Answer
 	Prediction float32
 }
 
@@ -214,7 +214,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			r.watch(watch, n, start)
 		}()
 		defer func() { stopWatch(); <-watched }()
-		each := replayed{n: n, topic: topic, client: infer.New(conn), columns: asked(m, in.Schema), labels: in.Labels, start: start}
+		each := replayed{n: n, topic: topic, client: oipclient.New(conn), columns: asked(m, in.Schema), labels: in.Labels, start: start}
 		each.newest = newNewest(n.Bucket(), r.model, m.Memory)
 		fctx, unfollow := context.WithCancel(gctx)
 		followed := make(chan error, 1)
@@ -279,7 +279,7 @@ func (r *run) onLive(_ string, version int64, cut tidemill.Cut, at time.Time) {
 type replayed struct {
 	n       *node.Node
 	topic   source.Topic
-	client  *infer.Client
+	client  *oipclient.Client
 	columns []string // of a request
 	labels  func(arrow.RecordBatch) ([]float64, error)
 	newest  *newest

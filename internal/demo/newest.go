@@ -12,17 +12,17 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // newest answers rows as serving would if every version were published: by the newest one that the store has.
 type newest struct {
 	store  *blob.Bucket
 	model  string
-	memory *remember.Plan // makes the columns that the model remembers; nil: it has none
-	pages  *remember.Pages
+	memory *windowed.Plan // makes the columns that the model remembers; nil: it has none
+	pages  *windowed.Pages
 
 	mu     sync.Mutex // guards the others
 	loaded *predict.Model
@@ -31,7 +31,7 @@ type newest struct {
 
 const lookEvery = 50 * time.Millisecond
 
-func newNewest(store *blob.Bucket, name string, memory *remember.Plan) *newest {
+func newNewest(store *blob.Bucket, name string, memory *windowed.Plan) *newest {
 	n := &newest{store: store, model: name, memory: memory}
 	if memory != nil {
 		n.pages = memory.Pages(1 << 24)

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
@@ -56,7 +56,7 @@ func TestDiskSmallerThanTheStream(t *testing.T) {
 			return err == nil
 		})
 		rows += 150_000
-		if free, _, _ := room.Disk(disk); free < 1<<20 {
+		if free, _, _ := diskspace.Disk(disk); free < 1<<20 {
 			t.Fatalf("day %d: %d bytes are free", day, free)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/jobs"
@@ -40,7 +40,7 @@ func TestAPartOfTheDisk(t *testing.T) {
 		if err != nil && !errors.Is(err, tidemill.ErrFull) {
 			t.Fatalf("day %d: %v", day, err)
 		}
-		if used := room.Used(dir); used > most+beyond {
+		if used := diskspace.Used(dir); used > most+beyond {
 			t.Errorf("day %d: %d bytes are in use", day, used)
 		}
 		return err

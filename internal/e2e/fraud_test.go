@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -130,12 +130,12 @@ func TestFraud(t *testing.T) {
 func sameRows(t *testing.T, s *system, sp *tidemill.Spec) {
 	t.Helper()
 	read := func(topic, label string) (all, labels []string) {
-		var plan *remember.Plan
-		var pages *remember.Pages
+		var plan *windowed.Plan
+		var pages *windowed.Pages
 		s.read(topic, func(rows arrow.RecordBatch) {
 			var err error
 			if plan == nil {
-				if plan, err = remember.Compile(sp, rows.Schema(), nil); err != nil {
+				if plan, err = windowed.Compile(sp, rows.Schema(), nil); err != nil {
 					t.Fatal(err)
 				}
 				pages = plan.Pages(1 << 20)

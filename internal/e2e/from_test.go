@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/carry"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -155,7 +155,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(st.Carried) == 0 || st.Carried[0].Action != carry.Dropped {
+	if len(st.Carried) == 0 || st.Carried[0].Action != warmstart.Dropped {
 		t.Errorf("what is dropped does not come first: %v", st.Carried)
 	}
 	end := s.finish("changed")

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -142,7 +142,7 @@ func (s *system) answers(conn *grpc.ClientConn, model string, version int64, som
 	for _, col := range m.Columns() {
 		columns = append(columns, col.Name)
 	}
-	got, err := infer.New(conn).Predict(s.ctx, model, "", columns, some)
+	got, err := oipclient.New(conn).Predict(s.ctx, model, "", columns, some)
 	if err != nil {
 		s.t.Fatal(err)
 	}

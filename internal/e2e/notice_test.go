@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/census"
+	"github.com/tidemill/tidemill/internal/columnstats"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -56,7 +56,7 @@ func TestRenamedColumnIsNoticed(t *testing.T) {
 	add("amounts", 2000, 2900)
 	// columns are the notices about those: the job may also say that there is nothing to learn here.
 	columns := func() []wire.Notice {
-		return slices.DeleteFunc(s.status("m").Notices, func(n wire.Notice) bool { return n.Kind != census.Column })
+		return slices.DeleteFunc(s.status("m").Notices, func(n wire.Notice) bool { return n.Kind != columnstats.Column })
 	}
 	s.until("the job says what is missing", func() bool {
 		last := columns()

@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -49,7 +49,7 @@ func TestScoredTopic(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 
-	plan, err := remember.Compile(doc.Spec, payments, nil)
+	plan, err := windowed.Compile(doc.Spec, payments, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ FROM pay WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' H
 	defer conn.Close()
 	now := rows.Column(3).(*array.Timestamp).Value(n - 1)
 	ask := func() float32 {
-		answer, err := infer.New(conn).Predict(s.ctx, "late", "", []string{"card", "cents", "ts"}, request("new", rows, now))
+		answer, err := oipclient.New(conn).Predict(s.ctx, "late", "", []string{"card", "cents", "ts"}, request("new", rows, now))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // A job that goes on from another one's snapshot with windows that this one lacked, had shorter, by another name or over other rows knows
@@ -86,7 +86,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	})
 }
 
-func columnsOf(t *testing.T, features *feature.Plan, plan *remember.Plan, pages *remember.Pages, rows arrow.RecordBatch) arrow.RecordBatch {
+func columnsOf(t *testing.T, features *feature.Plan, plan *windowed.Plan, pages *windowed.Pages, rows arrow.RecordBatch) arrow.RecordBatch {
 	t.Helper()
 	rows.Retain()
 	b, err := plan.Follow(features, pages, tidemill.Batch{Rows: rows})

@@ -18,15 +18,15 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/rebuild"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -135,11 +135,11 @@ func TestRememberedAlike(t *testing.T) {
 	doc := func(name string, change func(*tidemill.Spec)) *spec.Document {
 		return parse(t, fmt.Appendf(nil, fraudJob, name, name), change)
 	}
-	plan, err := remember.Compile(doc("fraud", nil).Spec, payments, nil)
+	plan, err := windowed.Compile(doc("fraud", nil).Spec, payments, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var pages []*remember.Pages
+	var pages []*windowed.Pages
 	for p := range 2 {
 		logs = append(logs, paid(r, p, n))
 		pages = append(pages, plan.Pages(1<<20))
@@ -225,7 +225,7 @@ func TestRememberedAlike(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		c := infer.New(conn)
+		c := oipclient.New(conn)
 		names, err := c.Columns(s.ctx, "fraud")
 		if err != nil || !slices.Contains(names, "card") || slices.Contains(names, "card_1h") {
 			t.Fatalf("requests have %v, %v", names, err)
@@ -327,9 +327,9 @@ func TestSamePages(t *testing.T) {
 	}
 }
 
-func compiledPlan(t *testing.T) *remember.Plan {
+func compiledPlan(t *testing.T) *windowed.Plan {
 	t.Helper()
-	p, err := remember.Compile(parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), nil).Spec, payments, nil)
+	p, err := windowed.Compile(parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), nil).Spec, payments, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -402,7 +402,7 @@ gate: {mode: "off"}
 `
 	r := rand.New(rand.NewPCG(44, 0))
 	var logs, tables []arrow.RecordBatch
-	plan, err := remember.Compile(parse(t, fmt.Appendf(nil, job, "log", "log", "fm", 0), nil).Spec, payments, nil)
+	plan, err := windowed.Compile(parse(t, fmt.Appendf(nil, job, "log", "log", "fm", 0), nil).Spec, payments, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/infer"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/rebuild"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -58,7 +58,7 @@ func (s *system) served(model string, champion int64, csv []byte) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	c := infer.New(conn)
+	c := oipclient.New(conn)
 	columns, err := c.Columns(s.ctx, model)
 	if err != nil {
 		s.t.Fatal(err)

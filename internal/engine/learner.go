@@ -35,8 +35,8 @@ type Freezer interface {
 	AppendPublicSince(dst []byte, known uint64) ([]byte, error)
 }
 
-// Recaller is a Learned that keeps what only its own next steps need, such as recent rows: that is part of snapshots, and not of versions.
-type Recaller interface {
+// RecentKeeper is a Learned that keeps what only its own next steps need, such as recent rows: that is part of snapshots, and not of versions.
+type RecentKeeper interface {
 	Learned
 	// AppendRecent appends it; nothing where there is none.
 	AppendRecent(dst []byte) ([]byte, error)

@@ -157,7 +157,7 @@ var pure = []struct {
 	imports []string
 }{
 	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", "."}},
-	{"internal/census", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}}, // durations, no clock
+	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}}, // durations, no clock
 	// The cores: the protocol's state of each role, which only Step changes. The compiler keeps others from it.
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/wire"}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/wire"}},
@@ -196,8 +196,8 @@ var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "g
 
 // elsewhere lists the other places, each with its reason.
 var elsewhere = map[string]string{
-	"internal/infer/infer.go": "the whole package is a client",
-	"internal/node/node.go":   "registers the object store's server",
+	"internal/oipclient/client.go": "the whole package is a client",
+	"internal/node/node.go":        "registers the object store's server",
 }
 
 func TestWireTypesStopAtTheEdge(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // clockRows is how many rows tell what time it is at a place in the log.
@@ -14,7 +14,7 @@ const clockRows = 255
 
 // WindowBack returns an offset from which on rows of a partition have to be read for those from another one on to see their whole windows,
 // at least first. slack is how late rows may come, in milliseconds. It goes by the rows' own times: those of files may have been appended at any.
-func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset int64, plan *remember.Plan, slack int64) (int64, error) {
+func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset int64, plan *windowed.Plan, slack int64) (int64, error) {
 	clock := func(from int64) (int64, bool, error) {
 		r, err := topic.Reader(ctx, p, from)
 		if err != nil {

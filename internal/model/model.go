@@ -14,9 +14,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -25,7 +25,7 @@ type Model struct {
 	Spec   *tidemill.Spec
 	Schema *arrow.Schema // of the topic
 	// Memory makes the columns that remember, which rows have before Plan sees them; nil: there are none.
-	Memory *remember.Plan
+	Memory *windowed.Plan
 	Plan   *feature.Plan
 	Engine engine.Model
 	Layout snapshot.Layout
@@ -142,10 +142,10 @@ func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*M
 }
 
 // Plans returns what makes inputs of rows, and what gives these their columns that remember first; nil: all are the topic's own.
-func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *remember.Plan, error) {
-	var memory *remember.Plan
+func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
+	var memory *windowed.Plan
 	if len(spec.Columns) > 0 && schema != nil {
-		m, err := remember.Compile(spec, schema, nil)
+		m, err := windowed.Compile(spec, schema, nil)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -8,14 +8,14 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Past is what a job remembers at a cut, by the partitions of its topic.
 type Past struct {
 	Cut   tidemill.Cut
-	Pages []*remember.Pages
+	Pages []*windowed.Pages
 }
 
 // mostPages is how many pages of a length are kept of a partition where the job has no bound.
@@ -23,7 +23,7 @@ const mostPages = 1 << 26
 
 // ReadPast reads what a job remembered at the newest of its snapshots that does not lie behind a cut of its topic (nil: at the newest) and
 // has all that plan remembers: a job that was submitted again may have other columns. It returns nil where there is none any more.
-func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *remember.Plan, until tidemill.Cut) (*Past, error) {
+func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, until tidemill.Cut) (*Past, error) {
 	if snapshot.CheckName("job", job) != nil {
 		return nil, nil
 	}
@@ -52,12 +52,12 @@ func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *remember.Pl
 }
 
 // remembers reports whether a snapshot has all that a plan remembers.
-func remembers(m *snapshot.Manifest, plan *remember.Plan) bool {
+func remembers(m *snapshot.Manifest, plan *windowed.Plan) bool {
 	schema, err := DecodeSchema(m.Schema)
 	if err != nil {
 		return false
 	}
-	was, err := remember.Compile(&m.Spec, schema, nil)
+	was, err := windowed.Compile(&m.Spec, schema, nil)
 	if err != nil {
 		return false
 	}
@@ -70,7 +70,7 @@ func gone(err error) bool {
 	return errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt)
 }
 
-func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *remember.Plan) (*Past, error) {
+func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*Past, error) {
 	most := mostPages
 	if n := m.Spec.Train.MaxRows; n > 0 {
 		most = int(min(n, mostPages))
@@ -80,7 +80,7 @@ func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidem
 		r.past.Pages = append(r.past.Pages, plan.Pages(most))
 	}
 	for _, t := range m.Layout.Tables {
-		r.tables = append(r.tables, slices.IndexFunc(plan.Tables(), func(own remember.Table) bool { return own.Name == t.Name && own.Dim == t.Dim }))
+		r.tables = append(r.tables, slices.IndexFunc(plan.Tables(), func(own windowed.Table) bool { return own.Name == t.Name && own.Dim == t.Dim }))
 	}
 	parts := slices.Clone(m.Parts)
 	for i := range parts {
@@ -105,7 +105,7 @@ func (r *pastReader) Rows(_, table int, ids []uint64, rows []float32) error {
 	width := t.Width()
 	for i, id := range ids {
 		page := t.Weight(rows[i*width : (i+1)*width])
-		p := remember.Owner(page)
+		p := windowed.Owner(page)
 		o := tidemill.Origin{Topic: r.m.StreamTopic, Partition: p}
 		if p >= 0 && p < len(r.m.Origins) && r.m.Origins[p].Topic != "" {
 			o = r.m.Origins[p]

@@ -15,8 +15,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/judge"
 	pscore "github.com/tidemill/tidemill/ps/core"
@@ -195,7 +195,7 @@ func (c *Config) validate() error {
 	if err := c.Security.Validate(); err != nil {
 		return err
 	}
-	if err := room.CheckQuota(c.MaxDisk); err != nil {
+	if err := diskspace.CheckQuota(c.MaxDisk); err != nil {
 		return err
 	}
 	if c.Access != "" && c.OpenPredictions {

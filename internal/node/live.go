@@ -172,7 +172,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		n.local.trainer.Store(t)
 		defer n.local.trainer.Store(nil)
 		g.Go(func() error { return t.Run(gctx) })
-		v := &vigil{sessions: n.sessions, own: m.ID, dial: n.connect, log: n.log}
+		v := &deathWatch{sessions: n.sessions, own: m.ID, dial: n.connect, log: n.log}
 		g.Go(func() error { return v.run(gctx) })
 	}
 	if n.cfg.has(RoleWorker) {

@@ -28,11 +28,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/access"
 	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/calm"
 	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/lease/natskv"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/logthrottle"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
@@ -82,8 +82,8 @@ type Node struct {
 	serving   *serving.Server
 	access    *access.File // nil: certificates alone decide
 	local     local        // what the present session runs
-	disk      *room.Quota
-	level     atomic.Int32 // room.Level that the steward found last
+	disk      *diskspace.Quota
+	level     atomic.Int32 // diskspace.Level that the diskMonitor found last
 	devices   devices
 	reach     reach
 	isolators isolators
@@ -110,7 +110,7 @@ func New(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: room.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: devices{failed: make(chan struct{}, 1)}}
+	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: devices{failed: make(chan struct{}, 1)}}
 	n.metrics = newMetrics(n.registry, n)
 	return n, nil
 }
@@ -168,7 +168,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err := n.identify(); err != nil {
 		return err
 	}
-	n.log = slog.New(calm.New(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
+	n.log = slog.New(logthrottle.New(n.cfg.Logger.Handler())).With("node", n.cfg.ID)
 
 	rpcLis, err := rpc.Listen(n.cfg.orDefault(n.cfg.RPC, DefaultRPC), n.cfg.RPC == "")
 	if err != nil {
@@ -218,7 +218,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.followStream(gctx) })
 	}
 	if n.broker != nil || n.cfg.StreamURL != "" {
-		s := &steward{n: n, reserve: room.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
+		s := &diskMonitor{n: n, reserve: diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
 		g.Go(func() error { return s.run(gctx) })
 	}
 	err = g.Wait()

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
@@ -83,7 +83,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		}
 		cfg.TLS, cfg.Allow = tls, streamPermissions
 	}
-	if room.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give(); room.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
+	if diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give(); diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
 		if err := n.clear(ctx, cfg); err != nil {
 			n.log.Warn("the disk is nearly full, and old rows could not be dropped", "err", err)
 		}

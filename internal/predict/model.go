@@ -14,9 +14,9 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Model is a loaded version: immutable, safe for concurrent use.
@@ -190,7 +190,7 @@ func (m *Model) Spec() *tidemill.Spec { return m.compiled.Spec }
 func (m *Model) Columns() []feature.Column { return m.compiled.Plan.Columns() }
 
 // Memory makes the columns that remember; nil: the model has none.
-func (m *Model) Memory() *remember.Plan { return m.compiled.Memory }
+func (m *Model) Memory() *windowed.Plan { return m.compiled.Memory }
 
 // Features makes inputs of rows that have all columns.
 func (m *Model) Features() *feature.Plan { return m.compiled.Plan }

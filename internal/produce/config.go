@@ -54,8 +54,8 @@ type Config struct {
 	Timeout time.Duration
 	// Waiting, when given, is called when an append has waited for three seconds, from a goroutine of its own.
 	Waiting func()
-	// Doubt, when given, is told what could have been read otherwise in a file.
-	Doubt func(file, what string)
+	// Warn, when given, is told what could have been read otherwise in a file.
+	Warn func(file, what string)
 	// Progress, when given, is called after each append and at the end, from Run's goroutine.
 	Progress func(Progress)
 }

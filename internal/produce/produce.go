@@ -86,9 +86,9 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer rs.Close()
-	for _, d := range file.Describe(rs).Doubts {
-		if r.cfg.Doubt != nil {
-			r.cfg.Doubt(r.in.name, d)
+	for _, d := range file.Describe(rs).Warnings {
+		if r.cfg.Warn != nil {
+			r.cfg.Warn(r.in.name, d)
 		}
 	}
 	if file.Empty(rs) {

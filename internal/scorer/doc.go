@@ -11,4 +11,8 @@
 //
 // A child is in a process group of its own, its memory is limited, and it ends when its lanes
 // close, and so with its parent.
+//
+// A graph is also tried in a child before a job may train it, so that a graph that crashes TensorFlow
+// is refused at submit. TryGraph starts that child; AnswerTrial is its side: it compiles the job and
+// computes some made-up batches.
 package scorer

@@ -31,6 +31,10 @@ func TestMain(m *testing.M) {
 	if how := os.Getenv(asChild); how != "" {
 		os.Exit(beChild(how, os.Args[1:]))
 	}
+	if len(os.Args) == 3 && os.Args[1] == "child" {
+		beTrialChild(os.Args[2])
+		os.Exit(0)
+	}
 	goleak.VerifyTestMain(m)
 }
 

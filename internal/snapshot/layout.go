@@ -22,7 +22,7 @@ type TableLayout struct {
 	// Uses is set in tables whose rows expire: a row then has a word of the parameter server's, as
 	// the bits of a float (PutUses, UsesOf).
 	Uses bool `json:"uses,omitempty"`
-	// Lasts is set in tables of pages, which columns that remember are made of (internal/remember): for how many hours a page
+	// Lasts is set in tables of pages, which columns that remember are made of (internal/windowed): for how many hours a page
 	// is of use at most. They are no part of a version.
 	Lasts int64 `json:"lasts,omitempty"`
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 var modelNames = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
@@ -63,8 +63,8 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	if len(s.Ignore) > 0 && len(s.Features) > 0 {
 		c.add("ignore", "leave one of them out", "ignore has no meaning beside features, which list all that is used")
 	}
-	c.problems = append(c.problems, remember.Problems(s, schema)...)
-	schema = remember.Extend(s, schema)
+	c.problems = append(c.problems, windowed.Problems(s, schema)...)
+	schema = windowed.Extend(s, schema)
 	if schema != nil {
 		c.times(feature.Extend(s, schema))
 	}

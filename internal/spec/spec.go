@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/remember"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Document is a spec with where each of its parts stands in the file.
@@ -136,7 +136,7 @@ func Parse(data []byte, file string) (*Document, error) {
 // like Parse's.
 func (d *Document) Check(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
-	feature.Complete(d.Spec, remember.Extend(d.Spec, schema))
+	feature.Complete(d.Spec, windowed.Extend(d.Spec, schema))
 	for _, p := range check(d.Spec, schema) {
 		errs = append(errs, d.locate(p))
 	}

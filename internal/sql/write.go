@@ -8,8 +8,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Write returns s as a statement that is read as the same job: it says what is no default. The order of its features is that in which
@@ -62,7 +62,7 @@ func normal(s *tidemill.Spec) string {
 		m := &c.Columns[i]
 		m.Expr = canonical(m.Expr, s.Stream.Topic)
 		for _, of := range []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since} {
-			if n := remember.Expression(*of, s.Stream.Topic, nil); n != nil {
+			if n := windowed.Expression(*of, s.Stream.Topic, nil); n != nil {
 				*of = "(" + n.String() + ")"
 			}
 		}
@@ -187,7 +187,7 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 		at, w.windows = len(w.windows), append(w.windows, over)
 	}
 	of := func(text string) string {
-		if n := remember.Expression(text, w.s.Stream.Topic, nil); n != nil {
+		if n := windowed.Expression(text, w.s.Stream.Topic, nil); n != nil {
 			return n.String()
 		}
 		return expr.Quote(text)

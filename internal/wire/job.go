@@ -76,7 +76,7 @@ type Notice struct {
 	What   string `json:"what"`
 }
 
-// Kinds of notices beside those of package census.
+// Kinds of notices beside those of package columnstats.
 const (
 	NoticeNumber = "number" // what the job computes is no number for some rows; that may be as it should
 	NoticeLoss   = "loss"   // the model diverges, or a constant does better

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/carry"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
@@ -94,7 +94,7 @@ func TestMessagesSayAll(t *testing.T) {
 		{&jobs.Status{}, &trainerpb.Job{}},
 		{&struct {
 			From    *snapshot.Ancestor `json:"from"`
-			Carried []carry.Item       `json:"carried"`
+			Carried []warmstart.Item   `json:"carried"`
 			Notes   []string           `json:"notes"`
 		}{}, &trainerpb.Submitted{}},
 		{&snapshot.Savepoint{}, &trainerpb.SavepointRecord{}},

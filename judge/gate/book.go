@@ -421,7 +421,7 @@ func (b *Book) take(c *candidate) bool {
 
 // facts is how c stands.
 func (b *Book) facts(c *candidate) Facts {
-	f := Facts{Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.wild, Doubted: b.watches() && b.reign.lead < doubted}
+	f := Facts{Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.wild, Lagging: b.watches() && b.reign.lead < lagging}
 	if c.rows == 0 {
 		return f
 	}

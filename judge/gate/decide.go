@@ -84,8 +84,8 @@ type Facts struct {
 	// Prior predicts the constant that was known at the time: the positive rate, the mean or the class shares. Its
 	// margin is 0. Champion is not there when nothing serves; Anchor neither when the champion is the anchor.
 	Prior, Champion, Anchor Rival
-	// Doubted: what serves has fallen behind the constant of late.
-	Doubted bool
+	// Lagging: what serves has fallen behind the constant of late.
+	Lagging bool
 }
 
 // Least numbers of rows and events.
@@ -206,7 +206,7 @@ func floor(spec tidemill.GateSpec) int64 {
 
 // provisional reports whether a candidate may serve before it is proven: nothing proven does that it could harm.
 func (f *Facts) provisional(spec tidemill.GateSpec) bool {
-	return (!f.Champion.There || f.Doubted) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
+	return (!f.Champion.There || f.Lagging) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
 		f.Prior.lead() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
 }
 

@@ -51,7 +51,7 @@ func TestDecide(t *testing.T) {
 		{"much worse than the champion", nil, with(func(f *Facts) { f.Champion = rival(3, 0.2, -9) }), tidemill.Rejected, false, "50 % higher loss than the champion, version 3"},
 		{"creeping", nil, with(func(f *Facts) { f.Champion, f.Anchor = rival(3, 0.35, 5), rival(1, 0.2, -5) }), tidemill.Rejected, false, "higher loss than the anchor, version 1"},
 		{"not decided", nil, with(func(f *Facts) { f.Champion = rival(3, 0.31, 2) }), tidemill.Held, false, "lead 2.0 of 3.4"},
-		{"the champion is in doubt", nil, with(func(f *Facts) { f.Champion, f.Doubted = rival(3, 0.31, 2), true }), tidemill.Published, true, "provisional, in the place of version 3, which trails a constant prediction: "},
+		{"the champion is in doubt", nil, with(func(f *Facts) { f.Champion, f.Lagging = rival(3, 0.31, 2), true }), tidemill.Published, true, "provisional, in the place of version 3, which trails a constant prediction: "},
 		{"never decided", nil, with(func(f *Facts) { f.Rows, f.Events, f.Champion = 20000, 500, rival(3, 0.3, 0.1) }), tidemill.Rejected, false, "undecided after 20,000 rows"},
 		{"rare events take longer", nil, with(func(f *Facts) { f.Rows, f.Events, f.Champion = 20000, 200, rival(3, 0.3, 0.1) }), tidemill.Held, false, "nothing to tell them apart yet"},
 		{"no longer than asked for", func(s *tidemill.GateSpec) { s.MaxExamples = 5000 }, with(func(f *Facts) { f.Rows, f.Champion = 5000, rival(3, 0.3, 0.1) }), tidemill.Rejected, false, "undecided after 5,000 rows"},

@@ -46,7 +46,7 @@ func (b *Book) line() sample {
 func (b *Book) inLine(last *candidate) (ok bool, missing string) {
 	// A champion that was proven on the few rows of this very stream knows hardly any of them.
 	young := b.reign.young && b.win.end() < 2*b.cfg.Gate.MinExamples
-	if b.cfg.Gate.Mode == tidemill.GateOff || b.champion.Version != 0 && !b.reign.provisional && !young && b.reign.lead >= doubted {
+	if b.cfg.Gate.Mode == tidemill.GateOff || b.champion.Version != 0 && !b.reign.provisional && !young && b.reign.lead >= lagging {
 		return false, ""
 	}
 	s := b.line()

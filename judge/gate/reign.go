@@ -19,9 +19,9 @@ type reign struct {
 	lead        float64      // over the constant, when last looked at
 }
 
-// Leads of the champion over the constant on the last rows below which it is doubted, and withdrawn.
+// Leads of the champion over the constant on the last rows below which it is lagging, and withdrawn.
 const (
-	doubted   = -1
+	lagging   = -1
 	withdrawn = -2
 )
 
@@ -66,7 +66,7 @@ func (b *Book) observe() {
 			return
 		}
 	}
-	if r.watch.rows >= watchRows && r.watch.events >= watchEvents && r.lead >= doubted {
+	if r.watch.rows >= watchRows && r.watch.events >= watchEvents && r.lead >= lagging {
 		r.past = r.watch.standing(b.champion.Version)
 		r.watch, r.since = sample{}, b.position(&r.walk)
 		r.since[part] = p.offsets[at]
@@ -143,7 +143,7 @@ func (b *Book) withdraw() {
 // Watch says how what serves stands against the constant on the last rows; "" where there is nothing to say.
 func (b *Book) Watch() string {
 	w := &b.reign.watch
-	if !b.watches() || w.rows < provisionalRows || w.events < leastEvents || b.reign.lead >= doubted {
+	if !b.watches() || w.rows < provisionalRows || w.events < leastEvents || b.reign.lead >= lagging {
 		return ""
 	}
 	return fmt.Sprintf("version %d, which serves, is in doubt: over the last %s rows its loss is %.4g, a constant's %.4g",

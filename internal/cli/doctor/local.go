@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/room"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
@@ -133,9 +133,9 @@ func (e *exam) disk(ctx context.Context) {
 		}
 		dir = up
 	}
-	if free, total, ok := room.Disk(dir); ok {
+	if free, total, ok := diskspace.Disk(dir); ok {
 		gib := float64(free) / (1 << 30)
-		switch spare := room.Spare(total); {
+		switch spare := diskspace.Spare(total); {
 		case free < spare/2:
 			e.note("disk space", Fail, "%.1f GiB free; a node needs some for snapshots and versions", "free some, or move --data-dir to another disk", gib)
 		case free < 2*spare:

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/room"
 )
 
 // stream asks the node in the data directory how much room its stream has left.
@@ -29,10 +29,10 @@ func (e *exam) stream(ctx context.Context) {
 	if bound == 0 {
 		return // it is elsewhere
 	}
-	largest := room.Topic{}
+	largest := diskspace.Topic{}
 	for _, s := range m {
 		if n := int64(s.Value); s.Name == "tidemill_topic_stay_bytes" && n > largest.Stay {
-			largest = room.Topic{Topic: s.Label("topic"), Job: s.Label("job"), Stay: n}
+			largest = diskspace.Topic{Topic: s.Label("topic"), Job: s.Label("job"), Stay: n}
 		}
 	}
 	const detail = "%.1f of %.1f MiB are used"
@@ -42,10 +42,10 @@ func (e *exam) stream(ctx context.Context) {
 		who = fmt.Sprintf("; topic %s keeps %.1f MiB, since %s", largest.Topic, mib(largest.Stay), largest.Why())
 		remedy = largest.Remedy() + ", or " + remedy
 	}
-	switch room.Decide(room.State{Limit: bound, Stored: stored}).Level {
-	case room.Full:
+	switch diskspace.Decide(diskspace.State{Limit: bound, Stored: stored}).Level {
+	case diskspace.Full:
 		e.note("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), who)
-	case room.Tight:
+	case diskspace.Tight:
 		e.note("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), who)
 	default:
 		e.note("stream", OK, detail, "", mib(stored), mib(bound))

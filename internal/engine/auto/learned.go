@@ -134,7 +134,7 @@ func (l *learned) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 	return c.data, c.err
 }
 
-// AppendRecent implements engine.Recaller.
+// AppendRecent implements engine.RecentKeeper.
 func (l *learned) AppendRecent(dst []byte) ([]byte, error) {
 	if l.plan.parts == boosted {
 		return dst, nil
@@ -145,7 +145,7 @@ func (l *learned) AppendRecent(dst []byte) ([]byte, error) {
 	return c.data, c.err
 }
 
-// LoadRecent implements engine.Recaller.
+// LoadRecent implements engine.RecentKeeper.
 func (l *learned) LoadRecent(data []byte) error {
 	if l.plan.parts == boosted && len(data) == 0 {
 		return nil

@@ -81,7 +81,7 @@ func store(t testing.TB, l engine.Learned) (state, recent []byte) {
 	t.Helper()
 	state, err := l.AppendBinary(nil)
 	if err == nil {
-		recent, err = l.(engine.Recaller).AppendRecent(nil)
+		recent, err = l.(engine.RecentKeeper).AppendRecent(nil)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func restore(t testing.TB, m *Model, state, recent []byte) engine.Learned {
 	t.Helper()
 	l, err := m.LoadLearned(state)
 	if err == nil {
-		err = l.(engine.Recaller).LoadRecent(recent)
+		err = l.(engine.RecentKeeper).LoadRecent(recent)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -245,7 +245,7 @@ func FuzzState(f *testing.F) {
 		if read, err := g.m.LoadLearned(state); !refused(err) {
 			l = read
 		}
-		refused(l.(engine.Recaller).LoadRecent(recent))
+		refused(l.(engine.RecentKeeper).LoadRecent(recent))
 		refused(l.Merge(delta))
 		refused(g.steps[0].Use(state))
 		state, recent = store(t, l)

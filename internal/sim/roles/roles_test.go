@@ -21,10 +21,10 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/remember"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -155,7 +155,7 @@ func (s *counts) Rows(_, table int, ids []uint64, values []float32) error {
 		for i := range ids {
 			page := t.Weight(values[i*t.Width() : (i+1)*t.Width()])
 			for _, n := range page[:16] {
-				s.pages[remember.Owner(page)] += int64(n)
+				s.pages[windowed.Owner(page)] += int64(n)
 			}
 		}
 		return nil

@@ -17,7 +17,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 const contentType = "application/octet-stream"
@@ -28,7 +28,7 @@ type bucket struct {
 	files  files
 	unlock func() error // nil: read-only
 
-	crowded room.Crowded // nil: it is not known
+	crowded diskspace.Crowded // nil: it is not known
 
 	temps  atomic.Uint64 // numbers the temporary files
 	recent recent
@@ -380,9 +380,9 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As offers room.Crowded where Options has it.
+// As offers diskspace.Crowded where Options has it.
 func (b *bucket) As(i any) bool {
-	crowded, ok := i.(*room.Crowded)
+	crowded, ok := i.(*diskspace.Crowded)
 	if !ok || b.crowded == nil {
 		return false
 	}

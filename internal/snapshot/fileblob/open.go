@@ -11,7 +11,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 // Format is the number of the directory format that this package writes. It reads this one
@@ -29,7 +29,7 @@ type Options struct {
 	// looking into one that may be in use. Writes are refused.
 	ReadOnly bool
 	// Crowded, when given, is what blob.Bucket.As returns for it.
-	Crowded room.Crowded
+	Crowded diskspace.Crowded
 }
 
 // Open opens the store in dir, creating both unless they exist, and locks it until the bucket

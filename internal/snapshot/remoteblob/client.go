@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot/storepb"
 )
@@ -285,9 +285,9 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As offers room.Crowded: what the last listing said.
+// As offers diskspace.Crowded: what the last listing said.
 func (b *bucket) As(i any) bool {
-	crowded, ok := i.(*room.Crowded)
+	crowded, ok := i.(*diskspace.Crowded)
 	if ok {
 		*crowded = b.crowded.Load
 	}

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/snapshot/storepb"
@@ -89,7 +89,7 @@ func TestCrowded(t *testing.T) {
 		if _, _, err := b.ListPage(t.Context(), blob.FirstPageToken, 1, nil); err != nil {
 			t.Fatal(err)
 		}
-		if got := room.IsCrowded(b); got != want {
+		if got := diskspace.IsCrowded(b); got != want {
 			t.Errorf("crowded: %v, want %v", got, want)
 		}
 	}

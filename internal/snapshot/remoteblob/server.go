@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot/storepb"
 )
@@ -173,7 +173,7 @@ func (s *Server) List(ctx context.Context, req *storepb.ListRequest) (*storepb.L
 	if err != nil {
 		return nil, kindOf(req.GetPrefix(), err)
 	}
-	reply := &storepb.ListReply{NextPageToken: next, Crowded: room.IsCrowded(s.bucket)}
+	reply := &storepb.ListReply{NextPageToken: next, Crowded: diskspace.IsCrowded(s.bucket)}
 	for _, o := range page {
 		object := &storepb.Object{Name: o.Key, IsFolder: o.IsDir}
 		if !o.IsDir {

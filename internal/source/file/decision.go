@@ -25,8 +25,8 @@ type Decision struct {
 	Columns   []Column `json:"columns"`
 	// Rows that were looked at.
 	Rows int `json:"rows"`
-	// Doubts are decisions that another reader could have taken otherwise, each with what says so.
-	Doubts []string `json:"doubts,omitempty"`
+	// Warnings are decisions that another reader could have taken otherwise, each with what says so.
+	Warnings []string `json:"doubts,omitempty"`
 
 	charset  charset
 	readings []reading // of each column
@@ -68,7 +68,7 @@ func Decide(name string, sample []byte, whole bool, opts Options) (*Decision, er
 		text = text[:bytes.LastIndexByte(text, '\n')+1]
 	}
 	if !cs.sure {
-		d.Doubts = append(d.Doubts, fmt.Sprintf("letters are read as %s%s; --encoding names another one", cs.name, cs.like))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("letters are read as %s%s; --encoding names another one", cs.name, cs.like))
 	}
 	if len(bytes.TrimSpace(text)) == 0 && whole {
 		return nil, emptyError(name)
@@ -138,19 +138,19 @@ func (d *Decision) table(name string, text []byte, whole bool, opts *Options) er
 		}
 		if why != "" {
 			f.d.Header = false
-			d.Doubts = append(d.Doubts, fmt.Sprintf("the first line is a row, not a header: %s; --header says otherwise", why))
+			d.Warnings = append(d.Warnings, fmt.Sprintf("the first line is a row, not a header: %s; --header says otherwise", why))
 		}
 	}
 	if f.d.Header && unitsRow(body) {
 		f.d.Units = true
-		d.Doubts = append(d.Doubts, fmt.Sprintf("line %d says what the columns are measured in, and is no row", body[0].line))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d says what the columns are measured in, and is no row", body[0].line))
 	}
 	if f.d.Short {
-		d.Doubts = append(d.Doubts, "some rows lack their last fields, which are taken for empty ones")
+		d.Warnings = append(d.Warnings, "some rows lack their last fields, which are taken for empty ones")
 	}
 	d.Dialect, d.Separator = &f.d, string(f.d.Separator)
 	if f.top > 0 {
-		d.Doubts = append(d.Doubts, fmt.Sprintf("what stands above line %d is no part of the table", head.line))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("what stands above line %d is no part of the table", head.line))
 	}
 	if n := len(head.fields); n > rows.MaxColumns {
 		return manyColumns(name, n) // before anybody looks at each of them
@@ -190,8 +190,8 @@ func (d *Decision) header(name string, text []byte, body []record, opts *Options
 	for i, f := range s.fields {
 		names[i] = string(trimSpaces(f))
 	}
-	names, doubts := unique(names, func(i int) bool { return hollow(body, i) })
-	d.Doubts = append(append(d.Doubts, doubts...), respell(names, opts)...)
+	names, warnings := unique(names, func(i int) bool { return hollow(body, i) })
+	d.Warnings = append(append(d.Warnings, warnings...), respell(names, opts)...)
 	for len(names) > 1 && names[len(names)-1] == "" {
 		names = names[:len(names)-1]
 	}
@@ -383,7 +383,7 @@ func (d *Decision) types(name string, text []byte, opts *Options) error {
 			return bad
 		}
 		if opts.Empty && !d.part && knownNames(sc.columns(), opts) {
-			d.Doubts = append(d.Doubts, "the file has a header and no rows")
+			d.Warnings = append(d.Warnings, "the file has a header and no rows")
 			return d.columns(name, in, opts)
 		}
 		what := "the file has no rows to tell its columns from"
@@ -441,9 +441,9 @@ func (d *Decision) columns(name string, in *inference, opts *Options) error {
 		case given != nil:
 			t, why = given, ""
 		}
-		r, doubt := e.reading(t, h)
-		if doubt != nil {
-			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q: %s", n, doubt.what), Remedy: doubt.remedy}
+		r, ambiguity := e.reading(t, h)
+		if ambiguity != nil {
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q: %s", n, ambiguity.what), Remedy: ambiguity.remedy}
 		}
 		if opts.given(n) == nil {
 			r.kept = true

@@ -13,7 +13,7 @@ func Describe(rs Rows) Decision {
 	case *textRows:
 		return *t.decision
 	case *batchRows:
-		return Decision{Format: t.format, Columns: columnsOf(t.schema), Doubts: t.doubts}
+		return Decision{Format: t.format, Columns: columnsOf(t.schema), Warnings: t.warnings}
 	}
 	return Decision{Columns: columnsOf(rs.Schema())}
 }

@@ -52,8 +52,8 @@ type evidence struct {
 	odd                             int // that are none of these
 	oddCodes                        int // of letters and digits, as in 12A
 
-	samples []string
-	doubt   string // the first value that can be read in two ways
+	samples   []string
+	ambiguous string // the first value that can be read in two ways
 
 	unit    string    // that numbers have beside them
 	amounts *evidence // of these numbers without it; nil where units differ
@@ -175,8 +175,8 @@ func (e *evidence) sample(b []byte) {
 }
 
 func (e *evidence) unsure(b []byte) {
-	if e.doubt == "" {
-		e.doubt = string(b)
+	if e.ambiguous == "" {
+		e.ambiguous = string(b)
 	}
 }
 
@@ -409,8 +409,8 @@ func (in *inference) hints(opts *Options, separator byte) hints {
 	return h
 }
 
-// reading decides how the column's texts become values of type t. doubt says why that cannot be told.
-func (e *evidence) reading(t arrow.DataType, h hints) (r reading, doubt *fault) {
+// reading decides how the column's texts become values of type t. ambiguity says why that cannot be told.
+func (e *evidence) reading(t arrow.DataType, h hints) (r reading, ambiguity *fault) {
 	r = reading{mark: '.', order: h.order}
 	isNumber := arrow.IsInteger(t.ID()) || arrow.IsFloating(t.ID())
 	if isNumber {
@@ -424,9 +424,9 @@ func (e *evidence) reading(t arrow.DataType, h hints) (r reading, doubt *fault) 
 		case e.monthFirst > 0:
 			r.order = MonthFirst
 		case e.eitherOrder > 0 && h.order == "":
-			day, _ := parseMoment([]byte(e.doubt), DayFirst)
-			month, _ := parseMoment([]byte(e.doubt), MonthFirst)
-			return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row tells", e.doubt, day.Format("2 January"), month.Format("2 January")), remedy: "say which with --dates dmy or --dates mdy"}
+			day, _ := parseMoment([]byte(e.ambiguous), DayFirst)
+			month, _ := parseMoment([]byte(e.ambiguous), MonthFirst)
+			return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row tells", e.ambiguous, day.Format("2 January"), month.Format("2 January")), remedy: "say which with --dates dmy or --dates mdy"}
 		}
 	case e.numbers == 0 || !isNumber:
 	case e.comma > e.point:
@@ -435,9 +435,9 @@ func (e *evidence) reading(t arrow.DataType, h hints) (r reading, doubt *fault) 
 	case h.mark != 0:
 		r.mark = h.mark
 	case e.eitherComma > 0 && h.separator != ',', e.eitherPoint > 0 && h.separator == ';':
-		p, _, _ := plainNumber(nil, []byte(e.doubt), '.')
-		c, _, _ := plainNumber(nil, []byte(e.doubt), ',')
-		return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row tells", e.doubt, p, c), remedy: "say which with --decimal point or --decimal comma"}
+		p, _, _ := plainNumber(nil, []byte(e.ambiguous), '.')
+		c, _, _ := plainNumber(nil, []byte(e.ambiguous), ',')
+		return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row tells", e.ambiguous, p, c), remedy: "say which with --decimal point or --decimal comma"}
 	}
 	return r, nil
 }

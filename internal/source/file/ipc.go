@@ -25,7 +25,7 @@ type Batches interface {
 // FromBatches implements Rows over whole batches. With opts.Schema, they are fitted to it. Values of types that topics do not have
 // become what they stand for (categories their names, decimals numbers); a column that cannot is left out, and Describe says so.
 func FromBatches(name string, src Batches, opts Options) (Rows, error) {
-	cols, doubts, err := plainColumns(name, src.Schema(), &opts)
+	cols, warnings, err := plainColumns(name, src.Schema(), &opts)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func FromBatches(name string, src Batches, opts Options) (Rows, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	b := &batchRows{name: name, format: opts.Format, src: src, cols: cols, plain: schema, schema: schema, doubts: doubts, mem: opts.Mem}
+	b := &batchRows{name: name, format: opts.Format, src: src, cols: cols, plain: schema, schema: schema, warnings: warnings, mem: opts.Mem}
 	if opts.Schema != nil {
 		if b.schema, err = rows.Check(opts.Schema); err != nil {
 			return nil, err
@@ -51,18 +51,18 @@ func FromBatches(name string, src Batches, opts Options) (Rows, error) {
 }
 
 type batchRows struct {
-	name   string
-	format Format
-	doubts []string // columns that were left out or changed, and why
-	src    Batches
-	cols   []sourceColumn
-	plain  *arrow.Schema // of the file's rows with the types that topics have
-	schema *arrow.Schema
-	fit    *rows.Fitter
-	mem    memory.Allocator
-	cur    arrow.RecordBatch
-	at     int64 // next row of cur
-	index  int64 // next row of the file
+	name     string
+	format   Format
+	warnings []string // columns that were left out or changed, and why
+	src      Batches
+	cols     []sourceColumn
+	plain    *arrow.Schema // of the file's rows with the types that topics have
+	schema   *arrow.Schema
+	fit      *rows.Fitter
+	mem      memory.Allocator
+	cur      arrow.RecordBatch
+	at       int64 // next row of cur
+	index    int64 // next row of the file
 }
 
 func (b *batchRows) Schema() *arrow.Schema { return b.schema }

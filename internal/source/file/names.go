@@ -7,8 +7,8 @@ import (
 )
 
 // unique gives names that come again a number (id, id_1), and columns without a name the one that they would have without a
-// header (c3). "" stays where out says that the column is left out. doubts tell of it.
-func unique(names []string, out func(i int) bool) (renamed, doubts []string) {
+// header (c3). "" stays where out says that the column is left out. warnings tell of it.
+func unique(names []string, out func(i int) bool) (renamed, warnings []string) {
 	taken, given := make(map[string]bool, len(names)), make(map[string]bool, len(names)) // given: to a column before
 	for _, n := range names {
 		taken[n] = true
@@ -23,24 +23,24 @@ func unique(names []string, out func(i int) bool) (renamed, doubts []string) {
 			for !free(n) {
 				n += "_"
 			}
-			doubts = append(doubts, fmt.Sprintf("column %d has no name, and is called %s", i+1, n))
+			warnings = append(warnings, fmt.Sprintf("column %d has no name, and is called %s", i+1, n))
 		case given[n] && n != "":
 			again := n
 			for !free(again) {
 				next[n]++
 				again = fmt.Sprintf("%s_%d", n, next[n])
 			}
-			doubts = append(doubts, fmt.Sprintf("two columns are called %s: column %d is called %s", n, i+1, again))
+			warnings = append(warnings, fmt.Sprintf("two columns are called %s: column %d is called %s", n, i+1, again))
 			n = again
 		}
 		renamed, taken[n], given[n] = append(renamed, n), true, true
 	}
-	return renamed, doubts
+	return renamed, warnings
 }
 
 // respell gives columns that differ from known ones in the case of letters alone the names of these: Amount is the amount
 // that a topic has.
-func respell(names []string, opts *Options) (doubts []string) {
+func respell(names []string, opts *Options) (warnings []string) {
 	known := slices.Clone(opts.Names)
 	for n := range opts.Types {
 		known = append(known, n)
@@ -67,9 +67,9 @@ func respell(names []string, opts *Options) (doubts []string) {
 			}
 		}
 		if like != "" {
-			doubts = append(doubts, fmt.Sprintf("column %q is renamed %s, as it is called there", n, like))
+			warnings = append(warnings, fmt.Sprintf("column %q is renamed %s, as it is called there", n, like))
 			names[i] = like
 		}
 	}
-	return doubts
+	return warnings
 }

@@ -110,14 +110,14 @@ type sourceColumn struct {
 }
 
 // plainColumns decides on the columns of schema, and says which are left out, and why.
-func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, doubts []string, err error) {
+func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, warnings []string, err error) {
 	described := map[string]ColumnType{}
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
 		names[i] = f.Name
 	}
-	names, doubts = unique(names, func(int) bool { return false })
-	doubts = append(doubts, respell(names, opts)...)
+	names, warnings = unique(names, func(int) bool { return false })
+	warnings = append(warnings, respell(names, opts)...)
 	for _, c := range opts.Columns {
 		described[c.Name] = c
 		if !slices.Contains(names, c.Name) {
@@ -138,15 +138,15 @@ func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sour
 		case isDescribed:
 			return nil, nil, &tidemill.InputError{Place: d.Place, What: fmt.Sprintf("column %q of %s holds %s, which is not read as %s", f.Name, name, f.Type, rows.TypeName(given)), Remedy: "leave the line out, or write skip"}
 		case c.field.Type == nil:
-			doubts = append(doubts, fmt.Sprintf("column %q is left out: topics have no %s", f.Name, shorten(f.Type.String())))
+			warnings = append(warnings, fmt.Sprintf("column %q is left out: topics have no %s", f.Name, shorten(f.Type.String())))
 			continue
 		}
 		cols = append(cols, c)
 	}
 	if len(cols) == 0 {
-		return nil, nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no column can be stored: " + strings.Join(doubts, "; "), Remedy: "cast one to a number, a text or a time"}
+		return nil, nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no column can be stored: " + strings.Join(warnings, "; "), Remedy: "cast one to a number, a text or a time"}
 	}
-	return cols, doubts, nil
+	return cols, warnings, nil
 }
 
 // convertible reports that values of from are read as to: any as a schema file says, others where nothing can be lost.

@@ -85,6 +85,6 @@ func (d *Decision) totals(name string, text []byte, opts *Options) {
 	if equal > 0 {
 		d.Dialect.Until = line
 		d.Rows--
-		d.Doubts = append(d.Doubts, fmt.Sprintf("line %d has the totals, and is no row", line))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d has the totals, and is no row", line))
 	}
 }

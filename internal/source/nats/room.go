@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/source"
 )
 
@@ -32,7 +32,7 @@ func (s *Stream) open(ctx context.Context, topicName string, number int) (*parti
 }
 
 // Relieve drops rows that nobody needs, the oldest first, until bytes are free or there are no more, and
-// returns how much that was. Which may go, room.Claims says. alone says that nobody else uses the server
+// returns how much that was. Which may go, diskspace.Claims says. alone says that nobody else uses the server
 // and that it may have no room left: then rows go before it is written down that they do.
 func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, error) {
 	parts, err := s.Use(ctx, 0)
@@ -43,7 +43,7 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, e
 	var failed error
 	// What partitions hold is known about: where less went than was thought, others are asked.
 	for freed < bytes {
-		plan := room.Choose(parts, bytes-freed)
+		plan := diskspace.Choose(parts, bytes-freed)
 		if len(plan) == 0 {
 			break
 		}
@@ -64,7 +64,7 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, e
 				failed = fmt.Errorf("drop old rows of topic %q: %w", g.Topic, err)
 			}
 		}
-		parts = slices.DeleteFunc(parts, func(p room.Part) bool { return done[key{p.Topic, p.Partition}] })
+		parts = slices.DeleteFunc(parts, func(p diskspace.Part) bool { return done[key{p.Topic, p.Partition}] })
 	}
 	return freed, failed
 }

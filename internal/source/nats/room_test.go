@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
@@ -101,7 +101,7 @@ func TestUnreadRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all := room.Topics(parts); len(all) != 1 || all[0].Topic != "old" || all[0].Stay != all[0].Bytes || all[0].Rows <= 0 || all[0].Rows > next { // the bucket follows the log by a moment
+	if all := diskspace.Topics(parts); len(all) != 1 || all[0].Topic != "old" || all[0].Stay != all[0].Bytes || all[0].Rows <= 0 || all[0].Rows > next { // the bucket follows the log by a moment
 		t.Fatalf("%+v", all)
 	}
 	if parts, err = s.Use(t.Context(), 5<<20); err != nil || len(parts) != 0 {

@@ -13,14 +13,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/room"
+	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 // This file says what topics take on the server, and who needs their rows.
 
 // Parts lists what every partition of every topic takes, not who needs it.
-func (s *Stream) Parts(ctx context.Context) ([]room.Part, error) {
-	var out []room.Part
+func (s *Stream) Parts(ctx context.Context) ([]diskspace.Part, error) {
+	var out []diskspace.Part
 	list := s.js.ListStreams(ctx)
 	for info := range list.Info() {
 		topic := info.Config.Metadata[metaTopic]
@@ -29,7 +29,7 @@ func (s *Stream) Parts(ctx context.Context) ([]room.Part, error) {
 			continue
 		}
 		st := &info.State
-		out = append(out, room.Part{
+		out = append(out, diskspace.Part{
 			Topic: topic, Partition: p, Bytes: int64(st.Bytes), Reserved: max(info.Config.MaxBytes, int64(st.Bytes)), Oldest: st.FirstTime, Newest: st.LastTime,
 		})
 	}
@@ -38,12 +38,12 @@ func (s *Stream) Parts(ctx context.Context) ([]room.Part, error) {
 
 // Use lists the partitions of the topics that take at least so many bytes, and who needs their rows. It costs
 // a request for each partition.
-func (s *Stream) Use(ctx context.Context, least int64) ([]room.Part, error) {
+func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error) {
 	parts, err := s.Parts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	topics := map[string][]*room.Part{}
+	topics := map[string][]*diskspace.Part{}
 	sizes := map[string]int64{}
 	for i := range parts {
 		p := &parts[i]
@@ -77,7 +77,7 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]room.Part, error) {
 }
 
 // claimed fills in who needs rows of a topic's partitions, and which offsets they hold.
-func (s *Stream) claimed(ctx context.Context, name string, parts []*room.Part) error {
+func (s *Stream) claimed(ctx context.Context, name string, parts []*diskspace.Part) error {
 	r, _, err := s.load(ctx, name)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (s *Stream) claimed(ctx context.Context, name string, parts []*room.Part) e
 type readers struct {
 	holders map[string]tidemill.Cut // by job
 	done    tidemill.Cut            // how far those had got that are gone; where there are no holders
-	yields  bool                    // as room.Claims has it; where there are no holders
+	yields  bool                    // as diskspace.Claims has it; where there are no holders
 }
 
 func (s *Stream) readers(ctx context.Context, name, identity string) (readers, error) {
@@ -136,8 +136,8 @@ func (s *Stream) readers(ctx context.Context, name, identity string) (readers, e
 }
 
 // claims returns what holds for a partition.
-func (r readers) claims(p int) room.Claims {
-	c := room.Claims{Yields: r.yields}
+func (r readers) claims(p int) diskspace.Claims {
+	c := diskspace.Claims{Yields: r.yields}
 	if p < len(r.done) {
 		c.Read = r.done[p]
 	}
@@ -182,7 +182,7 @@ func (s *Stream) crowded(ctx context.Context) stuck {
 			free += p.Free()
 		}
 		now.frees = free > maxMessageBytes
-		if all := room.Topics(parts); len(all) > 0 && all[0].Stay > 0 {
+		if all := diskspace.Topics(parts); len(all) > 0 && all[0].Stay > 0 {
 			now.because = fmt.Sprintf("most room is taken by topic %s, %.1f MiB that stay because %s: %s", all[0].Topic, float64(all[0].Stay)/(1<<20), all[0].Why(), all[0].Remedy())
 		}
 	}

@@ -1,0 +1,301 @@
+package autospec
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+)
+
+const (
+	// giveaway is the share of the label that a single honest column hardly ever explains.
+	giveaway = 0.9
+	// minRarer is how many rows of the rarer class, or of any number, it takes to say so.
+	minRarer = 10
+	buckets  = 16
+	// mostTried is how many words of a text are looked at one by one.
+	mostTried = 2000
+)
+
+// leaks finds columns that give the label away, from rows that were kept.
+type leaks struct {
+	w       *labelSample
+	at      []int
+	weights []float64
+	classes []string  // labels of at; nil: they are numbers
+	numbers []float64 // the labels as numbers
+	changes []int     // of at: rows whose label differs from that of the row before
+	series  *column   // the numbers of the rows before, where they follow one another closely, as temperatures of hours do; else nil
+}
+
+// leaks returns nil where too few rows were kept to say anything.
+func (all *Labels) leaks(task string) *leaks {
+	w := all.kept
+	if w == nil || w.columns[all.column] == nil {
+		return nil
+	}
+	y := w.columns[all.column]
+	l := &leaks{w: w}
+	l.at, l.weights = w.chosen(task != tidemill.Regression)
+	counts := map[string]int{}
+	for k := 0; k < len(l.at); k++ {
+		i := l.at[k]
+		v := y.write(i)
+		if _, none := all.words[v]; none {
+			l.at, l.weights = slices.Delete(l.at, k, k+1), slices.Delete(l.weights, k, k+1)
+			k--
+			continue
+		}
+		counts[v]++
+		if task != tidemill.Regression {
+			l.classes = append(l.classes, v)
+		}
+		if w.before[i] != "" && w.before[i] != v {
+			l.changes = append(l.changes, k)
+		}
+		if y.kind != text {
+			l.numbers = append(l.numbers, y.numbers[i])
+		}
+	}
+	most := 0
+	for _, n := range counts {
+		most = max(most, n)
+	}
+	if len(l.at)-most < minRarer || task == tidemill.Regression && len(l.numbers) < len(l.at) {
+		return nil
+	}
+	if l.classes == nil {
+		l.series = l.follow(w.prior[all.column])
+	}
+	return l
+}
+
+// follow returns the labels of the rows before where they are close to those of the rows.
+func (l *leaks) follow(prior *column) *column {
+	var n, mean, square, step float64
+	for k, i := range l.at {
+		if i < prior.len() && prior.present[i] {
+			n++
+			d := l.numbers[k] - mean
+			mean += d / n
+			square += d * (l.numbers[k] - mean)
+			step += (l.numbers[k] - prior.numbers[i]) * (l.numbers[k] - prior.numbers[i])
+		}
+	}
+	if step < square { // twice as much where the order says nothing
+		return prior
+	}
+	return nil
+}
+
+// explains returns which share of the label a column alone explains: of the log loss, or of the squared error, that a constant leaves, with each row
+// predicted from the others of its group. Groups are whether there is a value, which value it is, in which range it lies and whether a word is in it; of
+// the row's own time only whether there is one, since what happened at the same time is alike.
+func (l *leaks) explains(f arrow.Field, time bool) float64 {
+	if l == nil {
+		return 0
+	}
+	x := l.w.columns[f.Name]
+	if x == nil {
+		return 0
+	}
+	best := l.share(l.groups(func(int) string { return "" }, x))
+	if time {
+		return best
+	}
+	if l.series != nil { // what changes slowly explains whatever else does: only its steps say whether it is the label
+		if x.kind != number {
+			return best
+		}
+		return max(best, l.steps(x, l.w.prior[f.Name]))
+	}
+	switch x.kind {
+	case text:
+		best = max(best, l.share(l.groups(func(i int) string { return x.texts[i] }, x)), l.words(x))
+	default:
+		cut := l.edges(x)
+		best = max(best, l.share(l.groups(func(i int) string {
+			b, _ := slices.BinarySearch(cut, x.numbers[i])
+			return string(rune('a' + b))
+		}, x)))
+		if l.classes == nil {
+			best = max(best, l.correlation(x))
+		}
+	}
+	return best
+}
+
+// groups names the group of each row that has a value; the others are one.
+func (l *leaks) groups(name func(i int) string, x *column) []string {
+	out := make([]string, len(l.at))
+	for k, i := range l.at {
+		if out[k] = "\x00none"; i < x.len() && x.present[i] {
+			out[k] = "=" + name(i)
+		}
+	}
+	return out
+}
+
+// edges are the inner edges of the column's buckets: quantiles of all rows, and of those of each class, which may be few.
+func (l *leaks) edges(x *column) []float64 {
+	of := map[string][]float64{}
+	for k, i := range l.at {
+		if i < x.len() && x.present[i] && !math.IsInf(x.numbers[i], 0) {
+			of[""] = append(of[""], x.numbers[i])
+			if l.classes != nil {
+				of["="+l.classes[k]] = append(of["="+l.classes[k]], x.numbers[i])
+			}
+		}
+	}
+	var out []float64
+	for name, v := range of {
+		slices.Sort(v)
+		if name != "" { // below the least, and above the greatest
+			out = append(out, v[0], math.Nextafter(v[len(v)-1], math.Inf(1)))
+			continue
+		}
+		for k := 1; k < buckets; k++ {
+			out = append(out, v[k*len(v)/buckets])
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// words returns what the word of a text that tells the most explains.
+func (l *leaks) words(x *column) float64 {
+	rows := map[string][]int{}
+	for k, i := range l.at {
+		if i >= x.len() || !x.present[i] {
+			continue
+		}
+		for _, w := range strings.Fields(strings.ToLower(x.texts[i])) {
+			if r := rows[w]; len(r) == 0 || r[len(r)-1] != k {
+				rows[w] = append(r, k)
+			}
+		}
+	}
+	tried := slices.SortedFunc(maps.Keys(rows), func(a, b string) int { return cmp.Or(cmp.Compare(len(rows[b]), len(rows[a])), cmp.Compare(a, b)) })
+	best, groups := 0.0, make([]string, len(l.at))
+	for _, w := range tried[:min(len(tried), mostTried)] {
+		if len(rows[w]) < minRarer {
+			break
+		}
+		clear(groups)
+		for _, k := range rows[w] {
+			groups[k] = w
+		}
+		best = max(best, l.share(groups))
+	}
+	return best
+}
+
+func (l *leaks) share(groups []string) float64 {
+	if l.classes != nil {
+		return l.shareOfClasses(groups)
+	}
+	return l.shareOfNumbers(groups)
+}
+
+// shareOfClasses is 0 where the groups say nothing of the rows whose label differs from the one before: then they tell when a row came, or what the last
+// label was, and both are known in time.
+func (l *leaks) shareOfClasses(groups []string) float64 {
+	n := 0.0
+	total, in, both := map[string]float64{}, map[string]float64{}, map[[2]string]float64{}
+	for k, y := range l.classes {
+		w := l.weights[k]
+		n += w
+		total[y] += w
+		in[groups[k]] += w
+		both[[2]string{groups[k], y}] += w
+	}
+	var base, loss float64
+	for k, y := range l.classes {
+		w, p := l.weights[k], total[y]/n
+		base -= w * math.Log(p)
+		loss -= w * math.Log((both[[2]string{groups[k], y}]-w*(1-p))/in[groups[k]])
+	}
+	share := 1 - loss/base
+	if !(share >= giveaway) {
+		return 0
+	}
+	right, changes := 0.0, 0.0
+	for _, k := range l.changes {
+		y := l.classes[k]
+		changes++
+		if p := both[[2]string{groups[k], y}] / in[groups[k]]; p > 0.5 {
+			right++
+		}
+	}
+	if changes < minRarer/2 || right < 0.8*changes {
+		return 0
+	}
+	return share
+}
+
+func (l *leaks) shareOfNumbers(groups []string) float64 {
+	n := float64(len(l.numbers))
+	var mean float64
+	for _, v := range l.numbers {
+		mean += v / n
+	}
+	count, sum := map[string]float64{}, map[string]float64{}
+	for k, g := range groups {
+		count[g]++
+		sum[g] += l.numbers[k] - mean
+	}
+	var base, loss float64
+	for k, g := range groups {
+		d := l.numbers[k] - mean
+		base += d * d
+		e := d - (sum[g]-d)/count[g]
+		loss += e * e
+	}
+	if !(base > 0) {
+		return 0
+	}
+	return 1 - loss/base
+}
+
+// steps is the squared correlation of the label's steps from row to row with those of a column.
+func (l *leaks) steps(x, before *column) float64 {
+	var n, xx, yy, xy float64
+	for k, i := range l.at {
+		if i >= before.len() || !x.present[i] || !before.present[i] || !l.series.present[i] {
+			continue
+		}
+		n++
+		dx, dy := x.numbers[i]-before.numbers[i], l.numbers[k]-l.series.numbers[i]
+		xx, yy, xy = xx+dx*dx, yy+dy*dy, xy+dx*dy
+	}
+	if n < minRarer || !(xx > 0) || !(yy > 0) {
+		return 0
+	}
+	return xy * xy / xx / yy
+}
+
+// correlation is the squared correlation of the label with a column of numbers.
+func (l *leaks) correlation(x *column) float64 {
+	var n, mx, my, xx, yy, xy float64
+	for k, i := range l.at {
+		if i >= x.len() || !x.present[i] {
+			continue
+		}
+		n++
+		dx, dy := x.numbers[i]-mx, l.numbers[k]-my
+		mx += dx / n
+		my += dy / n
+		xx += dx * (x.numbers[i] - mx)
+		yy += dy * (l.numbers[k] - my)
+		xy += dx * (l.numbers[k] - my)
+	}
+	if n < minRarer || !(xx > 0) || !(yy > 0) {
+		return 0
+	}
+	return xy * xy / xx / yy
+}

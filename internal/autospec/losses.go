@@ -1,0 +1,203 @@
+package autospec
+
+import (
+	"context"
+	"math"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/ps/optim"
+)
+
+const (
+	mostBatch = 128 // rows that are learned together
+	growth    = 32  // rows that come before a batch for each of its own
+	mostPages = 1 << 20
+)
+
+// Losses learns the rows of one partition in their order and returns what each lost when it was predicted, before it was learned; NaN
+// for rows that no job would learn. s has its defaults, and architecture auto.
+func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]float64, error) {
+	m, err := model.Compile(s, schema)
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	l, err := newLearner(m)
+	if err != nil {
+		return nil, err
+	}
+	var pages *windowed.Pages
+	if m.Memory != nil {
+		pages = m.Memory.Pages(mostPages)
+	}
+	var losses []float64
+	for _, rows := range log {
+		first := int64(len(losses))
+		for range rows.NumRows() {
+			losses = append(losses, math.NaN())
+		}
+		rows.Retain()
+		b := tidemill.Batch{Range: tidemill.Range{First: first, Next: int64(len(losses))}, Rows: rows}
+		if m.Memory != nil {
+			if b, err = m.Memory.Follow(m.Plan, pages, b); err != nil {
+				return nil, err
+			}
+		}
+		if err := l.learn(ctx, b, losses); err != nil {
+			return nil, err
+		}
+	}
+	return losses, nil
+}
+
+// learner is a job without a cluster.
+type learner struct {
+	m       *model.Model
+	learned engine.Learned
+	step    engine.Deriver
+	tables  []table
+	dense   [][]float32
+	states  [][]float32 // of dense
+	done    int         // rows
+
+	work    *feature.Workspace
+	in      engine.Inputs
+	look    []engine.Lookup
+	scratch engine.Scratch
+	params  engine.Params
+	public  []byte
+	losses  []float32
+}
+
+// table holds rows by id, whose state follows their weights.
+type table struct {
+	rule  optim.Rule
+	dim   int
+	width int
+	at    map[uint64]int
+	rows  []float32
+}
+
+func newLearner(m *model.Model) (*learner, error) {
+	e, ok := m.Engine.(engine.Learner)
+	if !ok {
+		return nil, tidemill.Invalid("architecture %s cannot be rehearsed", "use auto", m.Spec.Architecture.Kind)
+	}
+	l := &learner{m: m, learned: e.NewLearned(), step: e.NewStepper().(engine.Deriver), work: m.Plan.NewWorkspace()}
+	for i, t := range e.Tables() {
+		rule := e.TableRule(i)
+		l.tables = append(l.tables, table{rule: rule, dim: t.Dim, width: t.Dim + rule.StateLen(t.Dim), at: map[uint64]int{}})
+	}
+	for i, t := range e.Tensors() {
+		w := make([]float32, t.Len())
+		t.Init.Fill(w, m.Spec.Seed, tidemill.Hash(t.Name), 0, 0)
+		state := make([]float32, e.TensorRule(i).StateLen(len(w)))
+		e.TensorRule(i).Init(state, w)
+		l.dense, l.states = append(l.dense, w), append(l.states, state)
+	}
+	l.params.Rows, l.params.Dense = make([][]float32, len(l.tables)), l.dense
+	return l, nil
+}
+
+// learn learns the rows of b, which it releases, and writes what each lost to losses, by its offset.
+func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64) error {
+	defer b.Rows.Release()
+	bad := map[int]bool{}
+	out := l.m.Plan.Check(b.Rows, true)
+	for _, r := range out {
+		bad[r.Row] = true
+	}
+	var offsets []int64
+	for i := range int(b.Rows.NumRows()) {
+		if !bad[i] {
+			offsets = append(offsets, b.Offset(i))
+		}
+	}
+	rows := feature.Drop(b.Rows, out)
+	defer rows.Release()
+	for from := 0; from < len(offsets); {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		n := min(mostBatch, 1+l.done/growth, len(offsets)-from)
+		part := rows.NewSlice(int64(from), int64(from+n))
+		got, err := l.batch(part)
+		part.Release()
+		if err != nil {
+			return err
+		}
+		for i, x := range got {
+			losses[offsets[from+i]] = float64(x)
+		}
+		from, l.done = from+n, l.done+n
+	}
+	return nil
+}
+
+// batch learns rows and returns the loss of each.
+func (l *learner) batch(rows arrow.RecordBatch) ([]float32, error) {
+	var err error
+	if l.public, err = l.learned.AppendPublic(l.public[:0]); err != nil {
+		return nil, err
+	}
+	if err := l.step.Use(l.public); err != nil {
+		return nil, err
+	}
+	plan := l.m.Plan
+	if err := plan.Sparse(l.work, &l.in, rows, nil); err != nil {
+		return nil, err
+	}
+	if err := plan.Numeric(l.work, &l.in, rows, nil); err != nil {
+		return nil, err
+	}
+	if err := plan.Labels(&l.in, rows); err != nil {
+		return nil, err
+	}
+	in := l.step.Derive(&l.in)
+	l.look = engine.Lookups(l.look, &l.scratch, in, l.m.Engine)
+	for t := range l.tables {
+		l.params.Rows[t] = l.tables[t].gather(l.params.Rows[t][:0], l.look[t].Unique)
+	}
+	// As a version answers: progressive predictions also follow what the last rows' labels were, which requests do not have.
+	l.losses = append(l.losses[:0], l.step.Evaluate(in, l.look, &l.params).Losses...)
+	res := l.step.Step(in, l.look, &l.params)
+	if err := l.step.Err(); err != nil {
+		return nil, err
+	}
+	for t := range l.tables {
+		l.tables[t].apply(l.look[t].Unique, res.RowGrads[t])
+	}
+	for k, w := range l.dense {
+		l.m.Engine.(engine.Learner).TensorRule(k).Apply(w, l.states[k], res.DenseGrads[k], 1)
+	}
+	return l.losses, l.learned.Merge(res.Delta)
+}
+
+// gather appends the weights of ids, 0 where there are none yet.
+func (t *table) gather(dst []float32, ids []uint64) []float32 {
+	for _, id := range ids {
+		at, ok := t.at[id]
+		if !ok {
+			at = len(t.rows)
+			t.at[id] = at
+			t.rows = append(t.rows, make([]float32, t.width)...)
+			t.rule.Init(t.rows[at+t.dim:], t.rows[at:at+t.dim])
+		}
+		dst = append(dst, t.rows[at:at+t.dim]...)
+	}
+	return dst
+}
+
+// apply changes the rows of ids, which were gathered, by their gradients.
+func (t *table) apply(ids []uint64, grads []float32) {
+	for i, id := range ids {
+		row := t.rows[t.at[id]:][:t.width]
+		t.rule.Apply(row[:t.dim], row[t.dim:], grads[i*t.dim:][:t.dim], 1)
+	}
+}

@@ -1,0 +1,14 @@
+package diskspace
+
+import "os"
+
+// fill writes size bytes, for disks that cannot promise room otherwise.
+func fill(f *os.File, size int64) error {
+	block := make([]byte, 1<<20)
+	for at := int64(0); at < size; at += int64(len(block)) {
+		if _, err := f.WriteAt(block[:min(int64(len(block)), size-at)], at); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,271 @@
+// Package oipclient asks a serving endpoint for predictions over the Open Inference Protocol, as
+// any other client would: the demo, `tidemill predict` and tests use it.
+package oipclient
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/serving/servingpb"
+)
+
+// Client asks one endpoint. It is safe for concurrent use.
+type Client struct {
+	conn grpc.ClientConnInterface
+	rpc  servingpb.GRPCInferenceServiceClient
+}
+
+// New returns a client over conn; the caller closes conn.
+func New(conn grpc.ClientConnInterface) *Client {
+	return &Client{conn, servingpb.NewGRPCInferenceServiceClient(conn)}
+}
+
+// Columns returns the names of the columns that a model wants, in its order.
+func (c *Client) Columns(ctx context.Context, model string) ([]string, error) {
+	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model})
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, in := range m.Inputs {
+		names = append(names, in.Name)
+	}
+	return names, nil
+}
+
+// Input is a column that a model wants, with the datatype of its tensor.
+type Input struct {
+	Name, Datatype string
+	List           bool // a row has several values
+}
+
+// Inputs returns the columns that a version of a model wants; version "" is the champion.
+func (c *Client) Inputs(ctx context.Context, model, version string) ([]Input, error) {
+	d, err := c.Describe(ctx, model, version)
+	return d.Wants, err
+}
+
+// Description is what a version of a model takes and can show.
+type Description struct {
+	Wants []Input // what a request has to have
+	Fills []Input // what it fills in unless rows have it
+	Makes []Input // what it makes of a row; see Explain
+}
+
+// Describe returns what a version of a model takes; version "" is the champion.
+func (c *Client) Describe(ctx context.Context, model, version string) (Description, error) {
+	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model, Version: version})
+	if err != nil {
+		return Description{}, err
+	}
+	of := func(all []*servingpb.ModelMetadataResponse_TensorMetadata) []Input {
+		var in []Input
+		for _, t := range all {
+			in = append(in, Input{t.Name, t.Datatype, len(t.Shape) == 2})
+		}
+		return in
+	}
+	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs)}
+	d.Wants = slices.DeleteFunc(d.Wants, func(i Input) bool { // the event time is listed as both
+		return slices.ContainsFunc(d.Fills, func(o Input) bool { return o.Name == i.Name })
+	})
+	return d, nil
+}
+
+// Answer is predictions with the version that made them.
+type Answer struct {
+	Version int64
+	// Cut is what was learned, as offsets by partition, where that is more than the stored version of that number knows; else "".
+	Cut         string
+	Predictions []float32 // [rows × Outputs]
+	Outputs     int
+}
+
+// Predict sends the named columns of rows; version "" is the champion. The lists of one column are equally
+// long: a tensor has no other ones.
+func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch) (Answer, error) {
+	req, err := request(model, version, columns, rows)
+	if err != nil {
+		return Answer{}, err
+	}
+	resp, err := c.rpc.ModelInfer(ctx, req)
+	if err != nil {
+		return Answer{}, err
+	}
+	return answer(resp)
+}
+
+// Explained is an Answer with what the version made of the rows before it predicted.
+type Explained struct {
+	Answer
+	Made arrow.RecordBatch // the columns that were asked for; the caller releases it
+	// MemoryThrough is when the newest row was appended that columns remember; zero: none do, or there is no row.
+	MemoryThrough time.Time
+	Stale         bool           // what they remember is no longer kept up, or the version is old
+	Contributions *Contributions // nil: they were not asked for
+}
+
+const prediction = "prediction"
+
+// Explain is Predict that asks for columns too that the version makes of the rows, some of Description.Makes, and where contributing is set for
+// contributions, of at most 64 rows.
+func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, contributing bool) (*Explained, error) {
+	req, err := request(model, version, columns, rows)
+	if err != nil {
+		return nil, err
+	}
+	asked := append([]string{prediction}, made...)
+	if contributing {
+		asked = append(asked, Contributing)
+	}
+	for _, name := range asked {
+		req.Outputs = append(req.Outputs, &servingpb.ModelInferRequest_InferRequestedOutputTensor{Name: name})
+	}
+	resp, err := c.rpc.ModelInfer(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	outputs, raw := resp.Outputs, resp.RawOutputContents
+	if len(outputs) != len(req.Outputs) || len(raw) != len(outputs) {
+		return nil, fmt.Errorf("the answer has %d outputs: %w", len(outputs), tidemill.ErrCorrupt)
+	}
+	resp.Outputs, resp.RawOutputContents = outputs[:1], raw[:1]
+	e := &Explained{Stale: resp.Parameters["stale"].GetBoolParam()}
+	if e.Answer, err = answer(resp); err != nil {
+		return nil, err
+	}
+	if ms := resp.Parameters["memory_through_ms"].GetInt64Param(); ms > 0 {
+		e.MemoryThrough = time.UnixMilli(ms)
+	}
+	var fields []arrow.Field
+	var cols []arrow.Array
+	defer func() {
+		for _, col := range cols {
+			col.Release()
+		}
+	}()
+	if last := len(outputs) - 1; contributing {
+		if e.Contributions, err = newContributions(outputs[last].Parameters["columns"].GetStringParam(), raw[last], int(rows.NumRows()), e.Outputs); err != nil {
+			return nil, err
+		}
+		outputs = outputs[:last]
+	}
+	for i, o := range outputs[1:] {
+		col, err := tensor.Decode(o.Datatype, raw[i+1], o.Parameters[servingpb.ParamNulls].GetStringParam(), int(rows.NumRows()))
+		if err != nil {
+			return nil, fmt.Errorf("column %q: %w", o.Name, err)
+		}
+		fields, cols = append(fields, arrow.Field{Name: o.Name, Type: col.DataType(), Nullable: true}), append(cols, col)
+	}
+	e.Made = array.NewRecordBatch(arrow.NewSchema(fields, nil), cols, rows.NumRows())
+	return e, nil
+}
+
+// Prepared is a request that is encoded, so that sending it costs a client little.
+type Prepared struct{ message rpc.Encoded }
+
+// Prepare encodes what Predict would send.
+func Prepare(model, version string, columns []string, rows arrow.RecordBatch) (*Prepared, error) {
+	req, err := request(model, version, columns, rows)
+	if err != nil {
+		return nil, err
+	}
+	message, err := proto.Marshal(req)
+	return &Prepared{message}, err
+}
+
+// Ask sends a prepared request, over a connection that rpc.Dial made.
+func (c *Client) Ask(ctx context.Context, p *Prepared) (Answer, error) {
+	resp := new(servingpb.ModelInferResponse)
+	if err := c.conn.Invoke(ctx, servingpb.GRPCInferenceService_ModelInfer_FullMethodName, p.message, resp); err != nil {
+		return Answer{}, err
+	}
+	return answer(resp)
+}
+
+func request(model, version string, columns []string, rows arrow.RecordBatch) (*servingpb.ModelInferRequest, error) {
+	req := &servingpb.ModelInferRequest{ModelName: model, ModelVersion: version}
+	for _, name := range columns {
+		at := rows.Schema().FieldIndices(name)
+		if len(at) == 0 {
+			return nil, tidemill.Invalid("the rows have no column %q", "the model wants it", name)
+		}
+		col, shape := rows.Column(at[0]), []int64{rows.NumRows()}
+		var err error
+		if l, ok := col.(array.ListLike); ok {
+			if col, err = elements(l); err == nil {
+				defer col.Release()
+				shape = append(shape, int64(col.Len())/max(1, rows.NumRows()))
+			}
+		}
+		var datatype string
+		var raw []byte
+		if err == nil {
+			datatype, raw, err = tensor.Encode(col)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("column %q: %w", name, err)
+		}
+		input := &servingpb.ModelInferRequest_InferInputTensor{Name: name, Datatype: datatype, Shape: shape}
+		if nulls := tensor.Nulls(col); nulls != "" {
+			input.Parameters = map[string]*servingpb.InferParameter{
+				servingpb.ParamNulls: {ParameterChoice: &servingpb.InferParameter_StringParam{StringParam: nulls}},
+			}
+		}
+		req.Inputs = append(req.Inputs, input)
+		req.RawInputContents = append(req.RawInputContents, raw)
+	}
+	return req, nil
+}
+
+// answer reads what the service of a model answers.
+func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
+	if len(resp.Outputs) != 1 || len(resp.RawOutputContents) != 1 || len(resp.RawOutputContents[0])%4 != 0 {
+		return Answer{}, fmt.Errorf("the answer has %d outputs: %w", len(resp.Outputs), tidemill.ErrCorrupt)
+	}
+	v, err := strconv.ParseInt(resp.ModelVersion, 10, 64)
+	if err != nil {
+		return Answer{}, fmt.Errorf("the answer names version %q: %w", resp.ModelVersion, tidemill.ErrCorrupt)
+	}
+	a := Answer{Version: v, Cut: resp.Parameters["cut"].GetStringParam(), Outputs: 1}
+	if s := resp.Outputs[0].Shape; len(s) == 2 {
+		a.Outputs = int(s[1])
+	}
+	raw := resp.RawOutputContents[0]
+	a.Predictions = make([]float32, len(raw)/4)
+	for i := range a.Predictions {
+		a.Predictions[i] = math.Float32frombits(binary.LittleEndian.Uint32(raw[4*i:]))
+	}
+	return a, nil
+}
+
+// elements returns the values of lists that are equally long, in order. The caller releases them.
+func elements(l array.ListLike) (arrow.Array, error) {
+	if n := l.NullN(); n > 0 {
+		return nil, tidemill.Invalid("%d lists are missing", "send empty ones", n)
+	}
+	var from, to, width int64
+	for i := range l.Len() {
+		lo, hi := l.ValueOffsets(i)
+		if i == 0 {
+			from, width = lo, hi-lo
+		}
+		if to = hi; hi-lo != width {
+			return nil, tidemill.Invalid("lists of %d and %d values in one request", "send one row at a time", width, hi-lo)
+		}
+	}
+	return array.NewSlice(l.ListValues(), from, to), nil
+}

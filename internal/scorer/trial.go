@@ -1,0 +1,217 @@
+package scorer
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/graphfile"
+	"github.com/tidemill/tidemill/internal/model"
+	proc "github.com/tidemill/tidemill/internal/process"
+)
+
+// trialTimeout is how long a trial may take; the library alone takes a second to load.
+const trialTimeout = 2 * time.Minute
+
+// maxChildOutput bounds what is kept of what a child says.
+const maxChildOutput = 64 << 10
+
+// trialRequest is what a child is asked; the graph file follows it.
+type trialRequest struct {
+	Spec   tidemill.Spec `json:"spec"`
+	Schema []byte        `json:"schema"` // Arrow IPC stream without batches
+}
+
+// trialResult is what a child found.
+type trialResult struct {
+	Done   bool   `json:"done"` // it came to an end
+	What   string `json:"what,omitempty"`
+	Remedy string `json:"remedy,omitempty"`
+}
+
+// TryGraph tries a job's graph in a child: program with args, which calls AnswerTrial. A graph that is
+// refused, fails or ends the child's process is refused with tidemill.ErrInvalid; a child that
+// could not be started, or took too long, is tidemill.ErrUnavailable.
+func TryGraph(ctx context.Context, program string, args []string, spec *tidemill.Spec, schema, graph []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	head, err := json.Marshal(trialRequest{*spec, schema})
+	if err != nil {
+		return err
+	}
+	cmd := proc.Command(program, args...)
+	cmd.Stdin = io.MultiReader(bytes.NewReader(binary.LittleEndian.AppendUint32(nil, uint32(len(head)))), bytes.NewReader(head), bytes.NewReader(graph))
+	out, problems := &childOutput{}, &childOutput{}
+	cmd.Stdout, cmd.Stderr = out, problems
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("try the graph: start a process for it: %w: %w", err, tidemill.ErrUnavailable)
+	}
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
+	failed := cmd.Wait()
+	if !stop() {
+		return fmt.Errorf("try the graph: no answer in %v: %w", trialTimeout, tidemill.ErrUnavailable)
+	}
+	var a trialResult
+	if err := json.Unmarshal(out.Bytes(), &a); err == nil && a.Done {
+		if a.What == "" {
+			return nil
+		}
+		return &tidemill.InputError{What: a.What, Remedy: a.Remedy}
+	}
+	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again with tidemill.keras.export; if that does not help, leave the layer out that it names",
+		failed, problems.why())
+}
+
+// childOutput keeps the beginning of what is written.
+type childOutput struct{ bytes.Buffer }
+
+func (w *childOutput) Write(p []byte) (int, error) {
+	w.Buffer.Write(p[:min(len(p), max(0, maxChildOutput-w.Len()))])
+	return len(p), nil
+}
+
+// why returns the line that says what was wrong, or the last one.
+func (w *childOutput) why() string {
+	last := "it said nothing"
+	for line := range strings.Lines(w.String()) {
+		if line = strings.TrimSpace(line); line == "" {
+			continue
+		}
+		if at := strings.Index(line, "Check failed: "); at >= 0 {
+			return line[at:min(len(line), at+300)]
+		}
+		last = line[:min(len(line), 300)]
+	}
+	return last
+}
+
+// AnswerTrial answers one question.
+func AnswerTrial(in io.Reader, out io.Writer) error {
+	a := trialResult{Done: true}
+	if err := try(in); err != nil {
+		a.What = err.Error()
+		var input *tidemill.InputError
+		if errors.As(err, &input) {
+			a.What, a.Remedy = input.What, input.Remedy
+		}
+	}
+	return json.NewEncoder(out).Encode(a)
+}
+
+func try(in io.Reader) error {
+	var size [4]byte
+	if _, err := io.ReadFull(in, size[:]); err != nil {
+		return fmt.Errorf("no question: %w", tidemill.ErrInvalid)
+	}
+	n := int64(binary.LittleEndian.Uint32(size[:]))
+	if n > 64<<20 {
+		return tidemill.Invalid("a question of %d bytes", "", n)
+	}
+	head, err := io.ReadAll(io.LimitReader(in, n))
+	if err != nil {
+		return err
+	}
+	var q trialRequest
+	if err := json.Unmarshal(head, &q); err != nil {
+		return fmt.Errorf("no question: %v: %w", err, tidemill.ErrInvalid)
+	}
+	graph, err := io.ReadAll(io.LimitReader(in, graphfile.MaxBytes+1))
+	if err != nil {
+		return err
+	}
+	schema, err := model.DecodeSchema(q.Schema)
+	if err != nil {
+		return err
+	}
+	m, err := model.CompileFor(&q.Spec, schema, engine.Options{Graph: graph})
+	if err != nil {
+		return err
+	}
+	st := m.Engine.NewStepper()
+	loss := float32(0)
+	begins := false
+	for _, b := range []struct {
+		n        int
+		positive bool
+	}{{1, false}, {2, false}, {7, false}, {7, true}} {
+		in, look, p := madeUpBatch(m, b.n, b.positive)
+		r := st.Step(in, look, p)
+		if st.Err() != nil {
+			return st.Err()
+		}
+		loss = r.Losses[0]
+		begins = begins || slices.ContainsFunc(r.Losses, func(l float32) bool { return l-l == 0 })
+		if st.Evaluate(in, look, p); st.Err() != nil {
+			return st.Err()
+		}
+		if st.Predict(make([]float32, b.n*m.Engine.Outputs()), in, look, p); st.Err() != nil {
+			return st.Err()
+		}
+	}
+	if !begins {
+		return &tidemill.InputError{
+			What:   fmt.Sprintf("the loss%s is %v on made-up rows, with the values that parameters begin with", lossOf(graph), loss),
+			Remedy: "mend the loss or the initializers and export the model again: training would not begin",
+		}
+	}
+	return nil
+}
+
+// lossOf names the tensor that is a graph's loss.
+func lossOf(graph []byte) string {
+	f, err := graphfile.Decode(graph, "")
+	if err != nil {
+		return "" // a spec that needs none
+	}
+	return fmt.Sprintf(" (tensor %q)", f.Manifest.Loss)
+}
+
+// madeUpBatch makes up n examples, with the parameters that a job begins with. Numbers are normal, or all positive: a
+// model may take their logarithms.
+func madeUpBatch(m *model.Model, n int, positive bool) (*engine.Inputs, []engine.Lookup, *engine.Params) {
+	r := rand.New(rand.NewPCG(uint64(n), 1))
+	shape := m.Plan.Shape()
+	in := new(engine.Inputs)
+	in.Reset(shape.Fields, shape.Width)
+	in.N = n
+	for range n {
+		for range shape.Fields {
+			in.IDs = append(in.IDs, r.Uint64())
+			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
+		}
+		for range shape.Width {
+			x := float32(r.NormFloat64())
+			if positive {
+				x = 0.5 + r.Float32()
+			}
+			in.Dense = append(in.Dense, x)
+		}
+		in.Labels = append(in.Labels, float32(r.IntN(2)))
+		in.Keys = append(in.Keys, r.Uint64())
+	}
+	look := engine.Lookups(nil, new(engine.Scratch), in, m.Engine)
+	p := new(engine.Params)
+	for t, l := range m.Layout.Tables[:len(look)] {
+		rows := make([]float32, len(look[t].Unique)*l.Dim)
+		for i, id := range look[t].Unique {
+			l.Init.Fill(rows[i*l.Dim:(i+1)*l.Dim], m.Spec.Seed, tidemill.Hash(l.Name), id, 0)
+		}
+		p.Rows = append(p.Rows, rows)
+	}
+	for k, l := range m.Layout.Tensors {
+		v := make([]float32, l.Len())
+		m.Begin(k, 0, v)
+		p.Dense = append(p.Dense, v)
+	}
+	return in, look, p
+}

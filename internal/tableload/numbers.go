@@ -1,0 +1,94 @@
+package tableload
+
+import (
+	"bufio"
+	"context"
+	"encoding/csv"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+)
+
+// Numbers returns the labels of rows as numbers: 0 or 1, the number itself, or that of the class from 0; NaN where there is none.
+func Numbers(label *tidemill.LabelSpec, rec arrow.RecordBatch) []float64 {
+	return autospec.Numbers(label, rec)
+}
+
+// Constant returns the best constant prediction, by output: the share of the positive class, the mean, or the share of each class.
+func (t *Table) Constant(label *tidemill.LabelSpec) []float64 {
+	sum, n := make([]float64, max(1, len(label.Classes))), 0.0
+	_ = t.Each(context.Background(), 0, nil, func(rec arrow.RecordBatch) error {
+		for _, y := range Numbers(label, rec) {
+			switch {
+			case y != y:
+				continue
+			case label.Type == tidemill.Multiclass:
+				sum[int(y)]++
+			default:
+				sum[0] += y
+			}
+			n++
+		}
+		return nil
+	})
+	for k := range sum {
+		sum[k] /= max(1, n)
+	}
+	return sum
+}
+
+// WriteNumbered writes the rows that have a label to a csv file, in their order: the column label holds Numbers, the others are c0, c1 and
+// so on. Columns that count the rows of a shuffled table are left out.
+func (t *Table) WriteNumbered(ctx context.Context, name string, label *tidemill.LabelSpec) error {
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	b := bufio.NewWriter(f)
+	w := csv.NewWriter(b)
+	header, from := []string{"label"}, []int{}
+	for i, c := range t.schema.Fields() {
+		if c.Name != label.Column && !slices.Contains(t.Counting, c.Name) {
+			header, from = append(header, fmt.Sprintf("c%d", i)), append(from, i)
+		}
+	}
+	if err := w.Write(header); err != nil {
+		return err
+	}
+	line := make([]string, len(header))
+	err = t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+		for i, y := range Numbers(label, rec) {
+			if y != y {
+				continue
+			}
+			line[0] = strconv.FormatFloat(y, 'g', -1, 64)
+			for k, c := range from {
+				line[k+1] = ""
+				if c < int(rec.NumCols()) && !rec.Column(c).IsNull(i) {
+					line[k+1] = rec.Column(c).ValueStr(i)
+				}
+			}
+			if err := w.Write(line); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if w.Flush(); err == nil {
+		err = w.Error()
+	}
+	if err == nil {
+		err = b.Flush()
+	}
+	if err == nil {
+		err = f.Close()
+	}
+	return err
+}

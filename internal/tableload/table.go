@@ -1,0 +1,349 @@
+package tableload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+const (
+	chunkRows  = 4096
+	sampleRows = 1000
+	// inferRows is how many rows decide the columns' types.
+	inferRows = 100_000
+	// maxShuffled is how many bytes of rows are shuffled at most; that takes them all in memory.
+	maxShuffled = 2 << 30
+)
+
+// Config of a table.
+type Config struct {
+	Files []string
+	Read  file.Options
+	Label string
+	Task  string // what the label is; "": its values say so
+	Seed  uint64 // of shuffling
+	// Progress, when given, is told how many rows were read.
+	Progress func(rows int64)
+}
+
+// Table is the rows of some files, read once.
+type Table struct {
+	cfg    Config
+	schema *arrow.Schema
+	rows   int64
+	labels *autospec.Labels
+	sample []arrow.RecordBatch
+	mixed  arrow.RecordBatch // all rows, shuffled; nil: they are read from the files again
+
+	order *autospec.Order
+
+	// Order says what was found about the files' order. Where it is not to stay, rows are in that of their own times, or Shuffled, or the table is TooLarge
+	// for either.
+	Order              autospec.Verdict
+	Shuffled, TooLarge bool
+	// Counting lists columns that rise with every row of a table whose order is not kept: they would tell where a row had stood.
+	Counting []string
+}
+
+// Schema has the columns of all files; each may be null.
+func (t *Table) Schema() *arrow.Schema { return t.schema }
+
+// Rows is how many there are.
+func (t *Table) Rows() int64 { return t.rows }
+
+// Check completes label from its values, or finds what of them no model can learn. The error wraps tidemill.ErrInvalid.
+func (t *Table) Check(label *tidemill.LabelSpec) error {
+	with, _ := t.labels.Rows()
+	switch {
+	case with == 0:
+		return tidemill.Invalid("no row has a value in column %q", "name another label", label.Column)
+	case t.labels.Values() == 1:
+		return tidemill.Invalid("every row has the same label in column %q, so there is nothing to tell apart", "give rows with other labels too, or name another column", label.Column)
+	}
+	_, _, err := autospec.Task(label, t.schema.Field(t.schema.FieldIndices(label.Column)[0]), t.labels)
+	return err
+}
+
+// Close frees the table.
+func (t *Table) Close() {
+	for _, r := range t.sample {
+		r.Release()
+	}
+	if t.mixed != nil {
+		t.mixed.Release()
+	}
+	t.sample, t.mixed = nil, nil
+}
+
+// Open reads all files once. The caller closes the table.
+func Open(ctx context.Context, cfg Config) (*Table, error) {
+	t := &Table{cfg: cfg, labels: autospec.NewLabels(cfg.Label), order: autospec.NewOrder(cfg.Label)}
+	if t.cfg.Read.InferRows == 0 {
+		t.cfg.Read.InferRows = inferRows
+	}
+	size := 0
+	take := func(schema *arrow.Schema, rec arrow.RecordBatch) error {
+		if !schema.HasField(cfg.Label) {
+			return t.noLabel(schema)
+		}
+		t.labels.Add(rec)
+		t.order.Add(rec)
+		if t.rows < sampleRows {
+			t.sample = append(t.sample, rec.NewSlice(0, min(rec.NumRows(), sampleRows-t.rows)))
+		}
+		t.rows += rec.NumRows()
+		size += rows.Size(rec)
+		if cfg.Progress != nil {
+			cfg.Progress(t.rows)
+		}
+		return nil
+	}
+	err := t.read(ctx, nil, take)
+	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.read(ctx, nil, take) { // from the beginning, with the types that later rows need
+		t.Close()
+		t.cfg.Read.Types = maps.Clone(t.cfg.Read.Types)
+		if t.cfg.Read.Types == nil {
+			t.cfg.Read.Types = map[string]arrow.DataType{}
+		}
+		maps.Copy(t.cfg.Read.Types, wider.types)
+		t.schema, t.rows, t.labels, t.order, size = nil, 0, autospec.NewLabels(cfg.Label), autospec.NewOrder(cfg.Label), 0
+	}
+	if err == nil && t.rows == 0 {
+		err = &tidemill.InputError{Place: tidemill.Place{File: cfg.Files[0]}, What: "there are no rows", Remedy: "give a file with a row for each example"}
+	}
+	if err == nil {
+		if t.Order = t.order.Judge(t.labels, t.task()); t.Order.By != "" {
+			if t.TooLarge = size > maxShuffled; !t.TooLarge {
+				err = t.arrange(ctx)
+			}
+		}
+	}
+	if err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+func (t *Table) noLabel(schema *arrow.Schema) error {
+	var names []string
+	for _, f := range schema.Fields() {
+		names = append(names, f.Name)
+	}
+	remedy := fmt.Sprintf("its columns are %s", joined(names))
+	if near := tidemill.Nearest(t.cfg.Label, names); near != "" {
+		remedy = fmt.Sprintf("did you mean %q?", near)
+	}
+	return &tidemill.InputError{Place: tidemill.Place{File: t.cfg.Files[0]}, What: fmt.Sprintf("there is no column %q", t.cfg.Label), Remedy: remedy}
+}
+
+// joined lists the first of many names.
+func joined(names []string) string {
+	const most = 12
+	out := ""
+	for i, n := range names[:min(len(names), most)] {
+		if i > 0 {
+			out += ", "
+		}
+		out += n
+	}
+	if len(names) > most {
+		out += fmt.Sprintf(" and %d more", len(names)-most)
+	}
+	return out
+}
+
+// read calls f with all rows of all files, in order. types decide columns' types where they are given; t.schema becomes what
+// the files read so far have together.
+func (t *Table) read(ctx context.Context, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
+	for _, name := range t.cfg.Files {
+		if err := t.readFile(ctx, name, types, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *Table) readFile(ctx context.Context, name string, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
+	in, err := os.Open(name)
+	if err != nil {
+		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: err.Error(), Remedy: "check the name"}
+	}
+	defer in.Close()
+	opts := t.cfg.Read
+	opts.Types = map[string]arrow.DataType{}
+	if t.schema != nil {
+		for _, c := range t.schema.Fields() {
+			opts.Types[c.Name] = c.Type
+		}
+	}
+	for _, more := range []map[string]arrow.DataType{types, t.cfg.Read.Types} {
+		for c, typ := range more {
+			opts.Types[c] = typ
+		}
+	}
+	opts.Widen = true
+	rs, err := file.OpenRows(name, in, opts)
+	if err != nil {
+		return err
+	}
+	defer rs.Close()
+	var fields []arrow.Field
+	if t.schema != nil {
+		fields = slices.Clone(t.schema.Fields())
+	}
+	for _, c := range rs.Schema().Fields() {
+		if t.schema == nil || !t.schema.HasField(c.Name) {
+			c.Nullable = true
+			fields = append(fields, c)
+		}
+	}
+	merged := arrow.NewSchema(fields, nil)
+	if err := rows.Compatible(merged, rs.Schema()); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	t.schema = merged
+	fit := rows.NewFitter(merged, nil)
+	for ctx.Err() == nil {
+		c, err := rs.Next(chunkRows)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if wider := widerThan(merged, c.Rows.Schema()); wider != nil {
+			c.Rows.Release()
+			return wider
+		}
+		rec, err := fit.Fit(c.Rows)
+		c.Rows.Release()
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		err = f(merged, rec)
+		rec.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// widerError says which columns of whole numbers have decimals in later rows.
+type widerError struct{ types map[string]arrow.DataType }
+
+func (e *widerError) Error() string { return "later rows have decimals" }
+
+func widerThan(schema, rec *arrow.Schema) error {
+	types := map[string]arrow.DataType{}
+	for _, f := range rec.Fields() {
+		if at := schema.FieldIndices(f.Name); len(at) > 0 && rows.Widens(schema.Field(at[0]).Type, f.Type) {
+			types[f.Name] = f.Type
+		}
+	}
+	if len(types) == 0 {
+		return nil
+	}
+	return &widerError{types}
+}
+
+// task is what the label is, as far as its values tell.
+func (t *Table) task() string {
+	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Task}
+	_, _, _ = autospec.Task(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels) // Check tells what is wrong
+	return label.Type
+}
+
+// arrange takes all rows into memory, in the order of their own times, or in one that the seed gives.
+func (t *Table) arrange(ctx context.Context) error {
+	t.Counting = autospec.Counting(t.schema, t.sample)
+	var parts []arrow.RecordBatch
+	defer func() {
+		for _, p := range parts {
+			p.Release()
+		}
+	}()
+	fit := rows.NewFitter(t.schema, nil)
+	err := t.read(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error {
+		rec, err := fit.Fit(rec)
+		if err == nil {
+			parts = append(parts, rec)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	whole, err := rows.Concat(parts, nil)
+	if err != nil {
+		return err
+	}
+	defer whole.Release()
+	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(whole.NumRows()))
+	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 { // rows of one time stay in no order
+		times := feature.ColumnTimes(nil, whole.Column(at[0]))
+		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
+	}
+	t.mixed, err = rows.Take(whole, order, nil)
+	t.Shuffled = err == nil && t.Order.Time == ""
+	return err
+}
+
+// Each calls f with the rows from the one of number from on, in order. Columns in types are read as these say. f keeps no
+// record without retaining it.
+func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.DataType, f func(rec arrow.RecordBatch) error) error {
+	at := int64(0)
+	give := func(rec arrow.RecordBatch) error {
+		n := rec.NumRows()
+		skip := min(max(from-at, 0), n)
+		at += n
+		if skip == n {
+			return nil
+		}
+		part := rec.NewSlice(skip, n)
+		defer part.Release()
+		return f(part)
+	}
+	if t.mixed == nil {
+		return t.read(ctx, types, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return give(rec) })
+	}
+	for i := int64(0); i < t.mixed.NumRows() && ctx.Err() == nil; i += chunkRows {
+		part := t.mixed.NewSlice(i, min(i+chunkRows, t.mixed.NumRows()))
+		err := give(part)
+		part.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// Example returns a value of each column, as text; columns without one in the first rows are left out.
+func (t *Table) Example() map[string]string {
+	out := map[string]string{}
+	for _, rec := range t.sample {
+		for c, f := range rec.Schema().Fields() {
+			for i := 0; i < int(rec.NumRows()) && out[f.Name] == ""; i++ {
+				if !rec.Column(c).IsNull(i) {
+					out[f.Name] = rec.Column(c).ValueStr(i)
+				}
+			}
+		}
+	}
+	return out
+}

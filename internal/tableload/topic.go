@@ -1,0 +1,138 @@
+package tableload
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/ipc"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+var errDiffers = errors.New("a row differs")
+
+// Compare reports whether a topic holds this table's rows in their order, or the first of them, and how many; 0 and true
+// where there is no such topic, or none with rows.
+func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) (have int64, same bool, err error) {
+	topic, err := stream.Open(ctx, name)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return 0, true, nil
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return 0, false, err
+	}
+	have = info.Next.Rows()
+	switch {
+	case info.Partitions != 1 || info.First.Rows() > 0 || have > t.rows:
+		return 0, false, nil
+	case rows.Compatible(info.Schema, t.schema) != nil:
+		return 0, false, nil
+	case have == 0:
+		return 0, true, nil
+	}
+	r, err := topic.Reader(ctx, 0, 0)
+	if err != nil {
+		return 0, false, err
+	}
+	defer r.Close()
+	fit := rows.NewFitter(info.Schema, nil)
+	err = t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+		rec, err := fit.Fit(rec)
+		if err != nil {
+			return errDiffers
+		}
+		defer rec.Release()
+		for i := int64(0); i < rec.NumRows(); {
+			if r.Position() >= have {
+				return io.EOF
+			}
+			b, err := r.Next(ctx, int(min(rec.NumRows()-i, have-r.Position())))
+			if err != nil {
+				return err
+			}
+			n := b.Rows.NumRows()
+			part := rec.NewSlice(i, i+n)
+			equal := n == b.Range.Next-b.Range.First && array.RecordApproxEqual(part, b.Rows, array.WithNaNsEqual(true), array.WithAbsTolerance(0))
+			part.Release()
+			b.Rows.Release()
+			if !equal {
+				return errDiffers
+			}
+			i += n
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, errDiffers):
+		return 0, false, nil
+	case err != nil && !errors.Is(err, io.EOF):
+		return 0, false, err
+	}
+	return have, true, nil
+}
+
+// Put adds the rows from the one of number have on to a topic, which it makes if there is none. Interrupted, it goes on when
+// it is called again after Compare.
+func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have int64, progress func(produce.Progress)) error {
+	if have == t.rows {
+		return nil
+	}
+	cfg := produce.Config{Topic: name, Partitions: 1, There: have, Progress: func(p produce.Progress) {
+		if progress != nil {
+			p.Skipped = 0
+			progress(p)
+		}
+	}}
+	if t.mixed == nil { // as produce adds them, which then finds them there
+		cfg.Files, cfg.Read = t.cfg.Files, t.cfg.Read
+		cfg.Read.Types = map[string]arrow.DataType{}
+		for _, c := range t.schema.Fields() {
+			cfg.Read.Types[c.Name] = c.Type
+		}
+		_, err := produce.Run(ctx, stream, cfg)
+		return err
+	}
+	r, w := io.Pipe()
+	wrote := make(chan error, 1)
+	go func() {
+		err := t.write(ctx, w)
+		_ = w.CloseWithError(err)
+		wrote <- err
+	}()
+	cfg.Stdin, cfg.ID, cfg.Read.Format = r, "learn", file.Arrow
+	if len(t.cfg.Files) == 1 {
+		cfg.As = t.cfg.Files[0]
+	}
+	_, err := produce.Run(ctx, stream, cfg)
+	_ = r.CloseWithError(errors.Join(err, io.ErrClosedPipe))
+	if werr := <-wrote; err == nil && werr != nil && !errors.Is(werr, io.ErrClosedPipe) {
+		err = werr
+	}
+	return err
+}
+
+func (t *Table) write(ctx context.Context, w io.Writer) error {
+	out := ipc.NewWriter(w, ipc.WithSchema(t.schema))
+	fit := rows.NewFitter(t.schema, nil)
+	err := t.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+		rec, err := fit.Fit(rec)
+		if err != nil {
+			return err
+		}
+		defer rec.Release()
+		return out.Write(rec)
+	})
+	return errors.Join(err, out.Close())
+}

@@ -1,0 +1,164 @@
+package windowed_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// shelf holds pages as a parameter server does.
+type shelf struct {
+	plan *windowed.Plan
+	rows []map[uint64][]float32 // by table
+	most int                    // rows of a table
+}
+
+func newShelf(p *windowed.Plan) *shelf {
+	s := &shelf{plan: p, most: 1 << 30}
+	for range p.Tables() {
+		s.rows = append(s.rows, map[uint64][]float32{})
+	}
+	return s
+}
+
+// batch does what a worker does.
+func (s *shelf) batch(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) arrow.RecordBatch {
+	t.Helper()
+	if err := s.plan.Ask(a, partition, rows, 7); err != nil {
+		t.Fatal(err)
+	}
+	pages := make([][]float32, len(s.rows))
+	for k, ids := range a.IDs {
+		dim := s.plan.Tables()[k].Dim
+		for _, id := range ids {
+			row, ok := s.rows[k][id]
+			if !ok {
+				if row = make([]float32, dim); len(s.rows[k]) >= s.most {
+					row[dim-1] = windowed.NoRoom
+				}
+			}
+			pages[k] = append(pages[k], row...)
+		}
+	}
+	out, err := s.plan.Answer(a, pages, rows)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for k, written := range a.Written {
+		dim := s.plan.Tables()[k].Dim
+		for _, at := range written {
+			s.rows[k][a.IDs[k][at]] = slices.Clone(pages[k][int(at)*dim:][:dim])
+		}
+	}
+	return out
+}
+
+// same compares the columns that were made, bit for bit.
+func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.RecordBatch, lo int) {
+	t.Helper()
+	for _, name := range p.Made() {
+		g, w := got.Column(got.Schema().FieldIndices(name)[0]), want.Column(want.Schema().FieldIndices(name)[0])
+		part := array.NewSlice(w, int64(at), int64(at+int(got.NumRows())))
+		if !array.Equal(g, part) {
+			t.Fatalf("%s: rows %d to %d, %s: %v, want %v", what, at+lo, at+lo+int(got.NumRows()), name, g, part)
+		}
+	}
+}
+
+// Workers, who have pages elsewhere, and requests, which only look, get the values of who reads the log alone, and the same pages
+// are left however the log is cut into batches. Partitions do not see each other.
+func TestOneFunction(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	r := rand.New(rand.NewPCG(seed, 0))
+	p := compile(t, job(append(columns, kept...)...))
+	logs := [][]payment{random(r, 600), random(r, 900)}
+	var want []arrow.RecordBatch
+	for _, log := range logs {
+		want = append(want, remembered(t, p, p.Pages(1<<20), r, log))
+	}
+	var first *shelf
+	for _, most := range []int{1, 7, 64, 1000} {
+		s, at := newShelf(p), []int{0, 0}
+		var asked [2]windowed.Asked
+		asked[0].Cores, asked[1].Cores = engine.NewCores(3), engine.NewCores(3)
+		for at[0] < len(logs[0]) || at[1] < len(logs[1]) {
+			k := r.IntN(2)
+			if n := min(most, len(logs[k])-at[k]); n > 0 {
+				got := s.batch(t, &asked[k], k, record(logs[k][at[k]:at[k]+n]))
+				same(t, fmt.Sprintf("batches of %d, partition %d", most, k), p, at[k], got, want[k], 0)
+				at[k] += n
+			}
+		}
+		if first == nil {
+			first = s
+		}
+		for k := range s.rows {
+			if !maps.EqualFunc(s.rows[k], first.rows[k], slices.Equal) {
+				t.Errorf("batches of %d leave other pages in table %d", most, k)
+			}
+		}
+	}
+	// A replica that has just started: from the pages of a cut, and the rows after it.
+	const cut = 300
+	s := newShelf(p)
+	var a windowed.Asked
+	s.batch(t, &a, 0, record(logs[0][:cut]))
+	pages := p.Pages(1 << 20)
+	for k, rows := range s.rows {
+		for id, row := range rows {
+			if windowed.Owner(row) != 0 {
+				t.Fatalf("a page of partition %d", windowed.Owner(row))
+			}
+			pages.Restore(k, id, row)
+		}
+	}
+	var l windowed.Looker
+	for i := cut; i < len(logs[0]); i++ {
+		row := record(logs[0][i : i+1])
+		looked, err := p.Look(&l, []*windowed.Pages{pages, p.Pages(10)}, row, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		same(t, "a request", p, i, looked, want[0], 0)
+		if _, err := p.Batch(pages, row); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A key without room elsewhere has null values, and others keep theirs.
+func TestNoRoom(t *testing.T) {
+	p := compile(t, job(columns[0]))
+	s := newShelf(p)
+	s.most = 1
+	var a windowed.Asked
+	s.batch(t, &a, 0, record([]payment{{card: "a", ms: 1}}))
+	got := s.batch(t, &a, 0, record([]payment{{card: "b", ms: 2}, {card: "a", ms: 3}, {card: "b", ms: 4}}))
+	if text := fmt.Sprint(got.Column(schema.NumFields())); text != "[(null) 2 (null)]" || a.Forgotten != 2 || len(s.rows[0]) != 1 {
+		t.Errorf("%s, %d forgotten, %d pages", text, a.Forgotten, len(s.rows[0]))
+	}
+}
+
+// Rows that bring a column keep it, and need not have what it is made of.
+func TestLookBrought(t *testing.T) {
+	p := compile(t, job(columns[0], columns[2]))
+	row := record([]payment{{card: "a", ms: 1, cents: 5}})
+	var l windowed.Looker
+	out, err := p.Look(&l, []*windowed.Pages{p.Pages(10)}, row, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	again, err := p.Look(&l, []*windowed.Pages{p.Pages(10)}, out, 0)
+	if err != nil || !again.Schema().Equal(out.Schema()) {
+		t.Errorf("%v, %v", again, err)
+	}
+}

@@ -1,0 +1,49 @@
+package windowed
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// Follow is Batch for rows as they were read. Those without a time are left out, and those for which the condition of the job is not
+// true, whose features are of. The rows of b are released, also with an error.
+func (p *Plan) Follow(of *feature.Plan, m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
+	rows := b.Rows
+	defer func() { rows.Release() }()
+	bad := append(of.Excluded(rows), p.Check(rows)...)
+	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
+	bad = slices.CompactFunc(bad, func(a, b feature.BadRow) bool { return a.Row == b.Row })
+	if len(bad) > 0 {
+		offsets, next := make([]int64, 0, rows.NumRows()), 0
+		for i := range int(rows.NumRows()) {
+			if next < len(bad) && bad[next].Row == i {
+				next++
+			} else {
+				offsets = append(offsets, b.Offset(i))
+			}
+		}
+		good := feature.Drop(rows, bad)
+		rows.Release()
+		rows, b.Offsets = good, offsets
+	}
+	var err error
+	b.Rows, err = p.Batch(m, rows)
+	return b, err
+}
+
+// Note remembers rows as they were read, as Follow does, for who wants no columns of them. The rows of b are released.
+func (p *Plan) Note(of *feature.Plan, m *Pages, b tidemill.Batch) error {
+	bad := append(of.Excluded(b.Rows), p.Check(b.Rows)...)
+	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
+	good := feature.Drop(b.Rows, slices.CompactFunc(bad, func(a, b feature.BadRow) bool { return a.Row == b.Row }))
+	b.Rows.Release()
+	defer good.Release()
+	return p.note(m, good)
+}
+
+// Alone is Follow for rows that nothing came before.
+func (p *Plan) Alone(of *feature.Plan, b tidemill.Batch) (tidemill.Batch, error) {
+	return p.Follow(of, p.Pages(1<<20), b)
+}

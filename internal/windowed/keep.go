@@ -1,0 +1,302 @@
+package windowed
+
+import (
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// This file is about measures that keep a value of each tile, or which ones there were, in place of a sum.
+
+// keep says which.
+type keep uint8
+
+const (
+	keepNone keep = iota
+	keepMin
+	keepMax
+	keepFirst
+	keepLast
+	keepLag   // the last one before the row
+	keepSince // the same of times
+	keepDistinct
+)
+
+// keeps are the kinds by their keys in a job file.
+var keeps = map[string]keep{
+	tidemill.MeasureMin: keepMin, tidemill.MeasureMax: keepMax, tidemill.MeasureFirst: keepFirst, tidemill.MeasureLast: keepLast,
+	tidemill.MeasureLag: keepLag, tidemill.MeasureSince: keepSince, tidemill.MeasureDistinct: keepDistinct,
+}
+
+// before reports whether a row does not see itself.
+func (k keep) before() bool { return k == keepLag || k == keepSince }
+
+// words is how many a tile takes beside its count: 64 bits in three, each a whole number of 22 bits that a 32-bit float holds, or a set.
+func (k keep) words() int {
+	switch k {
+	case keepNone:
+		return 0
+	case keepDistinct:
+		return setWords
+	}
+	return 3
+}
+
+const (
+	wordBits = 22
+	nullWord = 1 << wordBits // is added to the first word of a null
+)
+
+func putKept(w []float32, bits uint64, null bool) {
+	w[0], w[1], w[2] = float32(bits&(nullWord-1)), float32(bits>>wordBits&(nullWord-1)), float32(bits>>(2*wordBits))
+	if null {
+		w[0] += nullWord
+	}
+}
+
+func keptOf(w []float32) (bits uint64, null bool) {
+	low := uint64(w[0])
+	return low&(nullWord-1) | uint64(w[1])<<wordBits | uint64(w[2])<<(2*wordBits), low >= nullWord
+}
+
+// raws are the values that such a measure has of rows: the bits of a whole number, of another one, or a hash.
+type raws struct {
+	bits []uint64
+	null []bool // the row has none
+}
+
+// read fills in what measure m has of rows whose values are col; nil: their times alone.
+func (r *raws) read(m *measure, reader *feature.Reader, col arrow.Array, times []int64) error {
+	r.bits, r.null = resize(r.bits, len(times)), resize(r.null, len(times))
+	clear(r.null)
+	if col != nil {
+		for i := range r.null {
+			r.null[i] = col.IsNull(i)
+		}
+	}
+	switch m.keep {
+	case keepSince:
+		for i, t := range times {
+			r.bits[i] = uint64(t)
+		}
+		return nil
+	case keepDistinct:
+		return reader.Keys(r.bits, 1, col)
+	}
+	wholes := make([]int64, len(times))
+	if m.whole && reader.Wholes(wholes, col) {
+		for i, v := range wholes {
+			r.bits[i] = uint64(v)
+		}
+		return nil
+	}
+	numbers := make([]float64, len(times))
+	if err := reader.Numbers(numbers, col); err != nil {
+		return err
+	}
+	for i, v := range numbers {
+		if r.bits[i] = math.Float64bits(v); m.whole {
+			r.bits[i] = uint64(int64(math.Round(v)))
+		}
+		r.null[i] = r.null[i] || v != v
+	}
+	return nil
+}
+
+// less orders two kept values.
+func (m *measure) less(a, b uint64) bool {
+	if m.whole || m.keep == keepSince {
+		return int64(a) < int64(b)
+	}
+	return math.Float64frombits(a) < math.Float64frombits(b)
+}
+
+// put adds row i to a tile of what a page has of the measure.
+func (m *measure) put(page []float32, tile int, r *raws, i int) bool {
+	if r.null[i] && !m.nulls {
+		return true
+	}
+	count := &page[tile]
+	if m.keep == keepDistinct {
+		insert(page[pageTiles+setWords*tile:][:setWords], r.bits[i])
+		*count = 1
+		return true
+	}
+	w := page[pageTiles+3*tile:][:3]
+	was, _ := keptOf(w)
+	bits := r.bits[i]
+	if *count == 0 || m.keep == keepLast || m.keep == keepLag || m.keep == keepMin && m.less(bits, was) || (m.keep == keepMax || m.keep == keepSince) && m.less(was, bits) {
+		putKept(w, bits, r.null[i])
+	}
+	*count = 1
+	return true
+}
+
+// kept is what a window has of such a measure.
+type kept struct {
+	bits     uint64
+	has      bool
+	null     bool
+	distinct int64
+}
+
+// look returns what a window has in pages, the first of which has the number first, for a row whose tile is given.
+func (m *measure) look(w *window, pages [][]float32, first, tile int64) (k kept) {
+	var sets [][]float32
+	newest := m.keep == keepLast || m.keep == keepLag // comes first
+	for at := range pages {
+		if newest {
+			at = len(pages) - 1 - at
+		}
+		page := pages[at]
+		if page == nil {
+			continue
+		}
+		page = page[m.at:]
+		from, to := w.covers(tile, first+int64(at))
+		for n := range to - from {
+			t := from + n
+			if newest {
+				t = to - 1 - n
+			}
+			if page[t] == 0 {
+				continue
+			}
+			if m.keep == keepDistinct {
+				sets = append(sets, page[pageTiles+setWords*t:][:setWords])
+				continue
+			}
+			bits, null := keptOf(page[pageTiles+3*t:][:3])
+			switch {
+			case !k.has, m.keep == keepMin && m.less(bits, k.bits), (m.keep == keepMax || m.keep == keepSince) && m.less(k.bits, bits):
+				k.bits, k.null, k.has = bits, null, true
+			}
+			if newest || m.keep == keepFirst {
+				return k
+			}
+		}
+	}
+	if m.keep == keepDistinct {
+		k.distinct = union(sets)
+	}
+	return k
+}
+
+// join adds what another partition has: strays of a producer.
+func (k *kept) join(m *measure, o kept) {
+	k.distinct += o.distinct
+	if o.has && (!k.has || m.keep == keepMin && m.less(o.bits, k.bits) || m.keep != keepMin && m.keep != keepFirst && m.less(k.bits, o.bits)) {
+		k.bits, k.null, k.has = o.bits, o.null, true
+	}
+}
+
+// keep makes the value of row i, whose time is ms.
+func (to *made) keep(i int, m *measure, of kept, ms int64) {
+	to.valid[i] = m.keep == keepDistinct || of.has && !of.null
+	switch {
+	case m.keep == keepDistinct:
+		to.whole[i] = of.distinct
+	case m.keep == keepSince:
+		to.real[i] = float64(max(0, ms-int64(of.bits))) / 1000
+	case m.whole:
+		to.whole[i] = int64(of.bits)
+	default:
+		to.real[i] = math.Float64frombits(of.bits)
+	}
+}
+
+// A set of a tile: how many values it has and their hashes, up to setWords-1; beyond that -1, and four registers of 5 bits in each further word, which
+// say of about how many values there were (Flajolet and others, "HyperLogLog", 2007).
+const (
+	setWords  = 32
+	registers = 4 * (setWords - 1)
+)
+
+// hashed is what a set knows of a value: 22 bits.
+func hashed(bits uint64) uint32 { return uint32(tidemill.Mix(bits) >> (64 - wordBits)) }
+
+func insert(set []float32, bits uint64) {
+	h := hashed(bits)
+	if set[0] < 0 {
+		register(set, h)
+		return
+	}
+	n := int(set[0])
+	if slices.Contains(set[1:1+n], float32(h)) {
+		return
+	}
+	if n < setWords-1 {
+		set[1+n], set[0] = float32(h), float32(n+1)
+		return
+	}
+	all := slices.Clone(set[1:])
+	clear(set)
+	set[0] = -1
+	for _, x := range all {
+		register(set, uint32(x))
+	}
+	register(set, h)
+}
+
+// rankOf returns the register of a hash, and where its first one bit is.
+func rankOf(h uint32) (int, uint32) {
+	rest, rank := h/registers, uint32(1)
+	for ; rest&1 == 0 && rank < 16; rank++ {
+		rest >>= 1
+	}
+	return int(h % registers), rank
+}
+
+func register(set []float32, h uint32) {
+	at, rank := rankOf(h)
+	word, shift := &set[1+at/4], 5*(at%4)
+	bits := uint32(*word)
+	if bits>>shift&31 < rank {
+		*word = float32(bits&^(31<<shift) | rank<<shift)
+	}
+}
+
+// union returns how many different values sets have together: exactly, while none has more than it lists.
+func union(sets [][]float32) int64 {
+	var listed []uint32
+	var top [registers]uint32
+	dense := false
+	for _, s := range sets {
+		if s[0] >= 0 {
+			for _, h := range s[1 : 1+int(s[0])] {
+				listed = append(listed, uint32(h))
+			}
+			continue
+		}
+		dense = true
+		for at := range top {
+			top[at] = max(top[at], uint32(s[1+at/4])>>(5*(at%4))&31)
+		}
+	}
+	slices.Sort(listed)
+	listed = slices.Compact(listed)
+	if !dense {
+		return int64(len(listed))
+	}
+	for _, h := range listed {
+		at, rank := rankOf(h)
+		top[at] = max(top[at], rank)
+	}
+	sum, empty := 0.0, 0
+	for _, rank := range top {
+		sum += math.Ldexp(1, -int(rank))
+		if rank == 0 {
+			empty++
+		}
+	}
+	const m = float64(registers)
+	n := 0.7213 / (1 + 1.079/m) * m * m / sum
+	if n < 2.5*m && empty > 0 {
+		n = m * math.Log(m/float64(empty))
+	}
+	return int64(math.Round(max(n, float64(setWords))))
+}

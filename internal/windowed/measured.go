@@ -1,0 +1,65 @@
+package windowed
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// Expression returns what a count, a sum or a mean is of where that is computed of each row, such as amount * rate; nil: a column of
+// the topic, or all rows. An expression has a space or a bracket. A column that has this very name comes first.
+func Expression(of, topic string, schema *arrow.Schema) *expr.Node {
+	if !strings.ContainsAny(of, " (") || schema != nil && schema.HasField(of) {
+		return nil
+	}
+	n, err := expr.Parse(of, topic)
+	if err != nil || n.Op == expr.OpColumn {
+		return nil
+	}
+	return n
+}
+
+// Reads returns the topic's columns that a column is made of which remembers, but for its time.
+func Reads(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) []string {
+	names := slices.Clone(m.By)
+	for _, x := range m.Measures() {
+		if n := Expression(x.Of, topic, schema); n != nil {
+			names = append(names, n.Columns()...)
+		} else if x.Of != AllRows {
+			names = append(names, x.Of)
+		}
+	}
+	return names
+}
+
+// program compiles an expression that measures, and returns what is wrong with it.
+func program(n *expr.Node, path, text string, schema *arrow.Schema) (*expr.Program, *feature.Problem) {
+	p, err := expr.Compile(n, schema)
+	if e := (*expr.Error)(nil); errors.As(err, &e) {
+		line, column := expr.Position(text, e.At)
+		return nil, &feature.Problem{Path: path, What: e.What, Remedy: e.Remedy, Line: line, Column: column}
+	} else if err != nil {
+		return nil, &feature.Problem{Path: path, What: err.Error()}
+	}
+	return p, nil
+}
+
+// typeOf returns the type of what a count, a sum or a mean is of; nil where the topic has no such column.
+func typeOf(of, topic string, schema *arrow.Schema) arrow.DataType {
+	if n := Expression(of, topic, schema); n != nil {
+		if p, err := expr.Compile(n, schema); err == nil {
+			return p.Type.Arrow()
+		}
+		return nil
+	}
+	if at := schema.FieldIndices(of); len(at) > 0 {
+		return schema.Field(at[0]).Type
+	}
+	return nil
+}

@@ -1,0 +1,249 @@
+package windowed
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// Plan is what a job remembers of a topic's rows. It is immutable and safe for concurrent use.
+type Plan struct {
+	schema  *arrow.Schema // of rows with the columns
+	base    int           // how many of its fields the topic has
+	time    *feature.Clock
+	slack   time.Duration // how late rows may come
+	counts  string        // which rows count, and by which time
+	columns []column
+	groups  []group
+	tables  []Table
+}
+
+type kind uint8
+
+const (
+	kindCount kind = iota
+	kindSum
+	kindMean
+	kindKept // as its measure says
+)
+
+// column is one that is made.
+type column struct {
+	name    string
+	kind    kind
+	group   int
+	measure int   // of the group
+	tiles   int64 // that it sees before the row's own
+	whole   bool  // its sum is a whole number
+	window  int   // of the group
+}
+
+// window is what columns of one measure read that look back as far: a sum and a mean are of the same numbers.
+type window struct {
+	measure int
+	tiles   int64
+	summed  bool // some column needs the sum
+}
+
+// group is what is remembered of one key in tiles of one length; it shares pages.
+type group struct {
+	by       []string
+	tile     int64 // milliseconds
+	tiles    int64 // of its longest window
+	horizon  int64 // how long a page is of use after its end, in milliseconds
+	seed     uint64
+	measures []measure
+	words    int // of a page, but for its tail
+	table    int // of the plan
+	columns  []int
+	windows  []window
+}
+
+// measure is what a page holds of one column's values: in each tile how many there were and, where somebody asks, their sum.
+type measure struct {
+	column string        // "*": rows
+	of     *expr.Program // what is computed of each row; nil: column is the topic's
+	summed bool
+	whole  bool
+	at     int // first word of a page
+	keep   keep
+	nulls  bool // are kept
+}
+
+// Compile checks the columns of s that remember against a topic's schema and returns their plan. place says where a path of the
+// spec stands in its file; nil: there is none, and errors name the path.
+func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tidemill.Place) (*Plan, error) {
+	var errs []error
+	for _, p := range check(s, schema) {
+		e := &tidemill.InputError{What: p.Path + ": " + p.What, Remedy: p.Remedy}
+		if place != nil {
+			e.Place, e.What = place(p.Path), p.What
+		}
+		errs = append(errs, e)
+	}
+	if errs != nil {
+		return nil, errors.Join(errs...)
+	}
+	p := &Plan{schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder}
+	if s.Remembers() {
+		p.time = feature.NewClock(s, schema)
+		p.counts = fmt.Sprintf("%q %q %q %q", s.Time.Column, feature.Expression(s, s.Time.Column), s.Time.Zone, s.Where)
+	}
+	for i := range s.Columns {
+		if m := &s.Columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
+			if err := p.add(&s.Columns[i], s.Stream.Topic, schema); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for i := range p.groups {
+		p.groups[i].lay()
+	}
+	for i := range p.columns {
+		c := &p.columns[i]
+		g := &p.groups[c.group]
+		g.columns = append(g.columns, i)
+		g.tiles = max(g.tiles, c.tiles)
+		c.window = slices.IndexFunc(g.windows, func(w window) bool { return w.measure == c.measure && w.tiles == c.tiles })
+		if c.window < 0 {
+			c.window = len(g.windows)
+			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles})
+		}
+		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
+	}
+	p.share()
+	return p, nil
+}
+
+// share gives each group its table: those whose pages are as long have one.
+func (p *Plan) share() {
+	for i := range p.groups {
+		g := &p.groups[i]
+		g.horizon = (g.tiles+1)*g.tile + p.slack.Milliseconds()
+		dim := g.words + tail
+		g.table = slices.IndexFunc(p.tables, func(t Table) bool { return t.Dim == dim })
+		if g.table < 0 {
+			g.table = len(p.tables)
+			p.tables = append(p.tables, Table{Name: fmt.Sprintf("memory.%d", g.words), Dim: dim})
+		}
+		t := &p.tables[g.table]
+		t.Lasts = max(t.Lasts, (pageTiles*g.tile+g.horizon)/hour+1)
+	}
+}
+
+// Tables returns the parameter tables that hold the plan's pages.
+func (p *Plan) Tables() []Table { return p.tables }
+
+// add finds the pages that a column is read from.
+func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) error {
+	tile := m.Tile
+	if tile == 0 {
+		tile, _ = Tile(m.Within)
+	}
+	c := column{name: m.Name, tiles: int64(m.Within / tile)}
+	x := m.Measures()[0]
+	of, keeps := x.Of, keeps[x.Kind]
+	switch {
+	case keeps != keepNone:
+		c.kind = kindKept
+	case x.Kind == tidemill.MeasureSum:
+		c.kind = kindSum
+	case x.Kind == tidemill.MeasureMean:
+		c.kind = kindMean
+	}
+	var computed *expr.Program
+	if n := Expression(of, topic, schema); n != nil {
+		var err error
+		if computed, err = expr.Compile(n, schema); err != nil {
+			return err
+		}
+		of = "(" + n.String() + ")" // no column has this name, and each spelling is the same
+		c.whole = feature.Whole(computed.Type.Arrow())
+	} else {
+		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
+	}
+	c.group = slices.IndexFunc(p.groups, func(g group) bool { return g.tile == tile.Milliseconds() && slices.Equal(g.by, m.By) })
+	if c.group < 0 {
+		c.group = len(p.groups)
+		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds()})
+	}
+	g := &p.groups[c.group]
+	c.measure = slices.IndexFunc(g.measures, func(m measure) bool { return m.column == of && m.keep == keeps && m.nulls == !x.Known })
+	if c.measure < 0 {
+		c.measure = len(g.measures)
+		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, nulls: !x.Known})
+	}
+	g.measures[c.measure].summed = g.measures[c.measure].summed || c.kind == kindSum || c.kind == kindMean
+	p.columns = append(p.columns, c)
+	return nil
+}
+
+// lay gives the group's measures their words. The seed names all that decides what a page means.
+func (g *group) lay() {
+	what := fmt.Sprintf("%q %d", g.by, g.tile)
+	for i := range g.measures {
+		m := &g.measures[i]
+		m.at = g.words
+		g.words += pageTiles
+		if m.summed {
+			g.words += 2 * pageTiles
+		}
+		g.words += pageTiles * m.keep.words()
+		what += fmt.Sprintf(" %q %v %v", m.column, m.summed, m.whole)
+		if m.keep != keepNone {
+			what += fmt.Sprintf(" %d %v", m.keep, m.nulls)
+		}
+	}
+	g.seed = xxh3.HashString(what)
+}
+
+// Schema returns that of rows with the columns.
+func (p *Plan) Schema() *arrow.Schema { return p.schema }
+
+// Made returns the names of the columns that are made. Those that rows bring themselves are not among them.
+func (p *Plan) Made() []string {
+	var names []string
+	for i := range p.columns {
+		names = append(names, p.columns[i].name)
+	}
+	return names
+}
+
+// Longest returns how far the plan looks back.
+func (p *Plan) Longest() time.Duration {
+	var ms int64
+	for i := range p.groups {
+		ms = max(ms, p.groups[i].tiles*p.groups[i].tile)
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// Check returns the rows without a time, which no window has room for.
+func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
+	if len(p.columns) == 0 {
+		return nil
+	}
+	var bad []feature.BadRow
+	for i, t := range p.Times(nil, rows) {
+		if t == feature.NoTime {
+			bad = append(bad, feature.BadRow{Row: i, Column: p.time.Column(), Reason: "it has no time that can be read", Cause: tidemill.BadTime})
+		}
+	}
+	return bad
+}
+
+// Times returns the rows' times in Unix milliseconds, feature.NoTime where there is none.
+func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
+	if p.time == nil {
+		return dst[:0]
+	}
+	return p.time.Times(dst, rows)
+}

@@ -1,0 +1,220 @@
+package windowed
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+const (
+	maxName = 128 // bytes of a column's name
+	maxBy   = 8   // columns of a key
+)
+
+// AllRows is what count says for rows, in place of a column whose values are counted.
+const AllRows = "*"
+
+// Problems returns everything wrong with the columns of s that remember. With a schema it also checks that the topic has the
+// columns that they are made of.
+func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
+	if !s.Remembers() {
+		return nil
+	}
+	c := checker{s: s, schema: schema, first: map[string]int{}}
+	if s.Time.Column == "" {
+		c.add("columns", "add time: {column: NAME}, the column with the event's time", "a window needs the rows' time, and the job names no time column")
+	}
+	for i := range s.Columns {
+		c.column(i)
+	}
+	return c.problems
+}
+
+// check is Problems, with those of the time column.
+func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
+	all := Problems(s, schema)
+	for _, p := range feature.Problems(s, schema) {
+		if s.Remembers() && p.Path == "time.column" {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+type checker struct {
+	s        *tidemill.Spec
+	schema   *arrow.Schema
+	first    map[string]int // index of the column of a name
+	problems []feature.Problem
+}
+
+func (c *checker) add(path, remedy, what string, args ...any) {
+	c.problems = append(c.problems, feature.Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
+}
+
+func (c *checker) column(i int) {
+	m := &c.s.Columns[i]
+	if m.Expr != "" {
+		c.first[m.Name] = i
+		return
+	}
+	path := fmt.Sprintf("columns[%d]", i)
+	first, twice := c.first[m.Name]
+	switch {
+	case m.Name == "":
+		c.add(path, "add name: card_1h or the like", "the column has no name")
+	case len(m.Name) > maxName || !utf8.ValidString(m.Name) || strings.ContainsFunc(m.Name, func(r rune) bool { return r < ' ' }):
+		c.add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid column name %q", m.Name)
+	case twice:
+		c.add(path+".name", "give one of them another name", "column %q is there already, as columns[%d]", m.Name, first)
+	case m.Name == c.s.Label.Column || m.Name == c.s.Time.Column || m.Name == c.s.Weight:
+		c.add(path+".name", "give it another name", "column %q is the label, the time or the weight of the rows", m.Name)
+	}
+	c.first[m.Name] = i
+	c.measure(path, m)
+	if len(m.By) > maxBy {
+		c.add(path+".by", fmt.Sprintf("name %d columns or fewer", maxBy), "a key of %d columns", len(m.By))
+	}
+	for k, name := range m.By {
+		at := fmt.Sprintf("%s.by[%d]", path, k)
+		if slices.Contains(m.By[:k], name) {
+			c.add(at, "name it once", "column %q is in the key twice", name)
+		} else if t := c.of(at, name); t != nil && !feature.Keyed(t) {
+			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.Holds(t))
+		}
+	}
+	c.window(path, m)
+}
+
+// measure checks what the column tells of its rows.
+func (c *checker) measure(path string, m *tidemill.MemorySpec) {
+	said := m.Measures()
+	if len(said) != 1 {
+		c.add(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, min, max, first, last, lag, distinct and since`, "column %q has to be a count, a sum or a mean, and is %d of them", m.Name, len(said))
+		return
+	}
+	x := said[0]
+	switch x.Kind {
+	case tidemill.MeasureCount, tidemill.MeasureSince:
+		if x.Of != AllRows {
+			c.measured(path+"."+x.Kind, x.Of)
+		}
+		return
+	case tidemill.MeasureDistinct:
+		if x.Of == AllRows {
+			c.add(path+".distinct", "name a column, or use count", "different values are those of a column")
+		} else if t := c.measured(path+".distinct", x.Of); t != nil && !feature.Keyed(t) {
+			c.add(path+".distinct", "name a column of numbers, texts or times", "column %q is %s, whose values are not told apart", x.Of, feature.Holds(t))
+		}
+		return
+	}
+	if x.Of == AllRows {
+		c.add(path+"."+x.Kind, "name a column, or use count", "a %s is of a column's numbers", x.Kind)
+	} else if t := c.measured(path+"."+x.Kind, x.Of); t != nil && !feature.Summed(t) {
+		c.add(path+"."+x.Kind, "name a column of numbers", "column %q is %s and has no %s", x.Of, feature.Holds(t), x.Kind)
+	}
+}
+
+// measured is of for what may also be an expression over the topic's columns.
+func (c *checker) measured(path, of string) arrow.DataType {
+	n := Expression(of, c.s.Stream.Topic, c.schema)
+	if n == nil {
+		return c.of(path, of)
+	}
+	if slices.Contains(n.Columns(), c.s.Label.Column) {
+		c.add(path, "leave it out: a row would learn its own answer", "column %q is the label, which is not known when predicting", c.s.Label.Column)
+		return nil
+	}
+	if c.schema == nil {
+		return nil
+	}
+	p, bad := program(n, path, of, c.schema)
+	if bad != nil {
+		c.problems = append(c.problems, *bad)
+		return nil
+	}
+	return p.Type.Arrow()
+}
+
+// window checks how far the column looks back.
+func (c *checker) window(path string, m *tidemill.MemorySpec) {
+	switch {
+	case m.Within == 0:
+		c.add(path, "add within: 1h, or as long as it is to look back", "column %q has no window", m.Name)
+	case m.Within < 0:
+		c.add(path+".within", "write a duration such as 1h or 7d", "a window of %v", m.Within)
+	case m.Tile == 0:
+		if tile, near := Tile(m.Within); tile == 0 {
+			c.add(path+".within", fmt.Sprintf("write %s, or give a tile: that divides it", Span(near)), "a window of %s has no tile of its own", Span(m.Within))
+		}
+	case m.Tile < time.Millisecond || m.Tile%time.Millisecond != 0 || m.Within%m.Tile != 0:
+		c.add(path+".tile", "write one such as 1m; without it a window has 12 or more", "a tile of %s does not divide a window of %s", Span(m.Tile), Span(m.Within))
+	case m.Within/m.Tile > mostTiles:
+		c.add(path+".tile", fmt.Sprintf("write %s or more", Span(m.Within/mostTiles)), "a window of %d tiles, more than %d", m.Within/m.Tile, mostTiles)
+	}
+}
+
+// of returns the type of a column that a memory is made of; nil where it is not known, or wrong for another reason.
+func (c *checker) of(path, name string) arrow.DataType {
+	if name == c.s.Label.Column && name != "" {
+		c.add(path, "leave it out: a row would learn its own answer", "column %q is the label, which is not known when predicting", name)
+		return nil
+	}
+	if c.schema == nil {
+		return nil
+	}
+	if at := c.schema.FieldIndices(name); len(at) > 0 {
+		return c.schema.Field(at[0]).Type
+	}
+	var names []string
+	for _, f := range c.schema.Fields() {
+		names = append(names, f.Name)
+	}
+	remedy := "there are " + strings.Join(names[:min(len(names), 12)], ", ")
+	if at := slices.IndexFunc(c.s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name }); at >= 0 {
+		remedy = "it is made by this job: columns that remember are made of the topic's own"
+		if e := c.s.Columns[at].Expr; e != "" {
+			remedy = "it is made by this job: write (" + e + ") in its place"
+		}
+	} else if near := tidemill.Nearest(name, names); near != "" {
+		remedy = fmt.Sprintf("did you mean %q?", near)
+	}
+	c.add(path, remedy, "topic %q has no column %q", c.s.Stream.Topic, name)
+	return nil
+}
+
+// Extend returns the schema of a topic's rows with the columns of s that remember behind them. One that the topic has itself
+// stays what it is.
+func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
+	if !s.Remembers() || schema == nil {
+		return schema
+	}
+	fields := schema.Fields()
+	for i := range s.Columns {
+		m := &s.Columns[i]
+		if m.Expr != "" || schema.HasField(m.Name) {
+			continue
+		}
+		t := arrow.PrimitiveTypes.Int64
+		for _, x := range m.Measures() {
+			switch x.Kind {
+			case tidemill.MeasureCount, tidemill.MeasureDistinct:
+			case tidemill.MeasureMean, tidemill.MeasureSince:
+				t = arrow.PrimitiveTypes.Float64
+			default:
+				if of := typeOf(x.Of, s.Stream.Topic, schema); of != nil && !feature.Whole(of) {
+					t = arrow.PrimitiveTypes.Float64
+				}
+			}
+		}
+		fields = append(fields, arrow.Field{Name: m.Name, Type: t, Nullable: true})
+	}
+	return arrow.NewSchema(fields, nil)
+}

@@ -1,0 +1,131 @@
+package windowed
+
+import (
+	"math"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// nothing stands for a value that is missing.
+var nothing = math.NaN()
+
+// reader reads keys and numbers of rows. What it returns is valid until it reads the same again.
+type reader struct {
+	feature.Reader
+	all, part []uint64
+	amounts   [][]float64
+	wholes    []int64
+	computing []*expr.Evaluator // by measure
+}
+
+// keys returns the key of each row: equal values have equal ones, whatever the columns' types, and a null is a value.
+func (r *reader) keys(by []string, seed uint64, rows arrow.RecordBatch) ([]uint64, error) {
+	n := int(rows.NumRows())
+	r.all, r.part = resize(r.all, n), resize(r.part, n)
+	for i := range r.all {
+		r.all[i] = tidemill.Mix(seed)
+	}
+	for k, name := range by {
+		at := rows.Schema().FieldIndices(name)
+		if len(at) == 0 {
+			return nil, missing(name)
+		}
+		if err := r.Keys(r.part, tidemill.Mix(seed+uint64(k)+1), rows.Column(at[0])); err != nil {
+			return nil, err
+		}
+		for i, id := range r.part {
+			r.all[i] = tidemill.Mix(r.all[i] ^ id)
+		}
+	}
+	return r.all, nil
+}
+
+func missing(name string) error {
+	return tidemill.Invalid("column %q is missing", "send every column of the topic", name)
+}
+
+// values returns what each measure has of each row, in the units of its sum: nil where every row counts.
+func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64, error) {
+	n := int(rows.NumRows())
+	for len(r.amounts) < len(measures) {
+		r.amounts, r.computing = append(r.amounts, nil), append(r.computing, nil)
+	}
+	out := make([][]float64, len(measures))
+	for k := range measures {
+		m := &measures[k]
+		if m.column == AllRows || m.keep != keepNone {
+			continue
+		}
+		col, err := r.column(k, m, rows)
+		if err != nil {
+			return nil, err
+		}
+		r.amounts[k] = resize(r.amounts[k], n)
+		out[k] = r.amounts[k]
+		if !m.summed {
+			for i := range out[k] {
+				out[k][i] = 0
+			}
+		} else {
+			err = r.amount(out[k], col, m.whole)
+		}
+		feature.FillNulls(out[k], col, nothing)
+		if col.Release(); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// raws reads what a measure keeps of rows.
+func (r *reader) raws(dst *raws, k int, m *measure, rows arrow.RecordBatch, times []int64) error {
+	if m.column == AllRows {
+		return dst.read(m, &r.Reader, nil, times)
+	}
+	col, err := r.column(k, m, rows)
+	if err != nil {
+		return err
+	}
+	defer col.Release()
+	return dst.read(m, &r.Reader, col, times)
+}
+
+// column returns what measure k is of, which the caller releases.
+func (r *reader) column(k int, m *measure, rows arrow.RecordBatch) (arrow.Array, error) {
+	if m.of != nil {
+		if r.computing[k] == nil {
+			r.computing[k] = m.of.NewEvaluator()
+		}
+		col, _, err := r.computing[k].Column(rows)
+		return col, err
+	}
+	at := rows.Schema().FieldIndices(m.column)
+	if len(at) == 0 {
+		return nil, missing(m.column)
+	}
+	col := rows.Column(at[0])
+	col.Retain()
+	return col, nil
+}
+
+// amount writes numbers in units; NaN is how some write a missing one.
+func (r *reader) amount(dst []float64, col arrow.Array, whole bool) error {
+	r.wholes = resize(r.wholes, len(dst))
+	if whole && r.Wholes(r.wholes, col) {
+		for i, v := range r.wholes {
+			dst[i] = float64(v)
+		}
+		return nil
+	}
+	if err := r.Numbers(dst, col); err != nil || whole {
+		return err
+	}
+	for i := range dst {
+		dst[i] *= units
+	}
+	return nil
+}
