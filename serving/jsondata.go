@@ -33,6 +33,7 @@ func decodeText(text []byte, d datatype, shape []int64, words bool) (*Values, er
 		p.v.Floats = make([]float64, 0, n)
 	case kindBytes:
 		p.v.Offsets = append(make([]int32, 0, n+1), 0)
+		p.v.Data = make([]byte, 0, max(0, len(text)-3*n)) // without two quotes and a comma each
 	default:
 		p.v.Ints = make([]int64, 0, n)
 	}
@@ -79,7 +80,13 @@ func (p *elements) list(depth int) error {
 		if p.got++; p.got > p.want {
 			return tidemill.Invalid("more than %d elements, which the shape wants", "", p.want)
 		}
-		return p.element()
+		if err := p.element(); err != nil {
+			return err
+		}
+		more, err := p.run()
+		count += int64(more)
+		p.got += more
+		return err
 	})
 	if err != nil {
 		return err
@@ -167,6 +174,20 @@ func (p *elements) element() error {
 		p.v.Ints = append(p.v.Ints, x)
 	}
 	return nil
+}
+
+// run reads the simple elements that follow in the same array, as far as the shape wants more, and returns how many they are.
+func (p *elements) run() (int, error) {
+	before := p.v.count(p.d.kind)
+	switch p.d.kind {
+	case kindInt:
+		p.v.Ints = p.AppendIntRun(p.v.Ints, p.d.min, p.d.max)
+	case kindBytes:
+		if p.v.Data, p.v.Offsets = p.AppendTextRun(p.v.Data, p.v.Offsets); len(p.v.Data) > math.MaxInt32 {
+			return 0, p.fail("too much text")
+		}
+	}
+	return p.v.count(p.d.kind) - before, nil
 }
 
 // wholeNumber parses a number of JSON; 3.0 and 1e3 are integers too.

@@ -131,7 +131,7 @@ func (r *Reader) Object(field func(key string) error) error {
 	return nil
 }
 
-// Array calls element for each element; element takes it.
+// Array calls element for each element; element takes it. It may take a run of the following ones too, which i then does not count.
 func (r *Reader) Array(element func(i int) error) error {
 	if r.Next() != '[' {
 		return r.Fail("an array is expected")
@@ -176,9 +176,7 @@ func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 	r.pos++
 	for {
 		start := r.pos
-		for r.pos < len(r.data) && r.data[r.pos] != '"' && r.data[r.pos] != '\\' && r.data[r.pos] >= ' ' && r.data[r.pos] < utf8.RuneSelf {
-			r.pos++
-		}
+		r.pos = plainEnd(r.data, start)
 		dst = append(dst, r.data[start:r.pos]...)
 		if r.pos == len(r.data) {
 			return dst, r.Fail("the text ends within a string")
@@ -280,11 +278,12 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 		return 0
 	}
 	digits := func() bool {
-		from := r.pos
-		for c := at(); c >= '0' && c <= '9'; c = at() {
-			r.pos++
+		from, end := r.pos, r.pos
+		for end < len(r.data) && r.data[end]-'0' <= 9 {
+			end++
 		}
-		return r.pos > from
+		r.pos = end
+		return end > from
 	}
 	whole = true
 	if at() == '-' {
@@ -363,9 +362,16 @@ func (r *Reader) Skip() ([]byte, error) {
 	case c == '{':
 		err = r.Object(func(string) error { _, err := r.Skip(); return err })
 	case c == '[':
-		err = r.Array(func(int) error { _, err := r.Skip(); return err })
+		err = r.Array(func(int) error {
+			_, err := r.Skip()
+			if err == nil {
+				r.skipRun()
+			}
+			return err
+		})
 	case c == '"':
-		_, err = r.AppendText(nil)
+		var few [64]byte // most strings need no allocation
+		_, err = r.AppendText(few[:0])
 	case c == '-' || c >= '0' && c <= '9':
 		_, _, err = r.Number()
 	case r.Word("true"), r.Word("false"), r.Word("null"), r.Word("NaN"):

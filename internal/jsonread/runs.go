@@ -1,0 +1,116 @@
+package jsonread
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"unicode/utf8"
+)
+
+// This file reads runs of array elements in one loop, which is several times as fast as a callback for each. A run begins after an
+// element, takes each following one with its comma, and ends before the first that is not of the simple form. The caller goes on from
+// there with the general methods, so runs never report an error.
+
+// maxRunDigits is the most digits of a whole number in a run: so many fit an int64.
+const maxRunDigits = 18
+
+// AppendIntRun appends the run of whole numbers from lo to hi that follows an array's element, up to dst's capacity.
+func (r *Reader) AppendIntRun(dst []int64, lo, hi int64) []int64 {
+	data := r.data
+	for len(dst) < cap(dst) {
+		start := afterComma(data, r.pos)
+		if start < 0 {
+			break
+		}
+		x, end := shortInt(data, start)
+		if end < 0 || x < lo || x > hi {
+			break
+		}
+		dst, r.pos = append(dst, x), end
+	}
+	return dst
+}
+
+// AppendTextRun appends the run of ASCII strings without escapes that follows an array's element: their contents to text, and where
+// each ends there to ends, up to the capacity of ends. The caller checks that text's length still fits an int32.
+func (r *Reader) AppendTextRun(text []byte, ends []int32) ([]byte, []int32) {
+	data := r.data
+	for len(ends) < cap(ends) {
+		start := afterComma(data, r.pos)
+		if start < 0 || data[start] != '"' {
+			break
+		}
+		end := plainEnd(data, start+1)
+		if end == len(data) || data[end] != '"' {
+			break
+		}
+		text = append(text, data[start+1:end]...)
+		ends, r.pos = append(ends, int32(len(text))), end+1
+	}
+	return text, ends
+}
+
+// skipRun takes the run of such numbers and strings, in any mixture, that follows an array's element.
+func (r *Reader) skipRun() {
+	data := r.data
+	for {
+		start := afterComma(data, r.pos)
+		if start < 0 {
+			return
+		}
+		var end int
+		if data[start] == '"' {
+			if end = plainEnd(data, start+1) + 1; end > len(data) || data[end-1] != '"' {
+				return
+			}
+		} else if _, end = shortInt(data, start); end < 0 {
+			return
+		}
+		r.pos = end
+	}
+}
+
+// afterComma returns the place of the byte after a comma at pos and at most one space, or -1 if there is no such comma or byte.
+func afterComma(data []byte, pos int) int {
+	if pos+2 >= len(data) || data[pos] != ',' {
+		return -1
+	}
+	if data[pos+1] == ' ' {
+		return pos + 2
+	}
+	return pos + 1
+}
+
+// shortInt reads a whole number of at most maxRunDigits digits at pos. end is -1 if anything else is there.
+func shortInt(data []byte, pos int) (x int64, end int) {
+	negative := data[pos] == '-'
+	if negative {
+		pos++
+	}
+	for end = pos; end < len(data) && data[end]-'0' <= 9; end++ {
+		x = 10*x + int64(data[end]-'0')
+	}
+	digits := end - pos
+	if digits == 0 || digits > maxRunDigits || digits > 1 && data[pos] == '0' || end == len(data) || data[end] == '.' || data[end]|0x20 == 'e' {
+		return 0, -1
+	}
+	if negative {
+		x = -x
+	}
+	return x, end
+}
+
+// plainEnd returns the place of the first quote, backslash, control character or byte beyond ASCII from pos on, or len(data).
+func plainEnd(data []byte, pos int) int {
+	const ones, high = 0x0101010101010101, 0x8080808080808080
+	for ; pos+8 <= len(data); pos += 8 {
+		// A byte's high bit ends up set if the byte is one of those. Borrows only spoil the bytes after the first such one.
+		w := binary.LittleEndian.Uint64(data[pos:])
+		if found := (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & high; found != 0 {
+			return pos + bits.TrailingZeros64(found)/8
+		}
+	}
+	for pos < len(data) && data[pos] != '"' && data[pos] != '\\' && data[pos] >= ' ' && data[pos] < utf8.RuneSelf {
+		pos++
+	}
+	return pos
+}
