@@ -22,13 +22,15 @@ func newBackup(a *app) *cobra.Command {
 	var stream, store string
 	cmd := &cobra.Command{
 		Use:   "backup PLACE",
-		Short: "Copy the running cluster: rows, jobs, models",
-		Long: `Copy everything that a cluster keeps, while it runs, to PLACE: a directory, or the URL of a bucket.
-The copy is of one moment: with each snapshot of a job come the rows that it has yet to train. What an
-earlier backup in PLACE has already is not copied again, and each stays restorable by its time.
+		Short: "Back up a running cluster: rows, jobs and models",
+		Long: `Copy all data of a running cluster to PLACE, a directory or a bucket URL.
 
-tidemill restore makes a data directory of it. The node at --server or in --data-dir must carry the
-store (role stream), or --store names that.`,
+The backup is consistent: each job's snapshot comes with the rows that the job has not trained on
+yet. Backups are incremental: data that PLACE already holds is not copied again, and every earlier
+backup can still be restored by its time.
+
+tidemill restore creates a data directory from a backup. The node named by --server or --data-dir
+must host the object store (role stream); otherwise name the store with --store.`,
 		Example: `  tidemill backup /mnt/backup/tidemill
   tidemill backup 's3://backups/tidemill?region=eu-central-1' --server 10.0.0.5:7947 --stream-url nats://10.0.0.5:4222`,
 		Args: args(1, 1, "PLACE"),

@@ -21,7 +21,7 @@ import (
 func newBench(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Run clusters of this program's processes, or training in one, and measure them",
+		Short: "Run benchmarks and fault-injection tests",
 		Example: `  tidemill bench chaos --seconds 60
   tidemill bench recovery --role ps --json
   tidemill bench staleness
@@ -69,15 +69,17 @@ func newBenchChaos(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "chaos",
-		Short: "Break a cluster in every way for a while, and see that each row counted once",
-		Long: `Start a cluster of processes on this machine: a stream, two trainers, parameter servers, workers and two
-serving replicas. While a producer appends rows, a job counts them and clients ask for predictions,
-processes are killed, paused and stopped, their network is cut, slow and lossy, and machines are lost with their disks, as a seed says.
-Then the producer and the job come to their end, and every snapshot is compared, row by row,
-with the rows that were acknowledged.
+		Short: "Inject faults into a cluster and check that each row is trained exactly once",
+		Long: `Start a cluster of processes on this machine: a stream, two trainers, parameter servers, workers and
+two serving replicas. A producer appends rows, a job counts them and clients request predictions.
 
-Exits with 1 when a row is lost or counted twice, a request was answered by no replica, or a
-process ended that nobody had ended. The logs of all processes are then kept.`,
+Meanwhile faults are injected in an order that the seed determines. Processes are killed, paused and
+stopped; their network is cut, slowed or made lossy; machines are lost with their disks. Afterwards
+the producer and the job finish, and every snapshot is compared row by row with the acknowledged
+rows.
+
+The exit code is 1 if a row is lost or counted twice, no replica answered a request, or a process
+exited unexpectedly. In that case the logs of all processes are kept.`,
 		Example: `  tidemill bench chaos --seconds 60
   tidemill bench chaos --seconds 90 --runs 30 --json
   tidemill bench chaos --seconds 90 --seed 17`,
@@ -113,16 +115,16 @@ process ended that nobody had ended. The logs of all processes are then kept.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.IntVar(&seconds, "seconds", 60, "how long there are faults")
-	fl.IntVar(&runs, "runs", 1, "how many runs, with a seed each")
+	fl.IntVar(&seconds, "seconds", 60, "seconds during which faults are injected")
+	fl.IntVar(&runs, "runs", 1, "number of runs, each with its own seed")
 	fl.IntVar(&rate, "rate", 300, "rows per second")
 	fl.DurationVar(&every, "every", 2500*time.Millisecond, "mean time between two faults")
-	fl.Uint64Var(&seed, "seed", 0, "of the first run (default a random one, which is printed)")
-	fl.StringSliceVar(&kinds, "faults", nil, "only these kinds: "+strings.Join(bench.FaultKinds(), ", ")+" (default all)")
-	fl.StringVar(&store, "store", "", "URL of an object store that all processes reach by themselves, such as s3://BUCKET (default: the stream's node carries it)")
-	fl.StringVar(&stream, "stream", "", "nats://HOST:PORT of a NATS cluster for the rows, with nothing of Tidemill in it (default: the stream's node has them)")
+	fl.Uint64Var(&seed, "seed", 0, "seed of the first run (default a random one, which is printed)")
+	fl.StringSliceVar(&kinds, "faults", nil, "inject only these kinds of fault: "+strings.Join(bench.FaultKinds(), ", ")+" (default all)")
+	fl.StringVar(&store, "store", "", "URL of an object store that all processes access directly, such as s3://BUCKET (default: the store on the stream's node)")
+	fl.StringVar(&stream, "stream", "", "nats://HOST:PORT of an external NATS cluster for the rows (default: the embedded stream)")
 	fl.StringVar(&dir, "dir", "", "new directory for data and logs (default a temporary one)")
-	fl.BoolVar(&keep, "keep", false, "keep the directory also of a run that passes")
+	fl.BoolVar(&keep, "keep", false, "keep the directory even if the run passes")
 	_ = cmd.MarkFlagDirname("dir")
 	return cmd
 }
@@ -195,11 +197,12 @@ func newBenchRecovery(a *app) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "recovery",
-		Short: "Kill each role again and again, and measure when training goes on",
-		Long: `Start a cluster of processes on this machine, its stream on a node of its own, fill a model, then kill a
-worker, a parameter server, the leading trainer, and everybody but serving, again and again. Measured is
-the time from the kill to the first batch that is applied without those who were killed. Clients
-ask serving for predictions all the while.`,
+		Short: "Kill each role repeatedly and measure the time until training resumes",
+		Long: `Start a cluster of processes on this machine, with the stream on its own node, and fill a model.
+Then repeatedly kill a worker, a parameter server, the leading trainer, and all roles but serving.
+
+The result is the time from each kill to the first batch that is applied without the killed
+processes. Clients request predictions throughout.`,
 		Example: `  tidemill bench recovery
   tidemill bench recovery --role ps --repeat 3 --json`,
 		Args: args(0, 0),
@@ -235,7 +238,7 @@ ask serving for predictions all the while.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringSliceVar(&cfg.Roles, "role", []string{"worker", "ps", "trainer", bench.RoleAll}, "who is killed")
+	fl.StringSliceVar(&cfg.Roles, "role", []string{"worker", "ps", "trainer", bench.RoleAll}, "roles to kill")
 	fl.IntVar(&cfg.Repeat, "repeat", 10, "kills of each role")
 	fl.IntVar(&cfg.Rows, "rows", 2_000_000, "rows of 16 floats in the model's table")
 	fl.IntVar(&cfg.Rate, "rate", 500, "rows appended per second")

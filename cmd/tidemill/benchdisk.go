@@ -21,13 +21,14 @@ func newBenchDisk(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "disk",
-		Short: "Fill a small disk without end, kill the node when it is fullest, and see that all goes on",
-		Long: `Start a node that may use little of its disk, a topic that never ends, a job that trains it, and a client that asks
-for a prediction each second. The node is killed when the disk is as full as it gets, and started again. At the
-end every acknowledged row has to count once.
+		Short: "Check that a node keeps working on a nearly full disk, also after a kill",
+		Long: `Start a node with a small disk limit, a topic that grows continuously, a job that trains on it, and
+a client that requests one prediction per second. The node is killed at peak disk usage and
+restarted. At the end every acknowledged row must have been counted exactly once.
 
-Exits with 1 when more of the disk is used than allowed, training, new versions or answers stop, the node ends by
-itself, or a row is lost or counted twice. The node's log is then kept.`,
+The exit code is 1 if the node exceeds its disk limit or exits unexpectedly; if training, new
+versions or predictions stop; or if a row is lost or counted twice. In that case the node's log is
+kept.`,
 		Example: `  tidemill bench disk
   tidemill bench disk --disk 1GB --seconds 1800 --kills 3 --json`,
 		Args: args(0, 0),
@@ -72,12 +73,12 @@ itself, or a row is lost or counted twice. The node's log is then kept.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&disk, "disk", "128MiB", "what the node may use of its disk")
-	fl.IntVar(&seconds, "seconds", 30, "how long rows are produced, at least until they would fill the disk twice")
-	fl.StringVar(&rate, "rate", "", "rows produced per second, such as 10MB (default as fast as they are taken)")
-	fl.IntVar(&cfg.Kills, "kills", 1, "how often the node is killed")
+	fl.StringVar(&disk, "disk", "128MiB", "disk limit of the node")
+	fl.IntVar(&seconds, "seconds", 30, "minimum seconds to produce rows; production also lasts until the rows would fill the disk twice")
+	fl.StringVar(&rate, "rate", "", "bytes of rows produced per second, such as 10MB (default as fast as the node accepts them)")
+	fl.IntVar(&cfg.Kills, "kills", 1, "number of times the node is killed")
 	fl.StringVar(&cfg.Dir, "dir", "", "new directory for data and logs (default a temporary one)")
-	fl.BoolVar(&keep, "keep", false, "keep the directory also of a run that passes")
+	fl.BoolVar(&keep, "keep", false, "keep the directory even if the run passes")
 	_ = cmd.MarkFlagDirname("dir")
 	return cmd
 }

@@ -14,10 +14,13 @@ func newBenchGate(a *app) *cobra.Command {
 	cfg := bench.GateConfig{}
 	cmd := &cobra.Command{
 		Use:   "gate",
-		Short: "Try the gate on simulated streams: how often it errs, and how many rows it takes",
-		Long: `Have the gate judge candidates on simulated streams whose true losses are known: even labels and rare ones, weights, classes,
-amounts, revenue, errors that last and attacks in bursts. For each stream it prints how many of 1,000 candidates are published that
-are worse than the champion by exactly the margin, and after how many rows one is that is better by a fifth.`,
+		Short: "Measure the gate's error rate and time to decision on simulated streams",
+		Long: `Run the gate on simulated streams whose true losses are known: balanced and rare labels, weights,
+multiple classes, amounts, revenue, persistent errors and bursts of attacks.
+
+Two figures are printed for each stream. FALSE-PER-1000 is the number of candidates published out of
+1,000 that are worse than the champion by exactly the margin. MEDIAN-ROWS is the number of rows
+needed to publish a candidate that is 20 % better.`,
 		Example: `  tidemill bench gate
   tidemill bench gate --seed 99 --json`,
 		Args: args(0, 0),
@@ -42,9 +45,9 @@ are worse than the champion by exactly the margin, and after how many rows one i
 			})
 		},
 	}
-	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 7, "of the streams")
-	cmd.Flags().IntVar(&cfg.Candidates, "candidates", 1000, "of each kind and stream, at most")
-	cmd.Flags().StringSliceVar(&cfg.Streams, "streams", nil, "only these, such as 1%,revenue (default all)")
+	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 7, "seed of the streams")
+	cmd.Flags().IntVar(&cfg.Candidates, "candidates", 1000, "maximum number of candidates per kind and stream")
+	cmd.Flags().StringSliceVar(&cfg.Streams, "streams", nil, "streams to simulate, such as 1%,revenue (default all)")
 	cmd.Flags().Float64Var(&cfg.Gate.Alpha, "alpha", 0.01, "error probability per decision, as gate.alpha")
 	return cmd
 }

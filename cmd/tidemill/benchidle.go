@@ -18,9 +18,10 @@ func newBenchIdle(a *app) *cobra.Command {
 	var dir, profile, memory string
 	cmd := &cobra.Command{
 		Use:   "idle",
-		Short: "Measure what a node with many models and jobs takes while nothing happens",
-		Long: `Have one process in all roles serve models and run jobs, each on a topic of its own, wait until every row is trained
-and every version decided on, and measure the processor time and memory that it takes from then on.`,
+		Short: "Measure the CPU and memory of an idle node with many models and jobs",
+		Long: `Start one process with all roles that serves models and runs jobs, each job on its own topic. Wait
+until all rows are trained and the gate has decided on every version. Then measure the CPU time and
+memory of the idle process.`,
 		Example: `  tidemill bench idle
   tidemill bench idle --models 1000 --jobs 100 --json
   tidemill bench idle --models 100 --jobs 10 --cpu-profile idle.prof`,
@@ -56,12 +57,12 @@ and every version decided on, and measure the processor time and memory that it 
 		},
 	}
 	f := cmd.Flags()
-	f.IntVar(&cfg.Models, "models", 100, "models, those of the jobs included; the others serve")
-	f.IntVar(&cfg.Jobs, "jobs", 10, "jobs that run")
-	f.StringVar(&cfg.Architecture, "model", tidemill.Logistic, "what the jobs train: "+strings.Join(bench.ClicksModels(), " or "))
-	f.DurationVar(&cfg.Lasts, "lasts", 30*time.Second, "how long the process is watched")
-	f.StringVar(&dir, "dir", "", "new directory for the data, removed again (default a temporary one)")
-	f.StringVar(&profile, "cpu-profile", "", "write a CPU profile of that time to this file")
+	f.IntVar(&cfg.Models, "models", 100, "number of models, including those of the jobs; the rest are only served")
+	f.IntVar(&cfg.Jobs, "jobs", 10, "number of running jobs")
+	f.StringVar(&cfg.Architecture, "model", tidemill.Logistic, "model type of the jobs: "+strings.Join(bench.ClicksModels(), " or "))
+	f.DurationVar(&cfg.Lasts, "lasts", 30*time.Second, "duration of the measurement")
+	f.StringVar(&dir, "dir", "", "new directory for the data, removed afterwards (default a temporary one)")
+	f.StringVar(&profile, "cpu-profile", "", "write a CPU profile of the idle period to this file")
 	f.StringVar(&memory, "memory-profile", "", "write a profile of the memory in use to this file")
 	_ = cmd.MarkFlagDirname("dir")
 	return cmd

@@ -22,13 +22,16 @@ func newBenchPeers(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "peers",
 		Short: "Compare speed and quality with Vowpal Wabbit, TensorFlow, PyTorch and OpenBLAS on the same rows",
-		Long: `Make a Python environment with the other systems at pinned versions, write the same rows for all of them, and run
-Tidemill and each of them in turns, every run a process of its own: one pass, predict then learn. Printed are
-the ratios of their speeds, pair by pair (least, median, most), and both sides' quality, memory and processor
-time; with --json a list of objects. A peer that cannot be had is named with the reason.
+		Long: `Create a Python environment with pinned versions of the other systems (the peers) and write the same
+rows for all of them. Tidemill and each peer then run alternately, each run in its own process. A
+run is one pass that predicts each row before training on it.
 
-pip takes packages from where it is configured to. PyTorch is large: about 2.5 GB to fetch, 5 GB on disk;
---only leaves it out.`,
+The output has the speed ratios of the pairs of runs (minimum, median, maximum) and each side's
+quality, memory and CPU time; with --json it is a list of objects. A peer that cannot be installed
+is listed with the reason.
+
+pip uses its configured package index. PyTorch is large: about 2.5 GB to download and 5 GB on disk.
+Use --only to leave it out.`,
 		Example: `  tidemill bench peers
   tidemill bench peers --models logistic --only vw --pairs 9 --json
   tidemill bench peers --models deepfm --batch 512,2048,8192 --html peers.html
@@ -79,13 +82,13 @@ pip takes packages from where it is configured to. PyTorch is large: about 2.5 G
 	f.add(cmd)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
-	fl.StringSliceVar(&cfg.Models, "models", bench.PeerModels(), "what to compare")
-	fl.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows of the pass")
-	fl.IntVar(&cfg.Pairs, "pairs", 5, "turns")
-	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 2048}, "rows of DeepFM's batches")
+	fl.StringSliceVar(&cfg.Models, "models", bench.PeerModels(), "models to compare")
+	fl.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows per pass")
+	fl.IntVar(&cfg.Pairs, "pairs", 5, "pairs of runs per comparison")
+	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 2048}, "batch sizes for DeepFM")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")
-	fl.StringVar(&cfg.Venv, "venv", "", "Python environment of the peers, which is kept (default tidemill/peers in the user's cache directory)")
-	fl.StringVar(&cfg.Python, "python", "", "the Python that makes it (default the first of 3.11 to 3.13)")
+	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
+	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
 	_ = cmd.MarkFlagDirname("venv")
 	return cmd
 }

@@ -19,9 +19,11 @@ func newBenchStaleness(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "staleness",
 		Short: "Compare speed and loss of synchronous, bounded and asynchronous training on real data",
-		Long: `Train the demo's streams with each train.staleness and print rows per second and progressive loss, as a
-table in Markdown or a line of JSON each. One process plays all roles; the stream is full from the
-start, nothing is served, and a snapshot is taken at the end only, so that training is measured.`,
+		Long: `Train on the demo's streams with each value of train.staleness. Print rows per second and
+progressive loss, as a Markdown table or as one JSON line per result.
+
+To measure training alone, one process runs all roles, the stream is filled beforehand, nothing is
+served, and the only snapshot is taken at the end.`,
 		Example: `  tidemill bench staleness
   tidemill bench staleness --data power --staleness 0,1,-1 --runs 5 --json`,
 		Args: args(0, 0),
@@ -65,13 +67,13 @@ start, nothing is served, and a snapshot is taken at the end only, so that train
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&cfg.Data, "data", []string{"power", "intrusion"}, "streams of the demo")
-	f.IntSliceVar(&cfg.Staleness, "staleness", []int{0, 1, 4, 16, -1}, "what to compare")
+	f.StringSliceVar(&cfg.Data, "data", []string{"power", "intrusion"}, "demo streams to train on")
+	f.IntSliceVar(&cfg.Staleness, "staleness", []int{0, 1, 4, 16, -1}, "values of train.staleness to compare")
 	f.IntVar(&cfg.Partitions, "partitions", 4, "partitions of the topic")
 	f.IntVar(&cfg.Slots, "slots", 2, "batches computed at the same time")
 	f.IntVar(&cfg.Batch, "batch", 0, "rows per batch (default: the example's)")
-	f.IntVar(&cfg.Rows, "rows", 0, "only the first so many (default: all)")
-	f.IntVar(&cfg.Runs, "runs", 3, "runs of each; that of median speed counts")
+	f.IntVar(&cfg.Rows, "rows", 0, "train on only the first N rows (default: all)")
+	f.IntVar(&cfg.Runs, "runs", 3, "runs per setting; the run with the median speed is reported")
 	return cmd
 }
 

@@ -27,10 +27,10 @@ type suiteFlags struct {
 
 func (f *suiteFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringVar(&f.dir, "dir", "", "directory on the disk to measure; what is put there is removed again (default the temporary one)")
-	fl.StringVar(&f.html, "html", "", "write a report with plots to this file: one page that loads nothing")
-	fl.IntVar(&f.runs, "runs", 3, "how often each thing is measured")
-	fl.Uint64Var(&f.seed, "seed", 1, "of rows and ids")
+	fl.StringVar(&f.dir, "dir", "", "directory on the disk to measure; files written there are removed afterwards (default the temporary directory)")
+	fl.StringVar(&f.html, "html", "", "write a self-contained HTML report with plots to this file")
+	fl.IntVar(&f.runs, "runs", 3, "repetitions of each measurement")
+	fl.Uint64Var(&f.seed, "seed", 1, "seed for rows and ids")
 	_ = cmd.MarkFlagDirname("dir")
 	_ = cmd.MarkFlagFilename("html", "html")
 }
@@ -107,7 +107,8 @@ func (a *app) event(e bench.Event) { a.say("%7.2f s  %s", e.At.Seconds(), e.Text
 
 const suiteOutput = `
 
-Prints Go benchmark lines, which benchstat reads; with --json an object, with --html a page with plots.`
+The output is Go benchmark lines, which benchstat reads. With --json it is one object; --html writes
+a page with plots.`
 
 func newBenchStream(a *app) *cobra.Command {
 	var (
@@ -118,9 +119,9 @@ func newBenchStream(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "stream",
-		Short: "Measure rows a second into and out of the embedded stream and from files",
-		Long: `Append rows to the durable embedded stream, read them back into Arrow batches, read them from CSV and Arrow
-files, and turn them into a model's inputs. Each append is flushed to disk.` + suiteOutput,
+		Short: "Measure the throughput of the embedded stream and of reading files",
+		Long: `Append rows to the durable embedded stream, read them back into Arrow batches, read them from CSV
+and Arrow files, and convert them to model inputs. Each append is flushed to disk.` + suiteOutput,
 		Example: `  tidemill bench stream
   tidemill bench stream --data events.parquet --batch 1,512,4096
   tidemill bench stream --generator ratings --rows 1000000 --json`,
@@ -148,11 +149,11 @@ files, and turn them into a model's inputs. Each append is flushed to disk.` + s
 	}
 	f.add(cmd)
 	fl := cmd.Flags()
-	fl.Int64Var(&cfg.Rows, "rows", 200_000, "rows")
-	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 4096}, "rows of an append and of a read")
-	fl.StringVar(&gen, "generator", "clicks", "where rows come from: "+strings.Join(generators.Names(), ", "))
-	fl.Float64Var(&drift, "drift", 0, "share of clicks' effects that turns with time, 0 to 1")
-	fl.StringVar(&data, "data", "", "rows of this file instead: CSV, TSV, JSONL, libsvm, VW, Arrow or Parquet")
+	fl.Int64Var(&cfg.Rows, "rows", 200_000, "rows to append and read")
+	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 4096}, "rows per append and per read")
+	fl.StringVar(&gen, "generator", "clicks", "generator of the rows: "+strings.Join(generators.Names(), ", "))
+	fl.Float64Var(&drift, "drift", 0, "share of the click generator's feature effects that drift over time, 0 to 1")
+	fl.StringVar(&data, "data", "", "read rows from this file instead: CSV, TSV, JSONL, libsvm, VW, Arrow or Parquet")
 	_ = cmd.MarkFlagFilename("data")
 	return cmd
 }
@@ -164,10 +165,10 @@ func newBenchPS(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "ps",
-		Short: "Measure rows a second pulled from and pushed to a parameter server",
-		Long: `Workers pull the rows of a batch of ids and push as many gradients, again and again, on a full table with
-Adagrad: in one process and over gRPC on loopback, by the length of a row and the skew of the ids. Memory
-for each row is measured beside.` + suiteOutput,
+		Short: "Measure the pull and push throughput of a parameter server",
+		Long: `Workers repeatedly pull the rows for a batch of ids and push a gradient for each, on a full table
+with Adagrad. The benchmark runs in one process and over gRPC on loopback, for each row length and
+id skew. It also reports the memory per row.` + suiteOutput,
 		Example: `  tidemill bench ps
   tidemill bench ps --rows 20000000 --dim 16 --skew 1.05 --transport inproc`,
 		Args: args(0, 0),
@@ -180,13 +181,13 @@ for each row is measured beside.` + suiteOutput,
 	}
 	f.add(cmd)
 	fl := cmd.Flags()
-	fl.Int64Var(&cfg.Rows, "rows", 2_000_000, "rows resident")
-	fl.IntSliceVar(&cfg.Dims, "dim", []int{1, 16}, "floats of a row")
-	fl.Float64SliceVar(&cfg.Skews, "skew", []float64{0, 1.05}, "exponents of Zipf's law; 0: all ids alike")
-	fl.StringSliceVar(&cfg.Transports, "transport", []string{"inproc", "grpc"}, "ways to the server")
-	fl.IntVar(&cfg.Batch, "batch", 8192, "distinct ids of a request")
-	fl.IntVar(&cfg.Workers, "workers", 0, "workers at the same time (default one for each core)")
-	fl.DurationVar(&cfg.Least, "least", time.Second, "of each measurement")
+	fl.Int64Var(&cfg.Rows, "rows", 2_000_000, "rows in the table")
+	fl.IntSliceVar(&cfg.Dims, "dim", []int{1, 16}, "floats per row")
+	fl.Float64SliceVar(&cfg.Skews, "skew", []float64{0, 1.05}, "Zipf exponents of the id distribution; 0 is uniform")
+	fl.StringSliceVar(&cfg.Transports, "transport", []string{"inproc", "grpc"}, "transports to measure")
+	fl.IntVar(&cfg.Batch, "batch", 8192, "distinct ids per request")
+	fl.IntVar(&cfg.Workers, "workers", 0, "concurrent workers (default one per core)")
+	fl.DurationVar(&cfg.Least, "least", time.Second, "minimum duration of each measurement")
 	return cmd
 }
 
@@ -201,13 +202,13 @@ func newBenchKernel(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "kernel",
-		Short: "Measure GFLOP/s of matrix products, beside OpenBLAS where a Python has it",
-		Long: `Multiply float32 matrices of the shapes that models use, on one core, at each instruction level of this
-machine. With a Python that has numpy or scipy their OpenBLAS is measured beside, told to take the kernels
-of the same instructions.
+		Short: "Measure the GFLOP/s of matrix products and compare them with OpenBLAS",
+		Long: `Multiply float32 matrices of the shapes that models use, on one core, with each instruction set that
+this machine supports. Given a Python with numpy or scipy, their OpenBLAS is measured too,
+restricted to the same instruction set.
 
-With --device cuda whole batches are computed on the GPU instead: rows/s with all copies, beside what copies and
-kernels take alone.` + suiteOutput,
+With --device cuda, whole batches are computed on the GPU instead. The output is rows/s including
+all copies, and the time of the copies and the kernels separately.` + suiteOutput,
 		Example: `  tidemill bench kernel
   tidemill bench kernel --python python3 --runs 5
   tidemill bench kernel --venv ~/.cache/tidemill/peers`,
@@ -247,13 +248,13 @@ kernels take alone.` + suiteOutput,
 	}
 	f.add(cmd)
 	fl := cmd.Flags()
-	fl.StringSliceVar(&levels, "level", nil, "instruction levels (default all of this machine)")
+	fl.StringSliceVar(&levels, "level", nil, "instruction sets to measure (default all that this machine supports)")
 	fl.StringVar(&device, "device", "", "cpu (default), or cuda or cuda:N for batches on a GPU")
-	fl.IntVar(&gpu.Batch, "batch", 8192, "with --device cuda: rows of a batch")
-	fl.IntVar(&gpu.Steppers, "steppers", 3, "with --device cuda: batches under way at the same time")
-	fl.DurationVar(&cfg.Least, "least", 100*time.Millisecond, "of each measurement")
+	fl.IntVar(&gpu.Batch, "batch", 8192, "with --device cuda: rows per batch")
+	fl.IntVar(&gpu.Steppers, "steppers", 3, "with --device cuda: concurrent batches")
+	fl.DurationVar(&cfg.Least, "least", 100*time.Millisecond, "minimum duration of each measurement")
 	fl.StringVar(&cfg.Python, "python", "", "a Python that has numpy or scipy, for OpenBLAS")
-	fl.StringVar(&venv, "venv", "", "the environment that `bench peers` made, for OpenBLAS")
+	fl.StringVar(&venv, "venv", "", "Python environment created by tidemill bench peers, for OpenBLAS")
 	_ = cmd.MarkFlagDirname("venv")
 	return cmd
 }
@@ -265,9 +266,10 @@ func newBenchSnapshot(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Measure full and incremental snapshots while training goes on",
-		Long: `Write full and incremental snapshots of a parameter server that is being trained on: time, stall of
-training, most heap. Beside each full one as many bytes are written to one file and flushed, as dd does.` + suiteOutput,
+		Short: "Measure full and incremental snapshots during training",
+		Long: `Write full and incremental snapshots of a parameter server during training, and report their
+duration, the training stall and the peak heap size. For comparison with each full snapshot, the
+same number of bytes is written to one file and flushed, as dd does.` + suiteOutput,
 		Example: `  tidemill bench snapshot
   tidemill bench snapshot --rows 10000000 --dir /mnt/data`,
 		Args: args(0, 0),
@@ -281,7 +283,7 @@ training, most heap. Beside each full one as many bytes are written to one file 
 	f.add(cmd)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows of 16 floats with Adagrad's state")
-	fl.Float64Var(&cfg.Touched, "touched", 0.01, "share of the rows that change before an incremental one")
+	fl.Float64Var(&cfg.Touched, "touched", 0.01, "share of the rows that change before an incremental snapshot")
 	return cmd
 }
 
@@ -292,9 +294,9 @@ func newBenchServe(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Measure predictions: requests a second and latency by protocol and rows of a request",
-		Long: `Train a model over clicks, serve it, and ask it over gRPC and HTTP from clients that each wait for their
-answer. Clients and server share the machine.` + suiteOutput,
+		Short: "Measure prediction throughput and latency by protocol and request size",
+		Long: `Train a click model, serve it, and send it requests over gRPC and HTTP. Each client waits for a
+response before it sends the next request. Clients and server share the machine.` + suiteOutput,
 		Example: `  tidemill bench serve
   tidemill bench serve --model deepfm --batch 1,64 --clients 8`,
 		Args: args(0, 0),
@@ -309,9 +311,9 @@ answer. Clients and server share the machine.` + suiteOutput,
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.Model, "model", tidemill.Logistic, strings.Join(bench.ClicksModels(), " or "))
 	fl.Int64Var(&cfg.Rows, "rows", 100_000, "rows that the model is trained on")
-	fl.IntSliceVar(&cfg.Batches, "batch", []int{1, 16, 256}, "rows of a request")
-	fl.IntVar(&cfg.Clients, "clients", 0, "clients at the same time (default twice the cores)")
-	fl.DurationVar(&cfg.Least, "least", 2*time.Second, "of each measurement")
+	fl.IntSliceVar(&cfg.Batches, "batch", []int{1, 16, 256}, "rows per request")
+	fl.IntVar(&cfg.Clients, "clients", 0, "concurrent clients (default twice the number of cores)")
+	fl.DurationVar(&cfg.Least, "least", 2*time.Second, "minimum duration of each measurement")
 	return cmd
 }
 
@@ -323,13 +325,15 @@ func newBenchSwap(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "swap",
-		Short: "Measure what requests feel when a version takes over",
-		Long: `Train and publish a model again and again while clients ask at a steady rate, and compare the latency of
-requests around swaps with that of the others. A request that fails ends the run.
+		Short: "Measure request latency while serving switches to a new version",
+		Long: `Repeatedly train and publish a model while clients send requests at a steady rate. The latency of
+requests near a version swap is compared with that of the other requests. A failed request ends the
+run.
 
-Then versions of --size that nobody trained take over, while clients ask at half of what the server can while clients ask at half of what the server can answer, --lasts long
-with swaps and as long without them, in five turns, to compare the slowest of 1,000 requests (p999_ratio). Each answer is compared with what its version
-gives.` + suiteOutput,
+The second part swaps in untrained versions of --size while clients load the server to half its
+capacity. It runs for --lasts with swaps and equally long without, in five turns, and compares the
+99.9th percentiles of latency (p999_ratio). Every response is checked against the expected output of
+its version.` + suiteOutput,
 		Example: `  tidemill bench swap
   tidemill bench swap --lasts 1m --every 500ms --asked 1000`,
 		Args: args(0, 0),
@@ -349,12 +353,12 @@ gives.` + suiteOutput,
 	f.add(cmd)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
-	fl.DurationVar(&cfg.Lasts, "lasts", 15*time.Second, "how long clients ask")
-	fl.DurationVar(&cfg.Every, "every", time.Second, "between two versions")
-	fl.IntVar(&cfg.Rate, "rate", 5000, "rows appended and trained a second")
-	fl.IntVar(&cfg.Asked, "asked", 200, "requests a second")
-	fl.DurationVar(&cfg.Near, "near", 100*time.Millisecond, "how close to a swap counts as around it")
-	fl.StringVar(&size, "size", "100MB", "of the versions of the second part; 0 leaves it out")
+	fl.DurationVar(&cfg.Lasts, "lasts", 15*time.Second, "how long clients send requests")
+	fl.DurationVar(&cfg.Every, "every", time.Second, "time between two versions")
+	fl.IntVar(&cfg.Rate, "rate", 5000, "rows appended and trained per second")
+	fl.IntVar(&cfg.Asked, "asked", 200, "requests per second")
+	fl.DurationVar(&cfg.Near, "near", 100*time.Millisecond, "maximum time between a request and a swap for the request to count as near it")
+	fl.StringVar(&size, "size", "100MB", "size of the versions in the second part; 0 skips that part")
 	return cmd
 }
 
@@ -365,9 +369,11 @@ func newBenchOverload(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "overload",
-		Short: "Measure what becomes of a server with more callers than it can answer",
-		Long: `Find out how many callers saturate a server, then have many times as many ask it, with deadlines: how many answers still come in
-time, compared with the most that it can give, and how soon the others are refused. A light and a heavy model are asked.` + suiteOutput,
+		Short: "Measure how a server behaves under overload",
+		Long: `Find the number of clients that saturates a server, then run a multiple of that number, with
+deadlines on their requests. The output compares the rate of responses within the deadline with the
+server's capacity, and shows how quickly the other requests are refused. Both a light and a heavy
+model are tested.` + suiteOutput,
 		Example: `  tidemill bench overload
   tidemill bench overload --times 10,100 --json`,
 		Args: args(0, 0),
@@ -381,8 +387,8 @@ time, compared with the most that it can give, and how soon the others are refus
 	f.add(cmd)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
-	fl.DurationVar(&cfg.Lasts, "lasts", 5*time.Second, "of each measurement")
-	fl.IntSliceVar(&cfg.Times, "times", []int{3, 30}, "how many times the callers that saturate the server")
+	fl.DurationVar(&cfg.Lasts, "lasts", 5*time.Second, "duration of each measurement")
+	fl.IntSliceVar(&cfg.Times, "times", []int{3, 30}, "overload factors: multiples of the number of clients that saturates the server")
 	return cmd
 }
 
@@ -393,11 +399,13 @@ func newBenchFreshness(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "freshness",
-		Short: "Measure how soon events are served, and what that is worth on a stream that drifts",
-		Long: `First, in real time: how long after an event is appended what serves has learned it, over all events.
-Then the table: the quality of what is served to clicks that drift, by how often a version is
-published, with labels that come at once or late, and with and without kills. Its stream is compressed in
-time: --stream-rate rows stand for a second.` + suiteOutput,
+		Short: "Measure the delay from event to served model, and its effect on quality under drift",
+		Long: `The first part runs in real time. For every event it measures the delay from its append until the
+serving version has been trained on it.
+
+The second part prints a table of served quality on a drifting click stream: by publishing interval,
+with immediate or delayed labels, and with and without kills. This part uses simulated time, in
+which --stream-rate rows count as one second.` + suiteOutput,
 		Example: `  tidemill bench freshness
   tidemill bench freshness --interval 1s,30s,5m --label-delay 0s,10m --html freshness.html`,
 		Args: args(0, 0),
@@ -417,16 +425,16 @@ time: --stream-rate rows stand for a second.` + suiteOutput,
 	f.add(cmd)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
-	fl.Float64Var(&cfg.Drift, "drift", 0.9, "share of the effects that turns, above 0 to 1")
-	fl.Int64Var(&cfg.Period, "period", 1_000_000, "rows in which they turn once")
-	fl.DurationVar(&cfg.Lasts, "lasts", 20*time.Second, "how long delays are measured")
-	fl.IntVar(&cfg.Rate, "rate", 5000, "rows appended a second while they are")
-	fl.Int64Var(&cfg.Rows, "rows", 1_200_000, "rows of the table's stream; the first fifth only teaches")
-	fl.Int64Var(&cfg.StreamRate, "stream-rate", 1000, "of them that stand for a second")
-	fl.DurationSliceVar(&cfg.Intervals, "interval", []time.Duration{time.Second, 10 * time.Second, time.Minute, 10 * time.Minute}, "between versions, ascending, each a multiple of the first")
-	fl.DurationSliceVar(&cfg.LabelDelays, "label-delay", []time.Duration{0, time.Minute}, "how long after its event a label is there")
-	fl.IntVar(&cfg.Kills, "kills", 4, "kills of the process that trains; 0: none")
-	fl.DurationVar(&cfg.KillEvery, "kill-every", time.Minute, "of the stream, in the table, comes a kill")
+	fl.Float64Var(&cfg.Drift, "drift", 0.9, "share of the feature effects that drift, above 0 and at most 1")
+	fl.Int64Var(&cfg.Period, "period", 1_000_000, "rows per full cycle of the drift")
+	fl.DurationVar(&cfg.Lasts, "lasts", 20*time.Second, "first part: duration")
+	fl.IntVar(&cfg.Rate, "rate", 5000, "first part: rows appended per second")
+	fl.Int64Var(&cfg.Rows, "rows", 1_200_000, "second part: rows in the stream; the first fifth is trained on but not scored")
+	fl.Int64Var(&cfg.StreamRate, "stream-rate", 1000, "second part: rows per simulated second")
+	fl.DurationSliceVar(&cfg.Intervals, "interval", []time.Duration{time.Second, 10 * time.Second, time.Minute, 10 * time.Minute}, "intervals between versions, ascending, each a multiple of the first")
+	fl.DurationSliceVar(&cfg.LabelDelays, "label-delay", []time.Duration{0, time.Minute}, "delays between an event and its label")
+	fl.IntVar(&cfg.Kills, "kills", 4, "number of kills of the training process; 0 for none")
+	fl.DurationVar(&cfg.KillEvery, "kill-every", time.Minute, "second part: simulated time between kills")
 	return cmd
 }
 
@@ -437,9 +445,10 @@ func newBenchScale(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "Measure training by several processes beside one process",
-		Long: `Train a job in one process, then with as many workers as parameter servers, each a process of its own, beside
-a stream and a trainer. All run on this machine, so this shows what going over gRPC costs.` + suiteOutput,
+		Short: "Compare distributed training with training in one process",
+		Long: `Train a job in one process, then with equal numbers of workers and parameter servers, each in its
+own process, plus a stream and a trainer. All processes run on this machine, so the result shows the
+overhead of gRPC.` + suiteOutput,
 		Example: `  tidemill bench scale
   tidemill bench scale --workers 2 --runs 5
   tidemill bench scale --workers 2 --hidden 256,128 --batch 2048`,
@@ -460,8 +469,8 @@ a stream and a trainer. All run on this machine, so this shows what going over g
 	fl.IntSliceVar(&cfg.Hidden, "hidden", []int{1024, 512}, "widths of deepfm's layers")
 	fl.IntVar(&cfg.Batch, "batch", 8192, "rows per batch")
 	fl.Int64Var(&cfg.Rows, "rows", 200_000, "rows of the stream")
-	fl.IntVar(&cfg.Staleness, "staleness", 0, "as train.staleness")
-	fl.IntSliceVar(&cfg.Workers, "workers", []int{1, 2, 4}, "workers, and as many parameter servers")
+	fl.IntVar(&cfg.Staleness, "staleness", 0, "value of train.staleness")
+	fl.IntSliceVar(&cfg.Workers, "workers", []int{1, 2, 4}, "numbers of workers, each with as many parameter servers")
 	return cmd
 }
 
@@ -474,8 +483,8 @@ func newBenchAll(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "all",
 		Short: "Run the whole suite",
-		Long: `Run every benchmark of the suite but the peers, one after the other. --quick takes sizes so small that only
-whether it works is learned, within a minute.` + suiteOutput,
+		Long: `Run every benchmark of the suite except peers, one after the other. --quick uses tiny sizes and ends
+within a minute; it only checks that the benchmarks work.` + suiteOutput,
 		Example: `  tidemill bench all --html bench.html > new.txt
   benchstat old.txt new.txt
   tidemill bench all --quick --json`,
@@ -496,7 +505,7 @@ whether it works is learned, within a minute.` + suiteOutput,
 	}
 	f.add(cmd)
 	fl := cmd.Flags()
-	fl.BoolVar(&quick, "quick", false, "tiny sizes: see that it works, within a minute")
-	fl.StringSliceVar(&only, "only", nil, "these alone: "+strings.Join(bench.SuiteNames(), ", "))
+	fl.BoolVar(&quick, "quick", false, "use tiny sizes, to check within a minute that the benchmarks work")
+	fl.StringSliceVar(&only, "only", nil, "run only these benchmarks: "+strings.Join(bench.SuiteNames(), ", "))
 	return cmd
 }

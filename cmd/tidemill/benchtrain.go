@@ -26,11 +26,12 @@ func newBenchTrain(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "train",
 		Short: "Train over a stream of clicks in one process and measure speed, quality and memory",
-		Long: `Fill a stream with clicks in the shape of Criteo's, once, then train a job over it in one process
-that plays all roles: from the durable stream through transforms and parameter server, with every row
-counted once and a snapshot every 10 s. Measured are rows per second from submission to end, processor
-time, the AUC of the predictions that were made for the last tenth before their labels were used,
-and the most memory the process had.`,
+		Long: `Fill a stream once with generated clicks in the shape of the Criteo data set, then train a job on it
+in one process with all roles. The whole path is measured: durable stream, transforms and parameter
+server, with exactly-once training and a snapshot every 10 s.
+
+The output has the rows per second from submission to end, the CPU time, the peak memory, and the
+AUC on the last tenth of the rows, each predicted before training on it.`,
 		Example: `  tidemill bench train
   tidemill bench train --optimizer ftrl --dir bench-data --runs 5 --json
   tidemill bench train --model deepfm --batch 2048 --cpu-profile deepfm.prof
@@ -104,26 +105,26 @@ and the most memory the process had.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&job.Device, "device", "", "what gradients are computed on, as the job's device: cpu (default), cuda, cuda:N or auto")
-	f.StringVar(&job.Engine, "engine", "", "what computes: native (default) or tensorflow")
-	f.StringVar(&job.Model, "model", tidemill.Logistic, "what is trained: "+strings.Join(bench.ClicksModels(), " or "))
-	f.StringVar(&job.Optimizer, "optimizer", tidemill.Adagrad, "of the sparse tables: ftrl or adagrad")
+	f.StringVar(&job.Device, "device", "", "device that computes gradients, as in a job: cpu (default), cuda, cuda:N or auto")
+	f.StringVar(&job.Engine, "engine", "", "compute engine: native (default) or tensorflow")
+	f.StringVar(&job.Model, "model", tidemill.Logistic, "model type: "+strings.Join(bench.ClicksModels(), " or "))
+	f.StringVar(&job.Optimizer, "optimizer", tidemill.Adagrad, "optimizer of the sparse tables: ftrl or adagrad")
 	f.IntSliceVar(&job.Hidden, "hidden", []int{256, 128}, "widths of deepfm's layers")
-	f.StringVar(&job.Precision, "precision", tidemill.Float32, "of deepfm's layers: float32 or bfloat16")
-	f.IntVar(&job.Batch, "batch", 0, "rows per batch (default 1024 for the logistic model, 512 for deepfm, its own for auto)")
-	f.IntVar(&job.Staleness, "staleness", 0, "as train.staleness")
-	f.IntVar(&job.Buckets, "buckets", 0, "ids that each category is hashed to (default all 64 bits)")
-	f.IntSliceVar(&job.Remember, "remember", nil, "adds columns that remember: KEYS,WINDOWS,COLUMNS, for each key so many windows, and so many columns of each; up to 5,4,5")
-	f.StringVar(&file, "job", "", "train this job's YAML over the topic instead")
+	f.StringVar(&job.Precision, "precision", tidemill.Float32, "precision of deepfm's layers: float32 or bfloat16")
+	f.IntVar(&job.Batch, "batch", 0, "rows per batch (default 1024 for logistic, 512 for deepfm; auto chooses its own)")
+	f.IntVar(&job.Staleness, "staleness", 0, "value of train.staleness")
+	f.IntVar(&job.Buckets, "buckets", 0, "hash buckets per categorical column (default the full 64 bits)")
+	f.IntSliceVar(&job.Remember, "remember", nil, "add windowed aggregates: KEYS,WINDOWS,COLUMNS gives the number of keys, windows per key and columns per window; at most 5,4,5")
+	f.StringVar(&file, "job", "", "train the job in this YAML file on the topic instead")
 	f.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows of the stream")
-	f.Uint64Var(&cfg.Seed, "seed", 1, "of the stream")
-	f.Float64Var(&cfg.Drift, "drift", 0, "share of the effects that turn with time, 0 to 1")
+	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the stream")
+	f.Float64Var(&cfg.Drift, "drift", 0, "share of the feature effects that drift over time, 0 to 1")
 	f.IntVar(&cfg.Partitions, "partitions", 2, "partitions of the topic")
 	f.IntVar(&cfg.Slots, "slots", 2, "batches computed at the same time")
-	f.DurationVar(&cfg.Snapshot, "snapshot", 0, "time between snapshots (default as the job says)")
-	f.IntVar(&runs, "runs", 1, "passes, each a new job")
-	f.IntVar(&limit, "memory-limit", -1, fmt.Sprintf("MiB that the runtime tries to stay below, 0 for no limit (default %d for the logistic model, none for others)", logisticLimit))
-	f.StringVar(&dir, "dir", "", "directory that keeps the stream for the next time (default a temporary one)")
+	f.DurationVar(&cfg.Snapshot, "snapshot", 0, "time between snapshots (default the job's setting)")
+	f.IntVar(&runs, "runs", 1, "number of passes, each a new job")
+	f.IntVar(&limit, "memory-limit", -1, fmt.Sprintf("soft memory limit of the Go runtime in MiB, 0 for none (default %d for the logistic model, none for others)", logisticLimit))
+	f.StringVar(&dir, "dir", "", "directory in which the stream is kept for later runs (default a temporary one)")
 	f.StringVar(&profile, "cpu-profile", "", "write a CPU profile of the training to this file")
 	f.StringVar(&memory, "memory-profile", "", "write a profile of allocations to this file")
 	_ = cmd.MarkFlagDirname("dir")

@@ -19,16 +19,18 @@ func newCerts(a *app) *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
 		Use:   "certs",
-		Short: "Make a development authority and certificates for a cluster's nodes and people",
-		Long: `Make certificates, and the authority that signs them unless the directory has one already
-(ca.pem and ca-key.pem). Without --role it is a whole cluster's set: one certificate for each
-role of nodes, "node" for nodes with all of them, "admin" for those who give commands and
-produce rows, "client" for those who ask for predictions. With --role it is one for each role
-given, or, with --name, a single one for all of them.
+		Short: "Create a development CA and certificates for a cluster's nodes and users",
+		Long: `Create certificates, and a certificate authority (ca.pem and ca-key.pem) to sign them unless the
+directory already has one.
 
-NAME.pem and NAME-key.pem go with --tls-cert and --tls-key, ca.pem with --tls-ca. Keys can be read
-by their owner alone. Nothing is overwritten. Keep ca-key.pem away from the nodes: whoever has it
-can act as any role.`,
+Without --role, the command creates the set for a whole cluster: one certificate per node role,
+"node" for nodes with all roles, "admin" for users who run commands and produce rows, and "client"
+for clients that request predictions. With --role, it creates one certificate per given role.
+Add --name to get a single certificate for all of these roles.
+
+Pass NAME.pem to --tls-cert, NAME-key.pem to --tls-key and ca.pem to --tls-ca. Key files are
+readable only by their owner. Existing files are never overwritten. Keep ca-key.pem off the nodes:
+this key can sign a certificate for any role.`,
 		Example: `  tidemill certs --dir certs --host 10.0.0.5 --host ps1.example
   tidemill certs --dir certs --role worker --name worker7 --host 10.0.0.7`,
 		Args: args(0, 0),
@@ -57,10 +59,10 @@ can act as any role.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&cfg.Dir, "dir", "certs", "directory of the files, made when missing")
+	fl.StringVar(&cfg.Dir, "dir", "certs", "output directory, created if missing")
 	fl.StringSliceVar(&cfg.Roles, "role", nil, "roles to make certificates for: "+strings.Join(rpc.Roles(), ", ")+" (default: the whole set)")
 	fl.StringVar(&cfg.Name, "name", "", "file name of a single certificate for all the roles given")
-	fl.StringSliceVar(&cfg.Hosts, "host", nil, "names and IP addresses that nodes are dialled by, beside localhost, 127.0.0.1 and ::1")
+	fl.StringSliceVar(&cfg.Hosts, "host", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
 	fl.IntVar(&days, "days", 365, "how long the certificates are valid")
 	_ = cmd.MarkFlagDirname("dir")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(rpc.Roles(), cobra.ShellCompDirectiveNoFileComp))

@@ -60,10 +60,10 @@ type wanted struct {
 }
 
 func (j *wanted) flags(f *pflag.FlagSet) {
-	f.StringVar(&j.label, "label", "", "column to predict; all else is chosen from the data")
+	f.StringVar(&j.label, "label", "", "column to predict; all other settings are inferred from the data")
 	f.StringVar(&j.model, "model", "", "name of the model")
-	f.StringVar(&j.task, "task", "", "what the label is: binary, regression or multiclass (default: by its values)")
-	f.StringSliceVar(&j.ignore, "ignore", nil, "columns to leave out, such as one that is known only once the label is")
+	f.StringVar(&j.task, "task", "", "type of task: binary, regression or multiclass (default: inferred from the label's values)")
+	f.StringSliceVar(&j.ignore, "ignore", nil, "columns to leave out, such as one that leaks the label")
 }
 
 // given reports whether any of the flags was used.

@@ -67,9 +67,9 @@ func orDataDir(dir string) string {
 // securityFlags adds the TLS flags.
 func securityFlags(cmd *cobra.Command, s *rpc.Security) {
 	f := cmd.Flags()
-	f.StringVar(&s.Cert, "tls-cert", "", "PEM file of the own certificate")
-	f.StringVar(&s.Key, "tls-key", "", "PEM file of its key")
-	f.StringVar(&s.CA, "tls-ca", "", "PEM file of the authorities that are believed")
+	f.StringVar(&s.Cert, "tls-cert", "", "PEM file of this process's certificate")
+	f.StringVar(&s.Key, "tls-key", "", "PEM file of the key for --tls-cert")
+	f.StringVar(&s.CA, "tls-ca", "", "PEM file of the trusted certificate authorities")
 	for _, name := range []string{"tls-cert", "tls-key", "tls-ca"} {
 		_ = cmd.MarkFlagFilename(name, "pem", "crt", "key")
 	}
@@ -79,14 +79,14 @@ func securityFlags(cmd *cobra.Command, s *rpc.Security) {
 // processes would see it.
 func accessFlags(cmd *cobra.Command, a *broker.Access) {
 	f := cmd.Flags()
-	f.StringVar(&a.User, "stream-user", "", "who signs in to the stream, with --stream-password-file")
-	f.StringVar(&a.PasswordFile, "stream-password-file", "", "file that holds the password")
-	f.StringVar(&a.TokenFile, "stream-token-file", "", "file that holds a token that signs in to the stream")
-	f.StringVar(&a.NKeyFile, "stream-nkey", "", "file that holds the seed of an nkey that signs in to the stream")
-	f.StringVar(&a.Credentials, "stream-creds", "", "credentials file (.creds) that signs in to the stream")
-	f.StringVar(&a.TLS.CA, "stream-tls-ca", "", "PEM file of the authority that signed the stream's certificate, where that is not the nodes' own")
-	f.StringVar(&a.TLS.Cert, "stream-tls-cert", "", "PEM file of a certificate to show to the stream")
-	f.StringVar(&a.TLS.Key, "stream-tls-key", "", "PEM file of its key")
+	f.StringVar(&a.User, "stream-user", "", "user name for the stream, with --stream-password-file")
+	f.StringVar(&a.PasswordFile, "stream-password-file", "", "file that holds the password for --stream-user")
+	f.StringVar(&a.TokenFile, "stream-token-file", "", "file that holds an authentication token for the stream")
+	f.StringVar(&a.NKeyFile, "stream-nkey", "", "file that holds an nkey seed for the stream")
+	f.StringVar(&a.Credentials, "stream-creds", "", "credentials file (.creds) for the stream")
+	f.StringVar(&a.TLS.CA, "stream-tls-ca", "", "PEM file of the CA that signed the stream's certificate, if it differs from --tls-ca")
+	f.StringVar(&a.TLS.Cert, "stream-tls-cert", "", "PEM file of a client certificate for the stream")
+	f.StringVar(&a.TLS.Key, "stream-tls-key", "", "PEM file of the key for --stream-tls-cert")
 	for _, name := range []string{"stream-password-file", "stream-token-file", "stream-nkey", "stream-creds", "stream-tls-ca", "stream-tls-cert", "stream-tls-key"} {
 		_ = cmd.MarkFlagFilename(name)
 	}
@@ -94,7 +94,7 @@ func accessFlags(cmd *cobra.Command, a *broker.Access) {
 
 // streamFlags adds how a command finds the stream.
 func (p *peer) streamFlags(cmd *cobra.Command, url *string) {
-	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream, or of several servers with commas between them (default: that of the node in --data-dir)")
+	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream; separate several servers with commas (default: that of the node in --data-dir)")
 	accessFlags(cmd, &p.access)
 }
 
@@ -110,7 +110,7 @@ type peer struct {
 
 func (p *peer) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.server, "server", "", "RPC address of any node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultRPC+")")
-	dataDirFlag(cmd, &p.dataDir, "data directory of a node on this machine, to find its address in")
+	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its address is read")
 	securityFlags(cmd, &p.security)
 }
 

@@ -24,12 +24,16 @@ func newDelete(a *app) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newDeleteTopic(a), newDeleteKept(a, jobs.DeletesJob, `Delete a job that is over, with its snapshots, savepoints and dead letters. It says what goes, and asks first.
+	cmd.AddCommand(newDeleteTopic(a), newDeleteKept(a, jobs.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
+it will delete and asks for confirmation.
 
-The model and its versions stay and serve on; they can no longer be rebuilt, and no job can start from this one.`),
-		newDeleteKept(a, jobs.DeletesModel, `Delete all versions of a model, with the decisions on them; nothing serves it any more. It says what goes, and asks first.
+The model and its versions remain and keep serving, but they can no longer be rebuilt. No new job
+can warm-start from the deleted job.`),
+		newDeleteKept(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
+command lists what it will delete and asks for confirmation.
 
-The job that trains it has to be over. Versions that are made later go on counting where these ended.`))
+The job that trains the model must have ended. Later versions continue the numbering of the deleted
+ones.`))
 	return cmd
 }
 
@@ -41,7 +45,7 @@ func newDeleteKept(a *app, kind, long string) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:     kind + " NAME",
-		Short:   "Delete a " + kind + ", for good",
+		Short:   "Delete a " + kind + " permanently",
 		Long:    long,
 		Example: fmt.Sprintf("  tidemill delete %s clicks\n  tidemill delete %s clicks --yes", kind, kind),
 		Args:    args(1, 1, "NAME"),
@@ -71,7 +75,7 @@ func newDeleteKept(a *app, kind, long string) *cobra.Command {
 		},
 	}
 	p.flags(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd
 }
@@ -114,11 +118,12 @@ func newDeleteTopic(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "topic NAME",
-		Short: "Delete a topic and its rows, for good",
-		Long: `Delete a topic and its rows, which makes room in the stream at once. It says what goes, and asks first.
+		Short: "Delete a topic and its rows permanently",
+		Long: `Delete a topic and its rows, which frees space in the stream immediately. The command lists what it
+will delete and asks for confirmation.
 
-A topic that a job reads, or may go on reading, is not deleted: cancel the job before. Models that were trained
-from the topic keep serving; they can no longer be rebuilt.`,
+A topic cannot be deleted while a job reads it or may resume reading it: cancel the job first.
+Models that were trained on the topic keep serving, but they can no longer be rebuilt.`,
 		Example: `  tidemill delete topic clicks
   tidemill delete topic clicks --yes`,
 		Args: args(1, 1, "NAME"),
@@ -128,7 +133,7 @@ from the topic keep serving; they can no longer be rebuilt.`,
 	}
 	p.flags(cmd)
 	p.streamFlags(cmd, &url)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 

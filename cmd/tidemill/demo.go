@@ -24,9 +24,9 @@ func newDemo(a *app) *cobra.Command {
 	)
 	var names []string
 	long := &strings.Builder{}
-	fmt.Fprint(long, `Replay bundled events through a whole node in this process: every event is predicted first, by the
-version that serves at that moment, then put into the stream and trained on; candidates pass the
-gate or do not. Nothing is kept.
+	fmt.Fprint(long, `Replay bundled events through a complete node in this process. The serving version predicts each
+event first; then the event is appended to the stream and trained on. The gate publishes or rejects
+the new versions. No data is kept.
 
 `)
 	for _, w := range demo.Workloads() {
@@ -34,11 +34,11 @@ gate or do not. Nothing is kept.
 		fmt.Fprintf(long, "  %-10s %s\n", w.Name, w.What)
 	}
 	fmt.Fprint(long, `
-At a terminal the node stays up after the last event, to be looked at until Ctrl-C. Elsewhere, such as in a script, the demo ends
-with the stream; --exit=false keeps the node up there too.`)
+In a terminal, the node keeps running after the last event until you press Ctrl-C. Otherwise, for
+example in a script, the demo exits after the last event unless you pass --exit=false.`)
 	cmd := &cobra.Command{
 		Use:   "demo [" + strings.Join(names, "|") + "]",
-		Short: "See it work: replay bundled events, train, gate and serve, in one process",
+		Short: "Run a demo: replay bundled events, train, gate and serve in one process",
 		Long:  long.String(),
 		Example: `  tidemill demo
   tidemill demo power --rows 5000 --exit --json`,
@@ -64,8 +64,8 @@ with the stream; --exit=false keeps the node up there too.`)
 		},
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&exit, "exit", false, "end with the stream (default: unless the output is a terminal)")
-	fl.IntVar(&rows, "rows", 0, "replay only so many events (default all)")
+	fl.BoolVar(&exit, "exit", false, "exit after the last event (default: true unless the output is a terminal)")
+	fl.IntVar(&rows, "rows", 0, "number of events to replay (default all)")
 	fl.IntVar(&rate, "rate", 0, "events per second (default the workload's)")
 	fl.StringVar(&logLevel, "log-level", "", "show the node's log: debug, info, warn or error (default: none)")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(logLevels, cobra.ShellCompDirectiveNoFileComp))

@@ -13,11 +13,12 @@ func newDoctor(a *app) *cobra.Command {
 	var p peer
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check this machine and the cluster for what keeps nodes from running well",
-		Long: `Check the data directory, its disk, the default ports, the clock, the certificate
-(--tls-cert) if one is given, and, where a node runs in the
-data directory or --server names one, the leader, the members and every job's owners. Each check is
-ok, warn or fail, with what to do about it. The exit code is 1 when one fails.`,
+		Short: "Check this machine and the cluster for problems",
+		Long: `Check the data directory, its disk, the default ports, the clock, and the certificate if --tls-cert
+names one. If a node runs in the data directory or --server names one, also check the leader, the
+members and the nodes assigned to each job.
+
+Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a check fails.`,
 		Example: `  tidemill doctor
   tidemill doctor --server 10.0.0.5:7947 --json`,
 		Args: args(0, 0),

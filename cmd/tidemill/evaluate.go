@@ -63,15 +63,19 @@ func newEvaluate(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "evaluate MODEL[@V] FILE|TOPIC",
 		Short: "Measure a model's predictions on labelled rows",
-		Long: `Ask a serving node for predictions on rows whose labels are known, and print how good they are: log loss, AUC, precision and recall, or how
-far off numbers are. Without @V that is the version that serves; V may be a number, previous, or a label.
+		Long: `Request predictions from a serving node for labelled rows, and print quality metrics: log loss, AUC,
+precision and recall, or the errors of a regression. V is a version number, previous, or a version
+label; the default is the serving version.
 
-Of a topic, the rows count that the version has not learned, unless --all is given. A file may hold rows that it has learned: nobody can tell.
-Columns that remember are filled in as for any request.
+For a topic, only rows that the version was not trained on count, unless --all is given. For a file
+all rows count, because the command cannot tell which of them were used in training. Windowed
+aggregates are filled in as for any request.
 
-With --importance it also prints by how much the loss grows when the values of each column are shuffled among the rows, and what the model
-would predict on average for some values of the first columns. That is computed on a random sample of at most 2,500 of the rows, fewer where a
-model has more than 280 columns, by further requests to the node: a second for ten columns, half a minute for 1,000.`,
+With --importance the command also prints each column's permutation importance: the increase in loss
+when its values are shuffled among the rows. For the top columns it prints the mean prediction at
+several values (partial dependence). Both use a random sample of at most 2,500 rows, fewer for
+models with more than 280 columns. The extra requests take about a second for ten columns and half a
+minute for 1,000.`,
 		Example: `  tidemill evaluate churn last-month.csv
   tidemill evaluate churn last-month.csv --by country
   tidemill evaluate churn last-month.csv --importance
@@ -87,9 +91,9 @@ model has more than 280 columns, by further requests to the node: a second for t
 	fl := cmd.Flags()
 	fl.StringVar(&r.serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
 	fl.StringVar(&r.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	fl.StringVar(&by, "by", "", "also measure the rows with each value of this column")
-	fl.BoolVar(&all, "all", false, "of a topic, count all rows, also those that the version has learned")
-	fl.BoolVar(&important, "importance", false, "also measure how much the predictions rest on each column")
+	fl.StringVar(&by, "by", "", "also report the metrics for each value of this column")
+	fl.BoolVar(&all, "all", false, "for a topic, include the rows that the version was trained on")
+	fl.BoolVar(&important, "importance", false, "also measure the permutation importance of each column")
 	p.streamFlags(cmd, &from)
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd

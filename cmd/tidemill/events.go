@@ -12,9 +12,10 @@ func newEvents(a *app) *cobra.Command {
 	var p peer
 	cmd := &cobra.Command{
 		Use:   "events JOB",
-		Short: "Tell what happened to a job, oldest first",
-		Long: `Tell what happened to a job: when it was submitted, paused, resumed and ended, why it went back to a snapshot,
-when its rows filled the stream, its newest snapshots and savepoints, and what was decided on its newest versions.`,
+		Short: "List a job's events, oldest first",
+		Long: `List a job's events: when it was submitted, paused, resumed and ended, why it restarted from a
+snapshot, when its rows filled the stream, its newest snapshots and savepoints, and the gate's
+decisions on its newest versions.`,
 		Example: `  tidemill events clicks
   tidemill events clicks --json | jq 'select(.kind == "generation")'`,
 		Args: args(1, 1, "JOB"),

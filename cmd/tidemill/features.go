@@ -35,16 +35,21 @@ func newFeatures(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "features {JOB.yaml | JOB.sql} [TOPIC|FILE] --output TABLE.parquet",
-		Short: "Write a table of all rows with the columns that a job makes",
-		Long: `Write the rows of a topic, or of a file, as a table with the columns that a job makes beside their own: expressions such as
-ln(1 + amount), and counts, sums and means over the rows of one key within a time. Rows that the job's where leaves out are not in it.
+		Short: "Export rows together with the columns that a job computes",
+		Long: `Write the rows of a topic or file to a table, together with the columns that a job computes:
+expressions such as ln(1 + amount), and windowed counts, sums and means per key. Rows that the job's
+where condition excludes are left out.
 
-Each row has what was known when it came: of the rows before it in its partition, and of itself. Rows stand by partition, in
-the order of the log; all that the topic holds are there, whatever stream.from says. Those without a time are left out and
-counted. Without TOPIC or FILE the job's own topic is read. A name that ends as files do (.csv, .parquet) is a file.
+Values are point-in-time correct: each row's aggregates cover the row itself and earlier rows of its
+partition. The output is ordered by partition, then by offset. It covers the whole topic, regardless
+of stream.from. Rows without a time are skipped and counted.
 
-The table is written as Parquet, Arrow or CSV, by its name. A count, sum or mean that the rows bring themselves stays as it is; an
-expression stands in place of a column that has its name.`,
+Without TOPIC or FILE, the job's own topic is read. A name with a file extension (.csv, .parquet) is
+taken as a file.
+
+The extension of --output selects Parquet, Arrow or CSV. If the input already has a column with the
+name of a count, sum or mean, that column is kept. An expression replaces an input column of the
+same name.`,
 		Example: `  tidemill features fraud.yaml payments --output payments.parquet
   tidemill features fraud.yaml payments.csv --output table.csv`,
 		Args: args(1, 2, "JOB.yaml"),
@@ -93,7 +98,7 @@ expression stands in place of a column that has its name.`,
 	fl := cmd.Flags()
 	fl.StringVar(&output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
 	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a node on this machine, to find its stream in")
+	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
 	securityFlags(cmd, &p.security)
 	fl.StringVar(&format, "format", "", "format of FILE: csv, tsv, jsonl, libsvm, arrow or parquet (default: by the file's name)")
 	readFlags(cmd, &read)

@@ -18,14 +18,17 @@ func newImport(a *app) *cobra.Command {
 	p, o := peer{}, jobs.Import{}
 	cmd := &cobra.Command{
 		Use:   "import MODEL FILE",
-		Short: "Make a version of a model that scikit-learn, LightGBM, XGBoost, CatBoost or PyTorch trained",
-		Long: `Make a version of MODEL of a file that another library wrote: ONNX, LightGBM's text, XGBoost's JSON or UBJSON.
+		Short: "Import a model trained with scikit-learn, LightGBM, XGBoost, CatBoost or PyTorch",
+		Long: `Create a version of MODEL from a file written by another library: ONNX, LightGBM text, or XGBoost
+JSON or UBJSON.
 
-The version is compared with what serves on the labelled rows that come from now on, and takes over where it proves better. It is
-withdrawn where it falls behind a constant prediction or the newest versions of the model's own job.
+The new version is a challenger. It is compared with the serving version on labelled rows that
+arrive from now on, and replaces it once it proves better. It is withdrawn if it later does worse
+than a constant prediction or than the newest versions of the model's own job.
 
-Columns join the file's inputs by name. A file without names, such as a matrix in ONNX, takes the topic's number columns in their order, or
-those of --columns. For a new model, --topic and --label say what it predicts.`,
+Columns are matched to the file's inputs by name. If the inputs have no names, as with a matrix in
+ONNX, the file gets the topic's numeric columns in order, or the columns in --columns. For a new
+model, --topic and --label specify what it predicts.`,
 		Example: `  tidemill import fraud model.txt
   tidemill import fraud net.onnx --columns amount,age
   tidemill import churn churn.json --topic users --label churned`,
@@ -37,11 +40,11 @@ those of --columns. For a new model, --topic and --label say what it predicts.`,
 	}
 	p.flags(cmd)
 	f := cmd.Flags()
-	f.StringSliceVar(&o.Columns, "columns", nil, "columns that the file reads, in order, where it does not name them")
-	f.StringVar(&o.Positive, "positive", "", "the file's class that the label's positive one is (default: that of the same name)")
+	f.StringSliceVar(&o.Columns, "columns", nil, "input columns in order, for a file that does not name them")
+	f.StringVar(&o.Positive, "positive", "", "class in the file that corresponds to the positive label (default: the class of the same name)")
 	f.StringVar(&o.Topic, "topic", "", "topic of a new model")
 	f.StringVar(&o.Label, "label", "", "column that a new model predicts")
-	f.StringVar(&o.UnseenFrom, "unseen-from", "", "time from which on no row was used to train the file, such as 2026-12-01T00:00:00Z (default: now)")
+	f.StringVar(&o.UnseenFrom, "unseen-from", "", "the file was not trained on rows from this time on, such as 2026-12-01T00:00:00Z (default: now)")
 	return cmd
 }
 

@@ -18,18 +18,19 @@ func newInspect(a *app) *cobra.Command {
 	var verify bool
 	cmd := &cobra.Command{
 		Use:   "inspect PATH",
-		Short: "Look into a store or data directory, in use or not, or a model file, and verify it",
-		Long: `List the jobs, snapshots, models and versions that a store on this machine holds, without changing
-anything. PATH is a node's data directory, or a store's. With --verify every file is read and
-compared with its checksum; what no record names has none, and is counted. Damage is listed, and the
-exit code is then 1.
+		Short: "List and verify the contents of a store, data directory or model file",
+		Long: `List the jobs, snapshots, models and versions in a local store. PATH is a node's data directory or a
+store's directory. It may be in use; the command changes nothing.
 
-A job's state is asked of the node that uses the data directory; without one it is finished
-when the last snapshot reaches the end it was given, else "offline".
+With --verify every file is read and compared with its checksum. Files that no record refers to have
+no checksum and are only counted. Damaged files are listed, and the exit code is then 1.
 
-Where PATH is a graph file, as tidemill.keras.export writes them, all of it is checked, and what it
-takes and learns is listed. Of a model that another library trained (ONNX, LightGBM's text, XGBoost's
-JSON or UBJSON) the columns that it reads are listed, and what it predicts.`,
+Job states come from the node that uses the data directory. If no node is running, a job is shown as
+finished if its last snapshot reaches the job's end offsets, and as "offline" otherwise.
+
+If PATH is a graph file from tidemill.keras.export, the command validates it and lists its inputs
+and parameters. If PATH is a model from another library (ONNX, LightGBM text, XGBoost JSON or
+UBJSON), it lists the input columns and the type of prediction.`,
 		Example: `  tidemill inspect ~/.config/tidemill --verify
   tidemill inspect ratings.graph
   tidemill inspect model.onnx

@@ -24,17 +24,17 @@ import (
 
 // jobVerbs are the second argument of job, with what they do.
 var jobVerbs = []struct{ name, what string }{
-	{"show", "how it stands (default)"},
-	{"watch", "follow it until it ends"},
-	{"wait", "return once it is in --state (finished), has --examples, or serves version --champion"},
-	{"pause", "stop training; the state stays"},
-	{"resume", "go on after a pause; rows put aside so far are accepted, --max-bad-rows sets a new budget"},
-	{"finish", "a last snapshot, then end"},
-	{"savepoint", "take a snapshot now and keep it, as LABEL (default snapshot-N), until it is deleted"},
-	{"savepoints", "list what is kept"},
-	{"delete-savepoint", "let go what LABEL keeps"},
-	{"replay-dead", "train rows of the dead-letter topic, each once: --reason (a cause, or a part of the reason), --limit"},
-	{"cancel", "end without a last snapshot"},
+	{"show", "show the job's status (default)"},
+	{"watch", "follow the job until it ends"},
+	{"wait", "wait until the job reaches --state (default finished), --examples or --champion"},
+	{"pause", "stop training and keep the state"},
+	{"resume", "continue after a pause; bad rows so far are accepted, and --max-bad-rows sets a new limit"},
+	{"finish", "take a last snapshot, then end the job"},
+	{"savepoint", "take a snapshot now and keep it as LABEL (default snapshot-N) until it is deleted"},
+	{"savepoints", "list the savepoints"},
+	{"delete-savepoint", "delete the savepoint LABEL"},
+	{"replay-dead", "train on rows of the dead-letter topic, each once; select them with --reason and --limit"},
+	{"cancel", "end the job without a last snapshot"},
 }
 
 // until is what job NAME wait waits for.
@@ -57,7 +57,7 @@ func newJob(a *app) *cobra.Command {
 	)
 	var verbs []string
 	long := &strings.Builder{}
-	fmt.Fprint(long, "Look at a job or act on it. VERB is one of\n\n")
+	fmt.Fprint(long, "Show or control a job. VERB is one of the following.\n\n")
 	for _, v := range jobVerbs {
 		verbs = append(verbs, v.name)
 		fmt.Fprintf(long, "  %-16s %s\n", v.name, v.what)
@@ -131,16 +131,16 @@ func newJob(a *app) *cobra.Command {
 	}
 	p.flags(cmd)
 	cmd.Flags().StringVar(&u.state, "state", "", "wait: the state to wait for (default finished, unless another condition is given)")
-	cmd.Flags().Int64Var(&u.examples, "examples", 0, "wait: until so many examples are trained")
+	cmd.Flags().Int64Var(&u.examples, "examples", 0, "wait: until this many examples are trained")
 	cmd.Flags().Int64Var(&u.champion, "champion", 0, "wait: until this version, or a later one, serves")
-	cmd.Flags().DurationVar(&u.timeout, "timeout", 0, "wait: fail after so long (default: never)")
-	cmd.Flags().BoolVar(&yaml, "yaml", false, "print the job's file with every choice and default written out; it can be submitted")
-	cmd.Flags().BoolVar(&inSQL, "sql", false, "print the job as a statement, which can be submitted too")
+	cmd.Flags().DurationVar(&u.timeout, "timeout", 0, "wait: fail after this time (default: never)")
+	cmd.Flags().BoolVar(&yaml, "yaml", false, "print the job as a YAML spec that can be submitted, including inferred settings and defaults")
+	cmd.Flags().BoolVar(&inSQL, "sql", false, "print the job as a SQL statement that can be submitted")
 	cmd.MarkFlagsMutuallyExclusive("yaml", "sql")
-	cmd.Flags().StringVar(&why, "why", "", "savepoint: a reason, kept with it")
-	cmd.Flags().StringVar(&replay.reason, "reason", "", "replay-dead: only rows put aside for this cause, or whose reason contains this (default: all)")
-	cmd.Flags().IntVar(&replay.limit, "limit", 0, "replay-dead: at most so many rows (default: all)")
-	cmd.Flags().StringVar(&budget, "max-bad-rows", "", "resume: how many rows may be put aside from now on, such as 1000 or 1% (default: as before)")
+	cmd.Flags().StringVar(&why, "why", "", "savepoint: a reason to store with it")
+	cmd.Flags().StringVar(&replay.reason, "reason", "", "replay-dead: only dead letters with this cause, or whose reason contains this text (default: all)")
+	cmd.Flags().IntVar(&replay.limit, "limit", 0, "replay-dead: maximum number of rows (default: all)")
+	cmd.Flags().StringVar(&budget, "max-bad-rows", "", "resume: limit on bad rows from now on, such as 1000 or 1% (default: unchanged)")
 	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(jobStates, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, given []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(given) == 1 {

@@ -25,14 +25,14 @@ type kafkaFlags struct {
 func (f *kafkaFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringSliceVar(&f.spec.Brokers, "kafka", nil, "HOST:PORT of Kafka brokers, instead of the node's stream")
-	fl.BoolVar(&f.useTLS, "kafka-tls", false, "encrypt the connection to Kafka; the system's authorities decide on the brokers' certificates")
-	fl.StringVar(&f.tls.CA, "kafka-tls-ca", "", "PEM file of the brokers' authority; implies --kafka-tls")
-	fl.StringVar(&f.tls.Cert, "kafka-tls-cert", "", "PEM file of a certificate to show to the brokers; implies --kafka-tls")
-	fl.StringVar(&f.tls.Key, "kafka-tls-key", "", "PEM file of its key")
-	fl.StringVar(&f.sasl.Mechanism, "kafka-sasl", "", "how to sign in: plain, scram-sha-256 or scram-sha-512")
-	fl.StringVar(&f.sasl.User, "kafka-user", "", "who signs in")
-	fl.StringVar(&f.sasl.PasswordFile, "kafka-password-file", "", "file that holds the password")
-	fl.IntVar(&f.replicas, "kafka-replicas", 0, "replicas of a topic that has to be made in Kafka (default: the brokers')")
+	fl.BoolVar(&f.useTLS, "kafka-tls", false, "use TLS for Kafka and verify the brokers against the system's CAs")
+	fl.StringVar(&f.tls.CA, "kafka-tls-ca", "", "PEM file of the brokers' CA; implies --kafka-tls")
+	fl.StringVar(&f.tls.Cert, "kafka-tls-cert", "", "PEM file of a client certificate for the brokers; implies --kafka-tls")
+	fl.StringVar(&f.tls.Key, "kafka-tls-key", "", "PEM file of the key for --kafka-tls-cert")
+	fl.StringVar(&f.sasl.Mechanism, "kafka-sasl", "", "SASL mechanism: plain, scram-sha-256 or scram-sha-512")
+	fl.StringVar(&f.sasl.User, "kafka-user", "", "SASL user name")
+	fl.StringVar(&f.sasl.PasswordFile, "kafka-password-file", "", "file that holds the SASL password")
+	fl.IntVar(&f.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
 	_ = cmd.RegisterFlagCompletionFunc("kafka-sasl", cobra.FixedCompletions([]string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}, cobra.ShellCompDirectiveNoFileComp))
 }
 

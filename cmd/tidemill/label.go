@@ -29,10 +29,12 @@ func newLabel(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "label MODEL@V NAME",
-		Short: "Give a version a name that requests may ask for",
-		Long: `Give a version a name, such as canary, that requests may ask for in every protocol, whatever the gate said of the version. What serves
-requests without a version stays as it is. A name that another version has moves at once. Serving keeps every version with a name in
-memory, and the version keeps its files as long as it has one. Who gave the name is recorded.`,
+		Short: "Give a version a label that requests can select",
+		Long: `Give a version a label, such as canary. Requests in every protocol can select the version by this
+label, regardless of the gate's decision on it. Requests that name no version are not affected.
+
+If another version has the label, the label moves immediately. A labelled version stays loaded in
+serving, and its files are retained. The user who set the label is recorded.`,
 		Example: `  tidemill label clicks@12 canary --why "first look with real users"
   tidemill predict clicks@canary --file new.csv
   tidemill label clicks canary --remove`,
@@ -88,8 +90,8 @@ memory, and the version keeps its files as long as it has one. Who gave the name
 		},
 	}
 	p.flags(cmd)
-	cmd.Flags().StringVar(&why, "why", "", "the reason, kept with the record")
-	cmd.Flags().BoolVar(&remove, "remove", false, "take the name away")
+	cmd.Flags().StringVar(&why, "why", "", "reason to record")
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the label")
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd
 }

@@ -31,20 +31,26 @@ func newLearn(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "learn FILE… --label COLUMN",
-		Short: "From a table to a served model, with nothing but the label's name",
-		Long: `Put a table's rows into the stream, choose from them what each column is, train a model and serve it.
+		Short: "Train and serve a model from a table, given only the label column",
+		Long: `Load a table's rows into the stream, infer each column's type, train a model and serve it.
 
-Each row is predicted before it is learned, so the loss shown is an honest one; it stands beside that of a constant and of
-repeating the last label. A version serves once it has proven that it is better than a constant.
+Each row is predicted before it is trained on (progressive validation). The resulting loss is shown
+next to two baselines: a constant prediction, and repeating the last label. A version serves once it
+has proven better than the constant.
 
-The node that runs on this machine is used; without one, this command is one, which serves until Ctrl-C and keeps its data.
-A table that is sorted by its label, or by what tells it, is put into the order of its times or shuffled first. Given the same table
-again, nothing is learned twice; of one that has grown the new rows are learned, and other rows make new versions of the model.
-Next to the first file a job file is written, in which every choice can be changed.
+The command uses the node that runs on this machine. If there is none, it starts its own, which
+serves until Ctrl-C and keeps its data.
 
-With --json one object is printed: model, rows, loss, constant_loss, accuracy, auc, relative_error (of numbers: the squared error by
-a constant's), served_version, decision, reason, columns, notes, rows_per_second, task and classes (the label's values in the order of
-predictions).`,
+A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
+or shuffled. Running the command again on the same table trains nothing twice. If the table has
+grown, only the new rows are trained. A table with different rows creates new versions of the model.
+
+A job file is written next to the first input file. Edit it to change any inferred setting.
+
+With --json the output is one object: model, rows, loss, constant_loss, accuracy, auc,
+relative_error (for regression: the squared error divided by that of a constant), served_version,
+decision, reason, columns, notes, rows_per_second, task and classes (the label's values in the order
+of the predictions).`,
 		Example: `  tidemill learn clicks.csv --label clicked
   tidemill learn monday.parquet tuesday.parquet --label price --exit --json`,
 		Args: args(1, -1, "FILE"),
@@ -73,14 +79,14 @@ predictions).`,
 	l.job.flags(fl)
 	l.peer.flags(cmd)
 	l.peer.streamFlags(cmd, &l.url)
-	fl.BoolVar(&l.exit, "exit", false, "end once the model is learned, and do not serve on")
-	fl.BoolVar(&l.bare, "no-job-file", false, "do not write the job beside the file")
-	fl.Uint64Var(&l.cfg.Seed, "seed", 1, "seed of shuffling a table that is sorted by what tells its label")
+	fl.BoolVar(&l.exit, "exit", false, "exit after training instead of continuing to serve")
+	fl.BoolVar(&l.bare, "no-job-file", false, "do not write a job file")
+	fl.Uint64Var(&l.cfg.Seed, "seed", 1, "seed for shuffling a sorted table")
 	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	fl.StringVar(&schema, "schema", "", "file that says columns' types, a line NAME: TYPE for each")
+	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
 	readFlags(cmd, &l.cfg.Read)
-	fl.BoolVar(&l.cfg.Read.FillShort, "fill-short", false, "rows of csv and tsv may be short: the fields that they lack at the end are empty")
-	fl.StringVar(&logLevel, "log-level", "error", "of the node that this command is: debug, info, warn or error")
+	fl.BoolVar(&l.cfg.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
+	fl.StringVar(&logLevel, "log-level", "error", "log level of the node that this command starts: debug, info, warn or error")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(logLevels, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }

@@ -18,9 +18,9 @@ func newNodes(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodes",
 		Short: "List the cluster's nodes: role, address, version, load",
-		Long: `List the processes of the cluster with their roles, the address that other nodes dial, the version of
-their program, how many partitions and shards of running jobs they have, and the rows a second that
-their shards are asked for. A node that cannot connect to others is named with them.`,
+		Long: `List the cluster's processes. Each is shown with its roles, its advertised address, its program
+version, the number of partitions and shards of running jobs that it owns, and the rows per second
+requested from its shards. If a node cannot connect to other nodes, these are listed too.`,
 		Example: `  tidemill nodes --server 10.0.0.5:7947`,
 		Args:    args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

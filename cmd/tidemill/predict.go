@@ -46,12 +46,14 @@ func newPredict(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "predict MODEL[@V]",
-		Short: "Ask serving for predictions on rows from flags, a file or the standard input",
-		Long: `Send rows to a serving node and print its prediction for each, with the version that made it.
+		Short: "Request predictions for rows from flags, a file or standard input",
+		Long: `Send rows to a serving node and print each prediction with the version that made it.
 
-Rows have the stream's own columns; those that the model does not want are left out. They come
-from --row, from --file, or from the standard input (csv with a header unless --format says
-otherwise). Without @V the version that serves answers; V may be a number, previous, or a label. $TIDEMILL_TOKEN is sent to nodes that want a token.`,
+Rows have the same columns as the topic; columns that the model does not use are ignored. They are
+read from --row, --file or standard input (csv with a header, unless --format says otherwise).
+
+V is a version number, previous, or a version label; the default is the serving version. If the node
+requires a token, set $TIDEMILL_TOKEN.`,
 		Example: `  tidemill predict elec2 --row nswprice=0.06,nswdemand=0.44,period=0.02,vicprice=0.003,vicdemand=0.42,transfer=0.41
   tidemill predict clicks --file new.csv --json
   tidemill predict clicks --file new.csv --output scored.parquet
@@ -59,7 +61,7 @@ otherwise). Without @V the version that serves answers; V may be a number, previ
 		Args: args(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error { return a.about(cmd.Context(), &p, &r, given[0], false) },
 	}
-	dataDirFlag(cmd, &p.dataDir, "data directory of a node on this machine, to find its address in")
+	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its address is read")
 	securityFlags(cmd, &p.security)
 	r.flags(cmd)
 	readFlags(cmd, &r.read)

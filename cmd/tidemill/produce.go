@@ -46,26 +46,32 @@ func newProduce(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC FILE…",
-		Short: "Put rows of files, or of the standard input, into the stream",
-		Long: `Put the rows of files into a topic, which is made with their schema when there is none.
+		Short: "Append rows from files or standard input to a topic",
+		Long: `Append the rows of files to a topic. If the topic does not exist, it is created with the files'
+schema.
 
-Formats are csv, tsv, jsonl (or a list of JSON objects), libsvm, vw, Arrow and Parquet, by the
-file's name or --format, packed by gzip, zstd or zip or not; a folder stands for the tables in it. - is the standard input; it needs --id and --format. How a text is written is
-told from its first rows: encoding, separator, header, decimal marks, dates, types. --check FILE says what
-was decided and what would be refused. What can be read in two ways is refused with the flag that
-chooses. An empty field is a missing value, as are NA, NULL, \\N and the like among numbers and times;
---missing names words for all columns.
+The formats are csv, tsv, jsonl (or a JSON array of objects), libsvm, vw, Arrow and Parquet,
+selected by the file name or --format. Files may be compressed with gzip, zstd or zip. A folder
+stands for the tables in it. The file name - means standard input and requires --id and --format.
 
-Interrupted or repeated, it goes on where it was: a file's content is produced once per
-topic, unless --id says otherwise. Files are read once before the first row is produced, so that
-a malformed row, which is reported with its place, changes nothing; --dead-letter puts such rows
-aside instead. On the standard input, rows before a malformed one are produced.
+Encoding, separator, header, decimal marks, dates and types of a text file are detected from its
+first rows. --check FILE prints the detected settings and the rows that would be refused. Ambiguous
+input is refused, and the error names the flag that resolves it. An empty field is a missing value.
+So are NA, NULL, \N and similar words in numeric and time columns; --missing names such words for
+all columns.
 
-With --kafka the topic is one of a Kafka cluster, in Tidemill's own messages: a job reads it with
-stream: {topic: TOPIC, kafka: {brokers: [HOST:PORT]}}. Each row is there once, as in the node's stream.
+The command is idempotent: a file's content is appended once per topic, unless --id gives it another
+identity. An interrupted run continues where it stopped.
 
-A schema file has a line NAME: TYPE for a column whose type is not to be inferred, with types int64, int32,
-float64, float32, bool, text, timestamp, and skip for one that is left out.`,
+Files are validated before the first row is appended. A malformed row is reported with its position,
+and nothing is appended; with --dead-letter such rows are written to a file instead. On standard
+input, the rows before a malformed row are appended.
+
+With --kafka the rows go to a Kafka topic in Tidemill's message format, also exactly once. A job
+reads that topic with stream: {topic: TOPIC, kafka: {brokers: [HOST:PORT]}}.
+
+A schema file overrides inferred types, with one NAME: TYPE per line. The types are int64, int32,
+float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 		Example: `  tidemill produce --check elec2.csv
   tidemill produce elec2 elec2.csv
   tidemill produce clicks day1.tsv day2.tsv --partitions 4 --key user
@@ -128,22 +134,22 @@ float64, float32, bool, text, timestamp, and skip for one that is left out.`,
 	}
 	fl := cmd.Flags()
 	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a node on this machine, to find its stream in")
+	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
 	securityFlags(cmd, &p.security)
 	kafka.add(cmd)
-	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions of a topic that has to be made (default 1; see the command topic for more of an existing one)")
-	fl.StringVar(&cfg.KeyColumn, "key", "", "column whose equal values go to one partition (default: rows in turn)")
+	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions if the topic has to be created (default 1; tidemill topic adds partitions to an existing one)")
+	fl.StringVar(&cfg.KeyColumn, "key", "", "column to partition by (default: round robin)")
 	fl.Float64Var(&cfg.Rate, "rate", 0, "rows per second (default: as fast as the stream takes them)")
-	fl.StringVar(&schema, "schema", "", "file that says columns' types, a line NAME: TYPE each")
+	fl.StringVar(&schema, "schema", "", "file of column types, one NAME: TYPE per line")
 	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
 	readFlags(cmd, &cfg.Read)
-	fl.BoolVar(&cfg.Read.FillShort, "fill-short", false, "rows of csv and tsv may be short: the fields that they lack at the end are empty")
-	fl.StringVar(&cfg.ID, "id", "", "name of the input, to go on by (default: a hash of the content)")
-	fl.StringVar(&deadLetter, "dead-letter", "", "file that malformed rows are added to, as JSON lines; reading goes on")
-	fl.DurationVar(&cfg.Timeout, "timeout", time.Minute, "how long to wait for a stream that does not answer; 0: for ever")
-	fl.BoolVar(&check, "check", false, "say how the files are read and what would be refused, and produce nothing: produce --check FILE…")
-	fl.BoolVar(&noCheck, "no-check", false, "do not read files before producing them; rows before a malformed one are then produced")
-	fl.IntVar(&cfg.BatchRows, "batch", 0, "most rows of one append (default 4096)")
+	fl.BoolVar(&cfg.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
+	fl.StringVar(&cfg.ID, "id", "", "identity of the input, used to resume and to skip duplicates (default: a hash of the content)")
+	fl.StringVar(&deadLetter, "dead-letter", "", "append malformed rows to this file as JSON lines, and continue")
+	fl.DurationVar(&cfg.Timeout, "timeout", time.Minute, "how long to wait for an unresponsive stream; 0 waits forever")
+	fl.BoolVar(&check, "check", false, "only print how the files are parsed and which rows would be refused: produce --check FILE…")
+	fl.BoolVar(&noCheck, "no-check", false, "do not validate files first; the rows before a malformed row are then appended")
+	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"csv", "tsv", "jsonl", "libsvm", "vw", "arrow", "parquet"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
 	return cmd

@@ -16,10 +16,12 @@ import (
 func newPromote(a *app) *cobra.Command {
 	return a.byHand(judge.VerbPromote, &cobra.Command{
 		Use:   "promote MODEL@V|MODEL --newest --why REASON",
-		Short: "Make a version serve, by hand",
-		Long: `Make a version serve, whatever the gate said of it. Who did it and why is recorded for good.
-A version whose files are damaged is refused all the same. It serves until somebody promotes another one;
---newest hands the choice back to the gate, which serves the newest version again.`,
+		Short: "Serve a specific version, overriding the gate",
+		Long: `Serve a version regardless of the gate's decision on it. The user and the reason are recorded
+permanently. A version with damaged files is still refused.
+
+The version serves until another one is promoted. --newest returns control to the gate, which then
+serves the newest version again.`,
 		Example: `  tidemill promote clicks@12 --why "holiday traffic, agreed with the team"
   tidemill promote clicks --newest --why "the holidays are over"`,
 		Args: args(1, 1, "MODEL@V"),
@@ -29,10 +31,12 @@ A version whose files are damaged is refused all the same. It serves until someb
 func newRollback(a *app) *cobra.Command {
 	return a.byHand(judge.VerbRollback, &cobra.Command{
 		Use:   "rollback MODEL[@V] --why REASON",
-		Short: "Make an earlier version serve again, by hand",
-		Long: `Make an earlier version serve again: the one that served before, or the one given. Who did it and
-why is recorded for good. Training goes on, and that version serves until ` + "`tidemill promote MODEL --newest`" + `; of a job
-with gate.prove not_worse or harm, until the gate publishes a newer one.`,
+		Short: "Roll back to an earlier version",
+		Long: `Serve an earlier version again: the given one, or by default the one that served before the current
+one. The user and the reason are recorded permanently.
+
+Training continues. The earlier version serves until you run ` + "`tidemill promote MODEL --newest`" + `.
+If the job sets gate.prove to not_worse or harm, it serves until the gate publishes a newer version.`,
 		Example: `  tidemill rollback clicks --why "complaints since noon"`,
 		Args:    args(1, 1, "MODEL"),
 	})
@@ -80,9 +84,9 @@ func (a *app) byHand(verb string, cmd *cobra.Command) *cobra.Command {
 	}
 	p.flags(cmd)
 	if verb == judge.VerbPromote {
-		cmd.Flags().BoolVar(&newest, "newest", false, "have the gate serve the newest version again, after a choice by hand")
+		cmd.Flags().BoolVar(&newest, "newest", false, "undo a manual choice: let the gate serve the newest version again")
 	}
-	cmd.Flags().StringVar(&why, "why", "", "the reason, kept with the record (required)")
+	cmd.Flags().StringVar(&why, "why", "", "reason to record (required)")
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd
 }

@@ -30,22 +30,24 @@ func newRebuild(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "rebuild MODEL[@V]",
-		Short: "Make a version again from the stream, and compare it bit by bit",
-		Long: `Make a version again: take the nearest snapshot before it that is still kept, read the stream from
-there, train the same rounds once more in this process, and compare the digest and every file that
-serving loads. Without @V it is the version that serves, or the newest where none does. With --since 0
-all is trained again from the job's beginning.
+		Short: "Retrain a version from the stream and compare the result bit by bit",
+		Long: `Reproduce a version. The command loads the nearest retained snapshot before the version, reads the
+stream from there, and repeats the same training rounds in this process. It then compares the digest
+and every file that serving loads.
 
-The exit code is 0 when both are the same, and 1 when they differ or when it cannot be found out:
-because the stream no longer holds the rows, the job was not synchronous (staleness 0), this machine
-or program has another numeric profile, or the snapshots that are needed were collected. What is
-missing is said.
+Without @V it rebuilds the serving version, or the newest one if none serves. With --since 0 it
+retrains from the start of the job.
 
-What a job reads from Kafka is read from there again, as its spec says, with the files for TLS and
-SASL that it names.
+The exit code is 0 if the results are identical, and 1 if they differ or the version cannot be
+rebuilt. A rebuild is impossible if the stream no longer holds the rows, the job was not synchronous
+(staleness 0), this machine or binary has a different numeric profile, or the required snapshots
+were garbage-collected. The output names the cause.
 
-The store is that of the node at --server or in --data-dir, which must have role stream, or the one
-that --store names.`,
+Rows of a Kafka job are read from Kafka again, with the TLS and SASL files that the job's spec
+names.
+
+Snapshots come from --store, or else from the node named by --server or --data-dir, which must have
+role stream.`,
 		Example: `  tidemill rebuild clicks@12
   tidemill rebuild clicks@12 --since 0 --json | jq -r .outcome`,
 		Args: args(1, 1, "MODEL[@V]"),
@@ -126,7 +128,7 @@ that --store names.`,
 	p.flags(cmd)
 	p.streamFlags(cmd, &url)
 	cmd.Flags().StringVar(&store, "store", "", "URL of the object store (default: that of the node)")
-	cmd.Flags().StringVar(&since, "since", "", "number of the snapshot to start from, 0 for the job's beginning (default: the nearest before the version)")
+	cmd.Flags().StringVar(&since, "since", "", "number of the snapshot to start from, 0 for the start of the job (default: the nearest before the version)")
 	cmd.Flags().IntVar(&slots, "slots", 2, "batches computed at the same time")
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd

@@ -16,14 +16,16 @@ func newRecover(a *app) *cobra.Command {
 	var url string
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
-		Short: "Add the rows that only another copy of the stream has",
-		Long: `Where two nodes have carried copies of one stream, each may have taken rows that the other lacks.
-recover adds those of the data directory DIR, whose node has ended, to the stream that goes on. Each
-row is added once, however often the command is repeated, and rows that were produced into both are
-there already. Nothing is taken from DIR. Topics that jobs fill are left to these.
+		Short: "Merge in rows that exist only in another copy of the stream",
+		Long: `If two nodes have hosted copies of the same stream, each copy may have rows that the other lacks.
+recover appends the rows found only in the data directory DIR to the active stream. The node of DIR
+must be stopped.
 
-The stream that goes on is the one for which DIR was refused, unless --stream-url names another.
-tidemill doctor lists the rows first.`,
+Each row is added once, even if the command is repeated or the row was produced into both copies. No
+rows are removed from DIR. Topics that jobs write are left to those jobs.
+
+The active stream is the one in favour of which the cluster refused DIR, unless --stream-url names
+another. Use tidemill doctor to list the rows first.`,
 		Example: `  tidemill recover /mnt/old-disk/tidemill`,
 		Args:    args(1, 1, "DIR"),
 		RunE: func(cmd *cobra.Command, given []string) error {

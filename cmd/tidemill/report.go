@@ -38,12 +38,13 @@ func newReport(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "report MODEL[@V] [FILE|TOPIC]",
-		Short: "Write a page with charts about a model, to send to somebody",
-		Long: `Write one HTML file about a model: its loss over time beside that of a constant, calibration, lag and freshness. With a file or topic of
-labelled rows it also has the figures of tidemill evaluate, and what each column is worth.
+		Short: "Write an HTML report with charts about a model",
+		Long: `Write one HTML file about a model: its loss over time next to a constant baseline, its calibration,
+lag and freshness. Given a file or topic of labelled rows, the report also has the metrics of
+tidemill evaluate and the importance of each column.
 
-The file has no scripts, and loads nothing from elsewhere. It names columns and classes, and with --by that column's values; nothing
-else of the rows is in it.`,
+The file is self-contained and has no scripts. It contains the names of columns and classes, and the
+values of the --by column, but no other data from the rows.`,
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,
@@ -67,8 +68,8 @@ else of the rows is in it.`,
 	fl.StringVar(&page, "html", "", "file to write the page to")
 	fl.StringVar(&r.serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
 	fl.StringVar(&r.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	fl.StringVar(&by, "by", "", "also measure the rows with each value of this column")
-	fl.BoolVar(&all, "all", false, "of a topic, count all rows, also those that the version has learned")
+	fl.StringVar(&by, "by", "", "also report the metrics for each value of this column")
+	fl.BoolVar(&all, "all", false, "for a topic, include the rows that the version was trained on")
 	p.streamFlags(cmd, &from)
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd

@@ -19,10 +19,12 @@ func newRestore(a *app) *cobra.Command {
 	var dir, store, at string
 	cmd := &cobra.Command{
 		Use:   "restore PLACE",
-		Short: "Make a data directory of a backup, here or on another machine",
-		Long: `Make a data directory of what tidemill backup has copied to PLACE, for a node with role stream. The
-directory must not be there yet. Then start the node on it, at its old address or another one. Jobs go
-on from their last snapshot in the backup, and replicas that lived on load what the backup has.`,
+		Short: "Restore a backup into a new data directory",
+		Long: `Create a data directory for a node with role stream from the backup that tidemill backup wrote to
+PLACE. The directory must not exist yet.
+
+Then start the node on that directory, at its old address or a new one. Jobs resume from their last
+snapshot in the backup. Serving replicas that kept running load the versions in the backup.`,
 		Example: `  tidemill restore /mnt/backup/tidemill --data-dir data/stream
   tidemill restore /mnt/backup/tidemill --data-dir data/stream --at 2026-12-24T06:00:00Z`,
 		Args: args(1, 1, "PLACE"),
@@ -72,9 +74,9 @@ on from their last snapshot in the backup, and replicas that lived on load what 
 			})
 		},
 	}
-	dataDirFlag(cmd, &dir, "directory to make")
+	dataDirFlag(cmd, &dir, "data directory to create")
 	cmd.Flags().StringVar(&store, "store", "", "URL of an empty object store for snapshots and versions (default: in the data directory)")
-	cmd.Flags().StringVar(&at, "at", "", "restore the last backup that is not later, such as 2026-12-24T06:00:00Z (default: the newest)")
+	cmd.Flags().StringVar(&at, "at", "", "restore the last backup at or before this time, such as 2026-12-24T06:00:00Z (default: the newest)")
 	return cmd
 }
 

@@ -28,17 +28,18 @@ type app struct {
 func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "tidemill",
-		Short: "Train models on event streams, serve only the versions that proved themselves",
-		Long: `Tidemill trains models on event streams and serves only the versions that proved themselves.
+		Short: "Train models on event streams and serve the versions that pass a quality gate",
+		Long: `Tidemill trains models on event streams and serves the versions that pass a quality gate.
 
-Every command takes --json: results are then JSON on the standard output, one object or one
-per line, and text for people goes to the standard error. Exit codes: 0 done, 1 failed,
-2 wrong input.`,
-		Example: `  tidemill demo                               see it work
-  tidemill learn clicks.csv --label clicked   from a table to a served model
-  tidemill start                              a node that does everything
-  tidemill produce clicks clicks.csv          rows into the stream
-  tidemill submit job.yaml --watch            train a model from them`,
+Every command accepts --json. Results are then printed as JSON on standard output, as one object or
+one object per line, and human-readable text goes to standard error.
+
+Exit codes: 0 success, 1 failure, 2 invalid input.`,
+		Example: `  tidemill demo                               run a demo
+  tidemill learn clicks.csv --label clicked   train and serve a model from a table
+  tidemill start                              start a node with all roles
+  tidemill produce clicks clicks.csv          append rows to a topic
+  tidemill submit job.yaml --watch            train a model on the topic`,
 		Version:       buildVersion().Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -48,17 +49,17 @@ per line, and text for people goes to the standard error. Exit codes: 0 done, 1 
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON on stdout, text for people on stderr")
+	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON on stdout and human-readable text on stderr")
 	root.SetVersionTemplate("tidemill {{.Version}}\n")
 	root.SuggestionsMinimumDistance = 2
 	groups := []struct {
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Begin", []*cobra.Command{newDemo(a), newLearn(a), newStart(a)}},
+		{"Getting started", []*cobra.Command{newDemo(a), newLearn(a), newStart(a)}},
 		{"Data and jobs", []*cobra.Command{newProduce(a), newTopic(a), newTopics(a), newFeatures(a), newSubmit(a), newJobs(a), newJob(a), newEvents(a)}},
 		{"Models", []*cobra.Command{newVersions(a), newExplain(a), newPredict(a), newEvaluate(a), newReport(a), newPromote(a), newRollback(a), newImport(a), newLabel(a), newRebuild(a)}},
-		{"Look after it", []*cobra.Command{newInspect(a), newDelete(a), newDoctor(a), newNodes(a), newBackup(a), newRestore(a), newRecover(a), newCerts(a), newToken(a), newBench(a), newVersion(a)}},
+		{"Operations", []*cobra.Command{newInspect(a), newDelete(a), newDoctor(a), newNodes(a), newBackup(a), newRestore(a), newRecover(a), newCerts(a), newToken(a), newBench(a), newVersion(a)}},
 	}
 	for i, g := range groups {
 		id := fmt.Sprint(i)

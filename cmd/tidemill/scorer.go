@@ -35,7 +35,7 @@ func newScorer() *cobra.Command {
 		},
 	}
 	cmd.Flags().IntVar(&lanes, "lanes", 0, "connections to the node")
-	cmd.Flags().Int64Var(&memory, "memory", 0, "most bytes of memory")
+	cmd.Flags().Int64Var(&memory, "memory", 0, "memory limit in bytes")
 	return cmd
 }
 

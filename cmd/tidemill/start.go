@@ -40,21 +40,22 @@ func newStart(a *app) *cobra.Command {
 	var f startFlags
 	cmd := &cobra.Command{
 		Use:   "start",
-		Short: "Run a node, with all roles unless told otherwise",
-		Long: `Run a node until it gets SIGINT or SIGTERM; then it hands over what it owns to other nodes, if
-there are any, takes a last snapshot of the jobs that its trainer leads, lets serving finish
-its requests, and ends with exit code 0. A second signal ends it at once.
+		Short: "Run a node, by default with all roles",
+		Long: `Run a node until it receives SIGINT or SIGTERM. The node then hands its shards and partitions over
+to other nodes, if there are any, takes a last snapshot of the jobs that its trainer leads, finishes
+the requests in flight, and exits with code 0. A second signal stops it immediately.
 
-A node alone needs nothing else: it carries the stream, the parameter servers, the trainer,
-the workers and serving. More nodes join it by its gossip address. The addresses are printed
-when the node is ready and kept in node.json in the data directory, where other commands on
-this machine find them.
+A single node needs no other service: it runs the stream, the parameter servers, the trainer, the
+workers and serving. More nodes join through its gossip address. The node prints its addresses when
+it is ready. It also writes them to node.json in the data directory, where other commands on this
+machine find them.
 
-Default ports are 8500 (gRPC), 8501 (HTTP), 7946 (gossip), 7947 (RPC) and 4222 (stream), on
-the loopback address. A default port in use becomes a free one; one that was asked for and is
-in use is an error; port 0 is any free one.
+The default ports are 8500 (gRPC), 8501 (HTTP), 7946 (gossip), 7947 (RPC) and 4222 (stream), on the
+loopback address. If a default port is in use, the node picks a free one. If a port given by a flag
+is in use, the node fails to start. Port 0 means any free port.
 
-Listening beyond this machine needs certificates (--tls-…, made by tidemill certs) or --insecure.`,
+Listening on a non-loopback address requires certificates (--tls-…, created by tidemill certs)
+or --insecure.`,
 		Example: `  tidemill start
   tidemill start --role worker --join 127.0.0.1:7946 --data-dir worker1
   tidemill start --listen 0.0.0.0 --tls-cert node.pem --tls-key node-key.pem --tls-ca ca.pem --gossip-key key.txt`,
@@ -75,47 +76,47 @@ Listening beyond this machine needs certificates (--tls-…, made by tidemill ce
 	c := &f.cfg
 	fl.StringSliceVar(&c.Roles, "role", nil, "roles of this node: "+strings.Join(node.KnownRoles(), ", ")+" (default all but the last)")
 	fl.StringSliceVar(&c.Join, "join", nil, "gossip addresses of nodes to join, HOST:PORT")
-	fl.StringVar(&f.listen, "listen", "", "host that every port listens on unless its own flag says otherwise; with :0 all ports are free ones (default 127.0.0.1)")
-	fl.StringVar(&c.GRPC, "grpc", "", "address of predictions over gRPC, - for none (default "+node.DefaultGRPC+")")
-	fl.StringVar(&c.HTTP, "http", "", "address of predictions and metrics over HTTP, - for none (default "+node.DefaultHTTP+")")
+	fl.StringVar(&f.listen, "listen", "", "host to listen on for every port without its own flag; :0 picks free ports for all (default 127.0.0.1)")
+	fl.StringVar(&c.GRPC, "grpc", "", "address for predictions over gRPC, - for none (default "+node.DefaultGRPC+")")
+	fl.StringVar(&c.HTTP, "http", "", "address for predictions and metrics over HTTP, - for none (default "+node.DefaultHTTP+")")
 	fl.StringVar(&c.RPC, "rpc", "", "address for other nodes and commands (default "+node.DefaultRPC+")")
-	fl.StringVar(&c.Gossip, "gossip", "", "address of gossip, - for none (default "+node.DefaultGossip+")")
+	fl.StringVar(&c.Gossip, "gossip", "", "address for gossip, - for none (default "+node.DefaultGossip+")")
 	fl.StringVar(&c.Stream, "stream-listen", "", "address of the embedded stream, - for none (default "+node.DefaultStream+")")
-	fl.StringVar(&c.Advertise, "advertise", "", "host that others reach this node at (default: the one it listens on)")
+	fl.StringVar(&c.Advertise, "advertise", "", "host at which other nodes reach this node (default: the one it listens on)")
 	fl.StringVar(&c.AdvertiseRPC, "advertise-rpc", "", "address that others dial for RPC")
 	fl.StringVar(&c.AdvertiseStream, "advertise-stream", "", "address that others dial for the stream")
 	_ = fl.MarkHidden("advertise-rpc")
 	_ = fl.MarkHidden("advertise-stream")
-	fl.StringVar(&c.StreamURL, "stream", "", "nats://HOST:PORT of a NATS server elsewhere, or of several with commas between them, instead of the embedded one")
+	fl.StringVar(&c.StreamURL, "stream", "", "nats://HOST:PORT of an external NATS server to use instead of the embedded one; separate several with commas")
 	accessFlags(cmd, &c.StreamAccess)
-	fl.IntVar(&c.StreamReplicas, "stream-replicas", 0, "with --stream: how many servers of the NATS cluster keep each topic (default 3, or 1 where there are fewer)")
-	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry that says what Avro records in Kafka are, for jobs that name none")
-	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLs(), ", ")+"; with role stream, - leaves it to a node with role store")
-	fl.StringVar(&c.BeginAnew, "begin-anew", "", "name of a cluster whose stream or store is lost for good: take empty ones in their place (the error that refuses them names it)")
-	dataDirFlag(cmd, &c.DataDir, "directory for everything the node keeps, made when missing")
-	fl.StringVar(&f.gossipKey, "gossip-key", "", "key that encrypts gossip: 16, 24 or 32 bytes in hex or base64, or a file with them (default $TIDEMILL_GOSSIP_KEY)")
+	fl.IntVar(&c.StreamReplicas, "stream-replicas", 0, "with --stream: replicas of each topic in the NATS cluster (default 3, or 1 if the cluster has fewer servers)")
+	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry for Avro records in Kafka, for jobs that do not name one")
+	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLs(), ", ")+"; with role stream, - means that a node with role store hosts it")
+	fl.StringVar(&c.BeginAnew, "begin-anew", "", "name of a cluster whose stream or store is permanently lost: accept empty ones in their place (the startup error gives the name)")
+	dataDirFlag(cmd, &c.DataDir, "directory for all of the node's data, created if missing")
+	fl.StringVar(&f.gossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in hex or base64, or a file that holds them (default $TIDEMILL_GOSSIP_KEY)")
 	securityFlags(cmd, &c.Security)
-	fl.BoolVar(&c.Security.Insecure, "insecure", false, "allow plain text beyond this machine")
-	fl.BoolVar(&c.OpenPredictions, "open-predictions", false, "with certificates: let everybody who connects ask for predictions")
-	fl.StringVar(&c.Access, "access", "", "file with rules for who may ask for predictions, metrics and the page, made by tidemill token; what it does not allow is refused")
-	fl.DurationVar(&c.MaxStaleness, "max-staleness", 0, "mark answers of versions that know no event newer than this, such as 15m (default: any age)")
+	fl.BoolVar(&c.Security.Insecure, "insecure", false, "allow unencrypted connections on non-loopback addresses")
+	fl.BoolVar(&c.OpenPredictions, "open-predictions", false, "with TLS: accept prediction requests without a client certificate")
+	fl.StringVar(&c.Access, "access", "", "file of access rules for predictions, metrics and the web page, written by tidemill token; requests that no rule allows are refused")
+	fl.DurationVar(&c.MaxStaleness, "max-staleness", 0, "mark responses as stale if the version's newest event is older than this, such as 15m (default: no limit)")
 	fl.BoolVar(&c.RefuseStale, "refuse-stale", false, "with --max-staleness: refuse such requests instead")
-	fl.StringVar(&c.RequestLog, "log-requests", "", "topic that a share of the answered requests is added to: id, features, prediction, version")
-	fl.Float64Var(&c.RequestShare, "log-share", 0.01, "with --log-requests: how many of them, 0 to 1")
-	fl.StringSliceVar(&c.Origins, "cors", nil, "origins of pages that may ask for predictions from a browser, such as https://shop.example; * for all (default none)")
-	fl.DurationVar(&c.QueueTimeout, "queue-timeout", time.Second, "how long a prediction request over HTTP waits for its turn before it is refused, where no proxy says a deadline; below 0 for ever")
-	fl.StringSliceVar(&c.Hosts, "host", nil, "on loopback: host names beside localhost under which browsers get the page, such as that of a proxy in front (default none)")
-	fl.DurationVar(&c.MaxConnectionAge, "max-connection-age", 0, "ask clients of predictions to connect anew after this, such as 30m, so that they find new replicas (default never)")
-	fl.IntVar(&c.Slots, "slots", 0, "training loops of role worker (default 1)")
-	fl.StringVar(&f.device, "device", "", "cpu keeps this node from using GPUs, cuda fails where there is none and has the engine tensorflow use one (default: GPUs are offered to jobs that say device: auto or cuda; or $"+tensorflow.DeviceEnvironment+")")
-	fl.StringSliceVar(&c.Models, "models", nil, "models of role serving (default all)")
-	fl.StringVar(&f.maxStore, "max-store", "", "bound of the embedded stream on disk, such as 20GiB (default 8GiB)")
-	fl.StringVar(&f.maxDisk, "max-disk", "", "most of its disk that the node uses, such as 100GiB: old rows go, and new ones are refused, before it is reached (default all)")
-	fl.StringVar(&f.scorerMemory, "scorer-memory", "", "most memory of a process that scores for serving or the gate, where an engine needs one of its own (default 4GiB)")
-	fl.DurationVar(&c.DrainTimeout, "drain-timeout", 20*time.Second, "how long SIGTERM waits for shards and partitions to be handed over; 0 goes at once")
-	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "how long SIGTERM lets serving answer requests after it has stopped being ready")
-	fl.BoolVar(&c.KeepPlacement, "keep-placement", false, "while this node's trainer leads, move no shards off an overloaded parameter server")
-	fl.StringVar(&c.ID, "id", "", "name of the node (default: the one it had, or a new one)")
+	fl.StringVar(&c.RequestLog, "log-requests", "", "topic to which a sample of answered requests is logged: id, features, prediction, version")
+	fl.Float64Var(&c.RequestShare, "log-share", 0.01, "with --log-requests: share of the requests to log, 0 to 1")
+	fl.StringSliceVar(&c.Origins, "cors", nil, "origins allowed to request predictions from a browser, such as https://shop.example; * for all (default none)")
+	fl.DurationVar(&c.QueueTimeout, "queue-timeout", time.Second, "maximum time an HTTP prediction request is queued before it is refused, unless a proxy sets a deadline; negative for no limit")
+	fl.StringSliceVar(&c.Hosts, "host", nil, "on loopback: host names other than localhost under which the web page is served, such as a reverse proxy's (default none)")
+	fl.DurationVar(&c.MaxConnectionAge, "max-connection-age", 0, "ask prediction clients to reconnect after this time, such as 30m, so that they find new replicas (default never)")
+	fl.IntVar(&c.Slots, "slots", 0, "concurrent training loops of role worker (default 1)")
+	fl.StringVar(&f.device, "device", "", "cpu disables GPUs on this node; cuda requires a GPU and makes the tensorflow engine use it (default: GPUs are offered to jobs with device: auto or cuda; or $"+tensorflow.DeviceEnvironment+")")
+	fl.StringSliceVar(&c.Models, "models", nil, "models that role serving loads (default all)")
+	fl.StringVar(&f.maxStore, "max-store", "", "disk limit of the embedded stream, such as 20GiB (default 8GiB)")
+	fl.StringVar(&f.maxDisk, "max-disk", "", "disk limit of the node, such as 100GiB; near the limit old rows are deleted and new rows refused (default the whole disk)")
+	fl.StringVar(&f.scorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
+	fl.DurationVar(&c.DrainTimeout, "drain-timeout", 20*time.Second, "time allowed after SIGTERM for handing over shards and partitions; 0 skips the handover")
+	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
+	fl.BoolVar(&c.KeepPlacement, "keep-placement", false, "do not move shards off an overloaded parameter server while this node's trainer leads")
+	fl.StringVar(&c.ID, "id", "", "name of the node (default: its previous name, or a new one)")
 	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
 	for flag, values := range map[string][]string{

@@ -28,25 +28,29 @@ func newSubmit(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "submit {JOB.yaml | JOB.sql | --topic TOPIC --label COLUMN}",
-		Short: "Train a model: check a job's spec whole, then start it",
-		Long: `Check a job's spec, all of it, against its topic; then start the job. What is wrong is reported
-at once, with line, column and the nearest valid name, and nothing is started.
+		Short: "Validate a job's spec and start training",
+		Long: `Validate a job's spec against its topic, then start the job. All errors are reported together, each
+with line, column and the nearest valid name. If there is an error, nothing is started.
 
-A model, a topic and the label's column are a whole job, in a file or as flags: a spec without features gets them chosen from
-up to 1,000 of the topic's rows. What each column was taken for is shown, and kept in the job's record;
-tidemill job NAME --yaml prints the job with every choice written out, to go on from by hand.
+A job needs only a model name, a topic and a label column, given in a file or as flags. If the spec
+lists no features, they are inferred from up to 1,000 rows of the topic. Each column's inferred type
+is printed and stored with the job. tidemill job NAME --yaml prints the complete spec, ready for
+editing.
 
-A file JOB.sql holds the same job as one statement: CREATE MODEL fraud AS SELECT …, fraud AS label FROM payments. With
-INSERT INTO large SELECT * FROM payments WHERE amount > 100 the job has no model: it is a pipe, which fills a topic from another one,
-and has that topic's name. See docs/guide/sql.md.
+A file JOB.sql describes a job as one SQL statement: CREATE MODEL fraud AS SELECT …, fraud AS label
+FROM payments. The statement INSERT INTO large SELECT * FROM payments WHERE amount > 100 creates a
+pipe: a job without a model that fills one topic from another. A pipe is named after the topic that
+it fills. See docs/guide/sql.md.
 
-The job is named as its model. With --from it starts from what was trained before, also where the
-spec has changed: features added or removed, another optimizer, another stream. FROM is a savepoint
-of the job's name (LABEL) or of another job (JOB/LABEL), a snapshot (JOB/NUMBER) or a version
-(MODEL@V). What cannot carry over is refused, with the reason. What is dropped is listed first,
-and needs --yes. On the same stream training goes on where the snapshot ends, or at stream.offsets
-behind that; rows in between that are never trained, or that the stream no longer holds, count as
-dropped. On another stream stream.from must say where to begin.`,
+A training job is named after its model. With --from it warm-starts from earlier training, even if
+the spec has changed: added or removed features, another optimizer, another stream. FROM is a
+savepoint of the job with the same name (LABEL) or of another job (JOB/LABEL), a snapshot
+(JOB/NUMBER) or a version (MODEL@V). An incompatible change is refused with the reason. If the warm
+start would drop anything, the command lists it and requires --yes.
+
+On the same stream, training continues where the snapshot ends, or at later stream.offsets. Rows
+that are skipped this way, or that the stream no longer holds, count as dropped. On another stream,
+stream.from must say where to begin.`,
 		Example: `  tidemill submit job.yaml --watch
   tidemill submit fraud.sql
   tidemill submit large-payments.sql
@@ -134,11 +138,11 @@ dropped. On another stream stream.from must say where to begin.`,
 	}
 	p.flags(cmd)
 	j.flags(cmd.Flags())
-	cmd.Flags().StringVar(&j.topic, "topic", "", "topic to learn from, with --label instead of a file")
+	cmd.Flags().StringVar(&j.topic, "topic", "", "topic to train on; use with --label instead of a file")
 	cmd.Flags().BoolVar(&watch, "watch", false, "follow the job until it ends")
 	cmd.Flags().StringVar(&from, "from", "", "start from a savepoint (LABEL, JOB/LABEL), a snapshot (JOB/NUMBER) or a version (MODEL@V)")
-	cmd.Flags().BoolVar(&yes, "yes", false, "with --from: agree to the loss of what is dropped")
-	cmd.Flags().BoolVar(&untilEnd, "until-end", false, "finish at the end of the stream as it is now")
+	cmd.Flags().BoolVar(&yes, "yes", false, "with --from: confirm dropping the listed state or rows")
+	cmd.Flags().BoolVar(&untilEnd, "until-end", false, "finish the job at the current end of the stream")
 	cmd.ValidArgsFunction = cobra.FixedCompletions([]string{"yaml", "yml", "sql"}, cobra.ShellCompDirectiveFilterFileExt)
 	return cmd
 }

@@ -20,12 +20,14 @@ func newToken(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "token NAME",
-		Short: "Make a token for those who ask for predictions",
-		Long: `Make a token, print it, and add a rule for it to a file that nodes are given with start --access. The file keeps no more than the
-token's hash. Nodes read it again when it changes: take a line out, and its token works no more.
+		Short: "Create an access token for prediction clients",
+		Long: `Create a token, print it, and add a rule for it to the access file that nodes read with
+start --access. The file stores only the token's hash. Nodes reload the file when it changes, so
+removing a line revokes its token.
 
-As soon as a node has such a file, it refuses what no rule allows. A rule without a token is for everybody, such as one for load
-balancers: {"name": "probes", "may": ["probe"]}`,
+A node with an access file refuses every request that no rule allows. A rule without a token applies
+to all clients. For example, this rule admits the health checks of load balancers: {"name":
+"probes", "may": ["probe"]}`,
 		Example: `  tidemill token shop --access access.jsonl --models clicks --may predict,describe
   tidemill start --access access.jsonl
   curl -H "Authorization: Bearer TOKEN" localhost:8501/v2/models/clicks`,
@@ -55,9 +57,9 @@ balancers: {"name": "probes", "may": ["probe"]}`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&file, "access", "access.jsonl", "file of rules that the token's is added to, made when missing")
-	fl.StringSliceVar(&rule.Models, "models", nil, "models that it is for, also patterns such as shop-* (default all)")
-	fl.StringSliceVar(&rule.May, "may", []string{"predict", "describe", "probe"}, "what it allows: probe, describe, predict; watch is for metrics and the page")
+	fl.StringVar(&file, "access", "access.jsonl", "access file to add the rule to, created if missing")
+	fl.StringSliceVar(&rule.Models, "models", nil, "models that the token may access; patterns such as shop-* work (default all)")
+	fl.StringSliceVar(&rule.May, "may", []string{"predict", "describe", "probe"}, "permissions: probe, describe, predict, or watch (metrics and the web page)")
 	_ = cmd.MarkFlagFilename("access")
 	return cmd
 }

@@ -89,21 +89,24 @@ func newTopic(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "topic NAME",
-		Short: "Show a topic or its first rows, give it more partitions, or say how much it keeps",
-		Long: `Show a topic's partitions, offsets and columns. With --head N its first rows as they are stored, taken
-from the partitions in turn, with --json an object a row. With --partitions N it gets as many partitions.
+		Short: "Show a topic or its first rows, add partitions, or set its retention",
+		Long: `Show a topic's partitions, offsets and columns. --head N prints its first N rows as stored, taken
+from the partitions in turn; with --json each row is one object.
 
-Partitions can be added, never taken away. Running jobs that are not bounded read the new ones
-from their beginning. An input whose production has begun stays on the partitions that it was
-begun on, also when it is interrupted and goes on later. Inputs begun afterwards are dealt over
-all: rows with the same --key then lie in the partition that their key has among all, which may
-be another one than before, so that the order of a key's rows is kept before the change and
-after it, but not across it.
+Use --partitions N to raise the number of partitions; it cannot be lowered. Running unbounded jobs
+read the new partitions from their beginning. An input that produce has already begun stays on its
+original partitions, even if it is interrupted and resumed. Later inputs are spread over all
+partitions, so a --key value may map to a different partition than before. The rows of one key are
+then ordered before the change and after it, but not across it.
 
-With --keep 7d rows older than that go, with --keep 10GiB the oldest beyond that size, with
---keep 7d,10GiB both. With --keep room the oldest rows go whenever the stream needs room for others,
-also those that no job has read; without it these stay, and a full stream refuses new rows. --keep all
-ends it all. What a live job has yet to train stays in any case.`,
+Use --keep to set the retention. Rows that an active job has yet to train on are always kept.
+
+  7d        delete rows older than this
+  10GiB     delete the oldest rows beyond this size
+  7d,10GiB  apply both limits
+  room      delete the oldest rows when the stream needs space, even if no job has read them;
+            otherwise unread rows are kept, and a full stream refuses new rows
+  all       remove these settings`,
 		Example: `  tidemill topic clicks
   tidemill topic clicks --head 3 --json
   tidemill topic clicks --partitions 8
@@ -130,11 +133,11 @@ ends it all. What a live job has yet to train stays in any case.`,
 	}
 	fl := cmd.Flags()
 	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a node on this machine, to find its stream in")
+	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
 	securityFlags(cmd, &p.security)
 	fl.IntVar(&partitions, "partitions", 0, "raise the number of partitions to this")
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
-	fl.StringVar(&kept, "keep", "", "from now on keep no more than this age, such as 7d, or size, such as 10GiB, or both with a comma between them; room: as much as others leave; or all")
+	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
 	return cmd
 }
 

@@ -18,12 +18,13 @@ func newTopics(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "topics",
-		Short: "List all topics: how much room each takes, and why its rows stay",
-		Long: `List all topics, the one first that keeps most room from others.
+		Short: "List all topics with their sizes and the reasons their rows are retained",
+		Long: `List all topics, starting with the one that holds the most space that cannot be freed.
 
-When the stream needs room, old rows go that jobs have trained. Listed under STAYS is how much of a topic does
-not go then, and why: a job has yet to train it or to judge by it, or no job has read it. Rows of the second kind
-go as well after: tidemill topic NAME --keep room`,
+When the stream needs space, it deletes old rows that jobs have already trained on. The column STAYS
+shows how much of a topic cannot be deleted, and why: a job still needs the rows for training or for
+the gate, or no job has read them. To let unread rows be deleted too, run: tidemill topic
+NAME --keep room`,
 		Example: `  tidemill topics
   tidemill topics --json | jq 'select(.stay > 1e9) | .topic'`,
 		Args: args(0, 0),
@@ -53,7 +54,7 @@ go as well after: tidemill topic NAME --keep room`,
 		},
 	}
 	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a node on this machine, to find its stream in")
+	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
 	securityFlags(cmd, &p.security)
 	return cmd
 }

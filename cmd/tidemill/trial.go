@@ -15,7 +15,7 @@ const trialVerb = "graph-trial"
 // newTrial is the process that a trainer tries a graph in; nobody types it.
 func newTrial(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: trialVerb, Short: "Try a graph (started by a trainer)", Hidden: true, Args: args(0, 0),
+		Use: trialVerb, Short: "Test-run a graph (started by a trainer)", Hidden: true, Args: args(0, 0),
 		RunE: func(*cobra.Command, []string) error { return scorer.AnswerTrial(a.in, raw(a.out)) },
 	}
 }

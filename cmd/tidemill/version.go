@@ -54,7 +54,7 @@ func buildVersion() build {
 func newVersion(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
-		Short:   "What this binary is, and which formats it speaks",
+		Short:   "Print this binary's version and its protocol and format versions",
 		Example: "  tidemill version --json",
 		Args:    args(0, 0),
 		RunE: func(*cobra.Command, []string) error {

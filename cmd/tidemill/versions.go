@@ -56,9 +56,9 @@ func newVersions(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "versions MODEL",
-		Short: "List a model's versions with the decision on each",
-		Long: `List the newest 50 versions of a model with the decision on each; with --json all of them. Of versions that
-were retired long ago a line each is kept, without evidence.`,
+		Short: "List a model's versions with the gate's decision on each",
+		Long: `List the newest 50 versions of a model with the gate's decision on each; --json lists all versions.
+For versions retired long ago, only a summary line without evidence is kept.`,
 		Example: `  tidemill versions clicks
   tidemill versions clicks --watch
   tidemill versions clicks --json --evidence | jq 'select(.serves)'`,
@@ -100,8 +100,8 @@ were retired long ago a line each is kept, without evidence.`,
 		},
 	}
 	p.flags(cmd)
-	cmd.Flags().BoolVar(&evidence, "evidence", false, "with --json: the checks behind each decision")
-	cmd.Flags().BoolVar(&watch, "watch", false, "say what serves and what candidates wait for, now and whenever that changes, until Ctrl-C")
+	cmd.Flags().BoolVar(&evidence, "evidence", false, "with --json: include the checks behind each decision")
+	cmd.Flags().BoolVar(&watch, "watch", false, "print the serving version and the status of candidates, then every change, until Ctrl-C")
 	cmd.ValidArgsFunction = p.completeModel
 	return cmd
 }
@@ -204,14 +204,19 @@ func newExplain(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "explain MODEL[@V]",
-		Short: "Why a version is live, or is not: its data, its lineage, its evidence",
-		Long: `Tell the story of a version: which decision was taken on it, by whom and on what evidence; which
-part of the stream it has seen; which version it follows. Without @V it is the one that serves, or the newest where none does.
+		Short: "Explain the gate's decision on a version, or a prediction",
+		Long: `Explain a version: the decision on it, who made the decision and on what evidence, the part of the
+stream it was trained on, and its parent version. Without @V this is the serving version, or the
+newest one if none serves.
 
-With --row or --file the story is that of a prediction: serving is asked about the rows, as tidemill predict does, and shows the
-columns that the model made of each, such as how often a card paid within the hour, up to when it remembers, and what it predicts. A second
-table has what each column adds to the prediction (Shapley values): with the base value, the mean for the rows that the version carries, these
-are the log-odds of a probability, or the predicted number itself.`,
+With --row or --file, explain a prediction instead. The rows are sent to serving, as with tidemill
+predict. For each row, the first table shows the columns that the model computed (such as a card's
+number of payments in the last hour), the time up to which windowed aggregates are current, and the
+prediction.
+
+The second table shows each column's contribution to the prediction (Shapley values). The base value
+is the mean output on sample rows stored with the version. The base value and the contributions add
+up to the log-odds of a probability, or to the predicted number.`,
 		Example: `  tidemill explain clicks
   tidemill explain clicks@12 --json
   tidemill explain fraud --row '{"card": "c0441", "shop": "s03", "country": "home", "amount": 80}'`,
