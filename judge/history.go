@@ -24,7 +24,7 @@ func (r *run) withServed(evidence []tidemill.Check) []tidemill.Check {
 	}
 	return append(slices.Clip(evidence), tidemill.Check{
 		Name: history.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the decision before, what served had a mean loss of %.4g over %d rows, a constant prediction %.4g", l.Loss, l.Rows, l.Constant),
+		Detail: fmt.Sprintf("since the previous decision, served predictions had a mean loss of %.4g over %d rows; a constant prediction had %.4g", l.Loss, l.Rows, l.Constant),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
 }

@@ -264,7 +264,7 @@ func TestRowsThatComeLaterCount(t *testing.T) {
 			defer stop()
 			retry.Sleep(t.Context(), time.Minute)
 			d, err := registry.ReadDecision(t.Context(), w.b, "m", 1)
-			if err != nil || d.Decision != tidemill.Held || !strings.Contains(d.Reason, "100 rows with a label came after a version") {
+			if err != nil || d.Decision != tidemill.Held || !strings.Contains(d.Reason, "100 labelled rows arrived after a version") {
 				t.Fatalf("%q: after 100 rows: %+v, %v", state, d, err)
 			}
 			if s, err := jobrecord.Judging(t.Context(), w.sessions, "m"); s != nil || err != nil {

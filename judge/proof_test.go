@@ -69,8 +69,8 @@ func TestLabelsThatProveNothing(t *testing.T) {
 		label            func(b *array.Int64Builder, p float32)
 		decision, reason string
 	}{
-		"none":        {func(b *array.Int64Builder, _ float32) { b.AppendNull() }, tidemill.Held, "0 rows with a label"},
-		"one class":   {func(b *array.Int64Builder, _ float32) { b.Append(0) }, tidemill.Held, "0 of at least 20 with the less usual label"},
+		"none":        {func(b *array.Int64Builder, _ float32) { b.AppendNull() }, tidemill.Held, "0 labelled rows"},
+		"one class":   {func(b *array.Int64Builder, _ float32) { b.Append(0) }, tidemill.Held, "only 0 have a minority label, and the test needs 20"},
 		"drawn":       {func(b *array.Int64Builder, _ float32) { b.Append(r.Int64N(2)) }, tidemill.Rejected, "higher loss"},
 		"the reverse": {func(b *array.Int64Builder, p float32) { b.Append(bit(p < 0.5)) }, tidemill.Rejected, "higher loss"},
 	} {

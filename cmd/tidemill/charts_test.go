@@ -293,7 +293,7 @@ func (v *chartsView) check(t *testing.T, want map[string]string) {
 			value = cell("Served")
 			got[c.Model+" loss"] = fmt.Sprintf("%s, version %s: %s", cell("Rows learned"), cell("Version"), value)
 		case "calibration":
-			value = cell("Came true")
+			value = cell("Observed rate")
 			got[c.Model+" calibration"] = value
 		case "lag":
 			value = cell("Rows behind")

@@ -20,7 +20,7 @@ func showChoice(w io.Writer, c *tidemill.Choice) {
 	if c == nil {
 		return
 	}
-	fmt.Fprintf(w, "\nColumns, by %s rows\n", count(int64(c.Rows)))
+	fmt.Fprintf(w, "\nColumns, inferred from %s rows\n", count(int64(c.Rows)))
 	var rows [][]string
 	shown, rest := c.Columns, map[string]int{}
 	if len(shown) > mostShown {
@@ -32,7 +32,7 @@ func showChoice(w io.Writer, c *tidemill.Choice) {
 	for _, u := range shown {
 		rows = append(rows, []string{"  " + clip(u.Name, 40), u.As, u.Why})
 	}
-	table(w, "  COLUMN TAKEN-FOR WHY", rows)
+	table(w, "  COLUMN USED-AS WHY", rows)
 	if len(rest) > 0 {
 		var parts []string
 		for _, as := range []string{

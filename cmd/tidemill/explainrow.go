@@ -61,7 +61,7 @@ func (a *app) shower(makes []oipclient.Input) func(context.Context, *question, [
 				why := err
 				contributing = false
 				if e, err = ask(ctx, q, columns, part.Rows); err == nil {
-					a.say("what each column adds is not known: %v", rpc.FromStatus(why))
+					a.say("the contributions of the columns are not available: %v", rpc.FromStatus(why))
 				}
 			}
 			if err == nil {

@@ -77,7 +77,7 @@ func testPage(t *testing.T, n *liveNode, model string) {
 		}
 	}
 	k := saw.Keyboard
-	if k.Kept != "typed" || !strings.Contains(k.Result, "answered by version") || !strings.Contains(k.Version, "it serves") {
+	if k.Kept != "typed" || !strings.Contains(k.Result, "answered by version") || !strings.Contains(k.Version, ", serving") {
 		t.Errorf("by keyboard: %+v", k)
 	}
 	if saw.Reader.Unnamed > 0 || len(saw.Reader.Headings) < 4 || saw.Reader.Region != "model-"+model {

@@ -227,7 +227,7 @@ up to the log-odds of a probability, or to the predicted number.`,
 			}
 			for _, name := range []string{"serving", "format"} {
 				if cmd.Flags().Changed(name) {
-					return tidemill.Invalid("--%s without rows", "add --row or --file, which serving is asked about", name)
+					return tidemill.Invalid("--%s without rows", "add --row or --file to name the rows to explain", name)
 				}
 			}
 			model, version, err := parseModel(given[0])
@@ -284,7 +284,7 @@ func tell(w io.Writer, e judge.Explanation) {
 	fmt.Fprintf(w, "%s, version %d: ", e.Model, e.Number)
 	switch {
 	case e.Serves && e.Provisional:
-		fmt.Fprint(w, "it serves, provisionally: it is not proven yet.\n")
+		fmt.Fprint(w, "it serves provisionally: it is not proven yet.\n")
 	case e.Serves:
 		fmt.Fprint(w, "it serves.\n")
 	case len(e.Constant) > 0:
@@ -297,7 +297,7 @@ func tell(w io.Writer, e judge.Explanation) {
 		fmt.Fprintf(w, "it does not serve; it is %s.\n", e.Decision)
 	}
 	if len(e.Labels) > 0 {
-		fmt.Fprintf(w, "Requests may ask for it as %s.\n", strings.Join(e.Labels, ", "))
+		fmt.Fprintf(w, "Requests can select it by label: %s.\n", strings.Join(e.Labels, ", "))
 	}
 	fmt.Fprintf(w, "\nWhy\n  %s", e.Decision)
 	if e.By != "" {
@@ -317,7 +317,7 @@ func tell(w io.Writer, e judge.Explanation) {
 		}
 		fmt.Fprintln(w)
 	}
-	fmt.Fprint(w, "\nFrom what\n")
+	fmt.Fprint(w, "\nOrigin\n")
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %-10s %s\n", name, fmt.Sprintf(format, args...))
 	}
@@ -326,12 +326,12 @@ func tell(w io.Writer, e judge.Explanation) {
 		row("watermark", "every event up to %s", stamp(time.UnixMilli(e.Watermark)))
 	}
 	if e.Parent > 0 {
-		row("parent", "version %d served when it was made", e.Parent)
+		row("parent", "version %d was serving when this one was created", e.Parent)
 	} else {
-		row("parent", "none served when it was made")
+		row("parent", "no version was serving when this one was created")
 	}
 	if e.Imported() {
-		row("import", "a file that another library wrote, %s", stamp(e.Created))
+		row("import", "a file from another library, imported %s", stamp(e.Created))
 	} else {
 		row("snapshot", "%d of job %s, lineage %s, made %s", e.Snapshot, e.Job, e.Lineage, stamp(e.Created))
 	}

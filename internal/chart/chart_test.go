@@ -46,9 +46,9 @@ func TestFigures(t *testing.T) {
 	}
 	want := []string{
 		"loss: Version 200 has a loss of 0.234 on the newest 900 rows; a constant has a loss of 0.7. | 200,123, 15 Jan 2027 11:20:00, 15 Jan 2027 11:19:55, 200, 0.234, 0.3, 0.7",
-		`calibration: Probabilities that <b>bought</b> is "yes" & no are off by 8.75 % on average, on the newest rows, each before it was learned. | 0.9 to 1, 10, 0.95, 0.75`,
-		"lag: 4,567 rows wait to be learned. The line: rows that had come by the time a version was ready, and that it did not know. | 200,123, 15 Jan 2027 11:20:01, 4,567",
-		"age: The newest event that the last version knows was 5 s old when the version was made. | 200,000, 15 Jan 2027 11:20:00, 5 s",
+		`calibration: Probabilities that <b>bought</b> is "yes" & no are off by 8.75 % on average, on the newest rows, each predicted before training on it. | 0.9 to 1, 10, 0.95, 0.75`,
+		"lag: 4,567 rows are waiting to be trained. The line shows, for each version, the rows that had arrived when it was ready but that it was not trained on. | 200,123, 15 Jan 2027 11:20:01, 4,567",
+		"age: When the last version was created, the newest event it was trained on was 5 s old. | 200,000, 15 Jan 2027 11:20:00, 5 s",
 	}
 	if got := strings.Join(said, "\n"); got != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", got, strings.Join(want, "\n"))
@@ -156,7 +156,7 @@ func TestReport(t *testing.T) {
 			t.Errorf("the report has %q", bad)
 		}
 	}
-	for _, want := range []string{"Version 30 has a loss of 0.234 on the newest 900 rows", "What matters", "By &lt;script", "<td>0.5</td>", "on average, on these rows"} {
+	for _, want := range []string{"Version 30 has a loss of 0.234 on the newest 900 rows", "Column importance", "By &lt;script", "<td>0.5</td>", "on average, on these rows"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the report lacks %q", want)
 		}

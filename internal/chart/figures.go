@@ -65,7 +65,7 @@ const (
 
 // losses are those of what served, with that of now at the end.
 func (f *figures) losses() (l Line, of []history.Losses) {
-	l = Line{Name: "what served", Class: served}
+	l = Line{Name: "served predictions", Class: served}
 	all, now := int64(0), f.m.Now.Live
 	for i := range f.m.Served {
 		all += f.m.Served[i].Rows
@@ -95,7 +95,7 @@ func (f *figures) losses() (l Line, of []history.Losses) {
 
 func (f *figures) loss() *Figure {
 	now, of := f.losses()
-	learns, base := Line{Name: "the learner, before it learned each row", Class: learner}, Line{Name: "a constant", Class: constant}
+	learns, base := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "a constant", Class: constant}
 	if f.regression {
 		base.Name = "always the mean"
 	}
@@ -138,7 +138,7 @@ func (f *figures) loss() *Figure {
 		}
 	}
 	if len(fig.Plot.Events) > 0 {
-		fig.Key = append(fig.Key, Line{Name: "takeovers: by an earlier version, a constant, or by hand", Class: "change"})
+		fig.Key = append(fig.Key, Line{Name: "switches: to an earlier version, to a constant, or by hand", Class: "change"})
 	}
 	f.times(fig.Plot)
 	fig.Says = f.saysLoss(of)
@@ -148,14 +148,14 @@ func (f *figures) loss() *Figure {
 
 func (f *figures) saysLoss(of []history.Losses) string {
 	if n := len(of); n > 0 {
-		l, who := of[n-1], "What served last"
+		l, who := of[n-1], "The last served version"
 		if f.m.Now.Live != nil {
 			who = "Version " + version(l.Version)
 		}
 		return fmt.Sprintf("%s %s on the newest %s rows; a constant %s.", who, f.has(l.Loss), Count(l.Rows), f.has(l.Constant))
 	}
 	w := f.m.Learned.Windows[len(f.m.Learned.Windows)-1]
-	return fmt.Sprintf("The learner %s on the newest rows, each before it was learned; a constant %s.", f.has(w.Loss), f.has(w.Constant))
+	return fmt.Sprintf("The model in training %s on the newest rows, each predicted before training on it; a constant %s.", f.has(w.Loss), f.has(w.Constant))
 }
 
 // has says what a loss is.
@@ -199,14 +199,14 @@ func (f *figures) lossRows(fig *Figure, now Line, of []history.Losses, learns, b
 		return row
 	}
 	if len(of) == 0 {
-		fig.Head = append(head, "Learner", "Constant")
+		fig.Head = append(head, "In training", "Constant")
 		for i, x := range learns.X {
 			fig.Rows = append(fig.Rows, append(at(x), Number(learns.Y[i]), Number(base.Y[i])))
 		}
 		fig.Plot.Values = learns.X
 		return
 	}
-	fig.Head = append(head, "Version", "Served", "Learner", "Constant")
+	fig.Head = append(head, "Version", "Served", "In training", "Constant")
 	for i, x := range now.X {
 		fig.Rows = append(fig.Rows, append(at(x), version(of[i].Version), Number(now.Y[i]), upper(learns, x), Number(f.size(of[i].Constant))))
 	}
@@ -218,14 +218,14 @@ func (f *figures) calibration() *Figure {
 	if len(bins) == 0 {
 		return nil
 	}
-	return Calibration(bins, f.m.Label, "the newest rows, each before it was learned")
+	return Calibration(bins, f.m.Label, "the newest rows, each predicted before training on it")
 }
 
 // Calibration draws how often predictions came true; rows says of which.
 func Calibration(bins []progress.Bin, label history.Label, rows string) *Figure {
 	is := label.Column + " is " + label.Positive
 	line := Line{Name: "predictions", Class: served, Dotted: true}
-	fig := &Figure{ID: "calibration", Title: "Calibration", Head: []string{"Predicted", "Rows", "Mean prediction", "Came true"}}
+	fig := &Figure{ID: "calibration", Title: "Calibration", Head: []string{"Predicted", "Rows", "Mean prediction", "Observed rate"}}
 	all, most, off := 0.0, 0.0, 0.0
 	for _, b := range bins {
 		all, most, off = all+b.Rows, max(most, b.Rows), off+b.Rows*math.Abs(b.Mean-b.True)
@@ -262,7 +262,7 @@ func (f *figures) lag() *Figure {
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Top: usual(line.Y)}
 	f.times(fig.Plot)
-	fig.Says = fmt.Sprintf("%s rows wait to be learned. The line: rows that had come by the time a version was ready, and that it did not know.", Count(f.m.Now.Behind))
+	fig.Says = fmt.Sprintf("%s rows are waiting to be trained. The line shows, for each version, the rows that had arrived when it was ready but that it was not trained on.", Count(f.m.Now.Behind))
 	return fig
 }
 
@@ -272,7 +272,7 @@ func (f *figures) drift() *Figure {
 	if len(all) == 0 {
 		return nil
 	}
-	fig := &Figure{ID: "drift", Title: "Drift", Says: "The newest rows are unlike those before.", Head: []string{"Column", "What has changed"}}
+	fig := &Figure{ID: "drift", Title: "Drift", Says: "The newest rows differ from earlier ones.", Head: []string{"Column", "What has changed"}}
 	for _, d := range all {
 		name := d.Column
 		if name == "" {
@@ -324,7 +324,7 @@ func (f *figures) age() *Figure {
 		line.Y[i] /= size
 	}
 	if live {
-		fig.Says = fmt.Sprintf("The newest event that the last version knows was %s old when the version was made.", last)
+		fig.Says = fmt.Sprintf("When the last version was created, the newest event it was trained on was %s old.", last)
 	} else {
 		fig.Says = fmt.Sprintf("The last version came %s after the one before it.", last)
 	}

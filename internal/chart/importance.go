@@ -20,14 +20,14 @@ func Importance(i *attribution.Importance, label history.Label) *Figure {
 		loss = "error of " + label.Column
 	}
 	bars := &Bars{Write: func(k int) string { return Number(i.Columns[k].Importance) }}
-	fig := &Figure{ID: "importance", Title: "What matters", Bars: bars, Head: []string{"Column", "Importance", "Spread"}}
+	fig := &Figure{ID: "importance", Title: "Column importance", Bars: bars, Head: []string{"Column", "Importance", "Spread"}}
 	for k, c := range i.Columns {
 		fig.Rows = append(fig.Rows, []string{c.Name, Number(c.Importance), Number(c.Spread)})
 		if k < mostColumns {
 			bars.Names, bars.Values, bars.Spread = append(bars.Names, c.Name), append(bars.Values, c.Importance), append(bars.Spread, c.Spread)
 		}
 	}
-	fig.Says = fmt.Sprintf("By how much the %s of %s grows when the values of a column are shuffled among %s rows.", loss, Number(i.Value), Count(i.Rows))
+	fig.Says = fmt.Sprintf("Increase in the %s (%s unshuffled) when a column's values are shuffled among %s rows.", loss, Number(i.Value), Count(i.Rows))
 	if n := len(i.Columns); n > mostColumns {
 		fig.Says += fmt.Sprintf(" The first %d of %d columns.", mostColumns, n)
 	}

@@ -115,9 +115,9 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	case Rows:
 		err = b.rows(e)
 	case ByHand:
-		err = b.choose(e, e.Kind+" by hand: no evidence was asked for")
+		err = b.choose(e, e.Kind+" by hand: the gate's tests were skipped")
 	case Fallback:
-		err = b.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before: no new evidence was asked for")
+		err = b.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case End:
 		b.end()
 	default:
@@ -179,7 +179,7 @@ func (b *Book) offer(e Offer) error {
 	}
 	b.waiting = c
 	if older != nil {
-		b.supersede(older, fmt.Sprintf("%s being tested, and version %d came before a place was free", some(b.places, "another one was", "others were"), c.version))
+		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", some(b.places, "another one was", "others were"), c.version))
 	}
 	b.makeRoom()
 	return nil
@@ -474,7 +474,7 @@ func (b *Book) makeRoom() {
 	if worst == nil {
 		return
 	}
-	b.supersede(worst, fmt.Sprintf("undecided after %s fresh rows with a lead of %.1f, the least of %s: it makes room for version %d",
+	b.supersede(worst, fmt.Sprintf("undecided after %s fresh rows with a lead of %.1f, the smallest of %s: version %d takes its test slot",
 		number(worst.rows), least, some(len(b.candidates), "one candidate", "candidates"), b.waiting.version))
 	b.drop(worst)
 	b.fill()
@@ -602,7 +602,7 @@ func chosen(cfg *Config, e ByHand, instead string) (Outcome, error) {
 	}
 	v, reason, checks := Decide(mechanical(cfg.Gate), Facts{Mechanics: e.Mechanics})
 	if v.Decision != tidemill.Published {
-		return Outcome{}, tidemill.Invalid("version %d cannot be made champion: %s", "no hand skips this check", e.Version, reason)
+		return Outcome{}, tidemill.Invalid("version %d cannot be made champion: %s", "this check also applies to manual promotion", e.Version, reason)
 	}
 	checks[len(checks)-1].Detail = instead
 	return Outcome{

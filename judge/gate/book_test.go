@@ -183,7 +183,7 @@ func TestRoomForNewer(t *testing.T) {
 	w.quality[21], w.quality[22] = 0.404, 0.3
 	step(t, b, w.rowsOf(0, 0, 256, 21))
 	out = step(t, b, offer(22, 256))
-	if len(out) != 1 || out[0].Decision.Decision != tidemill.Superseded || !strings.Contains(out[0].Decision.Reason, "makes room for version 22") {
+	if len(out) != 1 || out[0].Decision.Decision != tidemill.Superseded || !strings.Contains(out[0].Decision.Reason, "version 22 takes its test slot") {
 		t.Fatalf("%+v: none made room", out)
 	}
 	if len(b.Standings()) != MaxUnderTest || b.waiting != nil {
@@ -245,7 +245,7 @@ func TestEndHolds(t *testing.T) {
 	step(t, b, w.rowsOf(0, 100, 130, 1, 2))
 	out := step(t, b, End{})
 	want(t, "end", brief(out), "1 held, 2 held")
-	want(t, "reason", out[1].Decision.Reason, "waits for more rows: 30 rows with a label came after a version, at least 256 are needed to judge by: that takes a stream of about 300 rows. `tidemill promote m@2 --why …` makes it serve all the same")
+	want(t, "reason", out[1].Decision.Reason, "waits for more rows: 30 labelled rows arrived after a version, and the test needs at least 256: that takes a stream of about 300 rows. `tidemill promote m@2 --why …` serves it anyway")
 	if b.Wants() != nil {
 		t.Error("wants rows after the end")
 	}

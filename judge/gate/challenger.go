@@ -71,7 +71,7 @@ func (l *Line) challenge(e *Offer) {
 	if len(s.Challengers) == mostChallengers {
 		oldest := s.Challengers[0]
 		s.Challengers = slices.Clone(s.Challengers[1:])
-		l.decide(oldest.Version, tidemill.Superseded, "version "+number(e.Version)+" came to be compared in its place; "+l.compared(&oldest), nil)
+		l.decide(oldest.Version, tidemill.Superseded, "version "+number(e.Version)+" replaced it as a challenger; "+l.compared(&oldest), nil)
 	}
 	s.Challengers = append(slices.Clone(s.Challengers), Challenger{Version: e.Version, Cut: e.Cut})
 }
@@ -141,7 +141,7 @@ func (l *Line) compare() {
 // compared says how a challenger does.
 func (l *Line) compared(c *Challenger) string {
 	if c.Rows == 0 {
-		return "no rows have come that it had not learned"
+		return "no rows have arrived that it was not trained on"
 	}
 	who := "a constant prediction"
 	if v := l.version(); v != 0 {
@@ -150,12 +150,12 @@ func (l *Line) compared(c *Challenger) string {
 			who = "the newest versions"
 		}
 	}
-	return fmt.Sprintf("on %s rows that it had not learned its mean loss is %.4g, that of %s, which served, %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served)
+	return fmt.Sprintf("on %s rows that it was not trained on, its mean loss is %.4g; the champion (%s) has %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served)
 }
 
 func (c *Challenger) check(status string) tidemill.Check {
 	return tidemill.Check{
-		Name: CheckServed, Status: status, Detail: fmt.Sprintf("mean loss %.4g over %s rows, of what served %.4g", c.Means.Own, number(c.Rows), c.Means.Served),
+		Name: CheckServed, Status: status, Detail: fmt.Sprintf("mean loss %.4g over %s rows; the champion has %.4g", c.Means.Own, number(c.Rows), c.Means.Served),
 		Values: map[string]float64{"rows": float64(c.Rows), "loss": c.Means.Own, "served_loss": c.Means.Served},
 	}
 }

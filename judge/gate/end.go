@@ -56,20 +56,20 @@ func (b *Book) inLine(last *candidate) (ok bool, missing string) {
 	}
 	switch least := rowsForProvisional(b.cfg.Gate); {
 	case s.rows < least && b.win.end() >= least:
-		return false, fmt.Sprintf("%s rows came after it, and the versions before it have not done better than a constant prediction", number(last.rows))
+		return false, fmt.Sprintf("%s rows arrived after it, and earlier versions of this job have not done better than a constant prediction", number(last.rows))
 	case s.rows < least:
-		return false, fmt.Sprintf("%s rows with a label came after a version, at least %s are needed to judge by: that takes a stream of about %s rows", number(s.rows), number(least), number(roughly(float64(least+least/7))))
+		return false, fmt.Sprintf("%s labelled rows arrived after a version, and the test needs at least %s: that takes a stream of about %s rows", number(s.rows), number(least), number(roughly(float64(least+least/7))))
 	case s.events < leastEvents:
-		return false, fmt.Sprintf("%s rows with a label came after a version, but %d of at least %d with the less usual label", number(s.rows), s.events, leastEvents)
+		return false, fmt.Sprintf("%s labelled rows arrived after a version, but only %d have a minority label, and the test needs %d", number(s.rows), s.events, leastEvents)
 	case f.Prior.lead() <= provisionalLead:
-		return false, fmt.Sprintf("its predecessors, each on the rows that followed it: %s; lead %.1f of %g. More rows, or columns that say more about the label, may prove it",
+		return false, fmt.Sprintf("earlier versions of this job, each tested on later rows, had %s; the lead is %.1f standard errors, %g needed. More rows, or more informative columns, may be enough",
 			f.difference(CheckPrior, &f.Prior), f.Prior.lead(), provisionalLead)
 	case b.champion.Version != 0 && s.own >= s.champion:
 		return false, ""
 	}
 	check := f.compare(b.cfg.Gate, CheckPrior, f.Prior)
-	check.Detail = "of its predecessors, each on the rows that followed it: " + check.Detail
-	why := "provisional, for its predecessors, each on the rows that followed it: " + f.difference(CheckPrior, &f.Prior)
+	check.Detail = "earlier versions of this job, each tested on later rows: " + check.Detail
+	why := "provisional: this version has too few test rows of its own; earlier versions of this job, each tested on later rows, had " + f.difference(CheckPrior, &f.Prior)
 	b.out = append(b.out, Outcome{
 		Decision: tidemill.Decision{
 			Model: b.cfg.Model, Version: last.version, Decision: tidemill.Published, Provisional: true, Reason: why, By: byGate,
@@ -105,7 +105,7 @@ func (b *Book) end() {
 	for i, c := range left {
 		_, reason, _ := Decide(b.cfg.Gate, b.facts(c))
 		if b.champion.Version == 0 && missing != "" && i == len(left)-1 {
-			reason = fmt.Sprintf("%s. `tidemill promote %s@%d --why …` makes it serve all the same", missing, b.cfg.Model, c.version)
+			reason = fmt.Sprintf("%s. `tidemill promote %s@%d --why …` serves it anyway", missing, b.cfg.Model, c.version)
 		}
 		b.decide(c, tidemill.Held, "waits for more rows: "+strings.TrimPrefix(reason, "evidence is missing: "))
 	}

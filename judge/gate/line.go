@@ -95,9 +95,9 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case Answered:
 		err = l.answered(&e)
 	case ByHand:
-		err = l.choose(e, e.Kind+" by hand: no evidence was asked for")
+		err = l.choose(e, e.Kind+" by hand: the gate's tests were skipped")
 	case Fallback:
-		err = l.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before: no new evidence was asked for")
+		err = l.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case Release:
 		err = l.release(e)
 	case End:
@@ -300,11 +300,11 @@ func (l *Line) decide(version int64, decision, reason string, checks []tidemill.
 // supersede closes the newest version, which never served, for a newer one.
 func (l *Line) supersede(by int64) {
 	if l.s.Serves == byNewest {
-		l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" came before this one served", l.evidence(Passed))
+		l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before this one served", l.evidence(Passed))
 		l.open = nil
 		return
 	}
-	l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" came before the line served: "+l.missing(), l.evidence(Missing))
+	l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before this job's versions were allowed to serve: "+l.missing(), l.evidence(Missing))
 	l.open = nil
 }
 
@@ -360,10 +360,10 @@ func (l *Line) end() {
 	l.s.Caught = true
 	for i := range l.s.Challengers {
 		c := &l.s.Challengers[i]
-		l.decide(c.Version, tidemill.Held, "more rows with a label have to come: "+l.compared(c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` makes it serve all the same", []tidemill.Check{c.check(Missing)})
+		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.compared(c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing)})
 	}
 	if l.open != nil {
-		l.decide(l.open.Version, tidemill.Held, l.missing()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` makes it serve all the same", l.evidence(Missing))
+		l.decide(l.open.Version, tidemill.Held, l.missing()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
 		l.open = nil
 	}
 }
@@ -373,7 +373,7 @@ func (l *Line) Standings() []Standing {
 	var out []Standing
 	for i := range l.s.Challengers {
 		c := &l.s.Challengers[i]
-		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "compared with what serves: " + l.compared(c), Checks: []tidemill.Check{c.check(Missing)}})
+		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.compared(c), Checks: []tidemill.Check{c.check(Missing)}})
 	}
 	if l.open != nil {
 		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.missing(), Checks: []tidemill.Check{l.lineCheck(Missing)}})

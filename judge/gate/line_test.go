@@ -81,7 +81,7 @@ func TestLine(t *testing.T) {
 		}
 	}
 	says(offered(t, l, 1))
-	if s := l.Standings(); len(s) != 1 || !strings.Contains(s[0].Reason, "0 rows with a label have come") {
+	if s := l.Standings(); len(s) != 1 || !strings.Contains(s[0].Reason, "0 labelled rows have arrived") {
 		t.Errorf("%+v", s)
 	}
 	says(rows(t, l, 99, 0.7, 0.4, 0)) // it is far ahead, and too few rows were judged
@@ -132,7 +132,7 @@ func TestHindsight(t *testing.T) {
 		newest float32
 		serves int64
 		says   string
-	}{{0.5, 10, "newest version of its line"}, {0.7, 0, "nothing tells yet"}} {
+	}{{0.5, 10, "newest version of a job whose versions have passed the gate"}, {0.7, 0, "no evidence yet"}} {
 		l := newTestLine(t, Config{}, nil)
 		for v := int64(1); v <= 10; v++ {
 			if v > 1 {

@@ -28,16 +28,16 @@ func odds(owed float64) string {
 func (l *Line) stood() string {
 	m := &l.s.Means
 	if m.Rows == 0 {
-		return "no rows have come since"
+		return "no new rows have arrived yet"
 	}
-	return fmt.Sprintf("mean loss %.4g over %s rows, each answered by the version that was newest, a constant prediction %.4g", m.Newest, number(m.Rows), m.Constant)
+	return fmt.Sprintf("mean loss %.4g over %s rows, each predicted by the newest version at the time; a constant prediction had %.4g", m.Newest, number(m.Rows), m.Constant)
 }
 
 // joins says why a version serves that has joined a line that does.
 func (l *Line) joins() string {
-	why := "newest version of its line, which serves: " + l.stood()
+	why := "newest version of a job whose versions have passed the gate: " + l.stood()
 	if l.open != nil && len(l.open.Worse) > 0 {
-		why += fmt.Sprintf(". On the newest %s rows: %.4g, the version before it %.4g", number(int64(len(l.open.Worse))), l.open.Loss, l.open.Before)
+		why += fmt.Sprintf(". On the newest %s rows this version has %.4g and the previous one %.4g", number(int64(len(l.open.Worse))), l.open.Loss, l.open.Before)
 	}
 	return why
 }
@@ -51,15 +51,15 @@ func (l *Line) owes(next int) string {
 		if l.s.Serves == byNewest {
 			who = "the newest versions"
 		}
-		return fmt.Sprintf("over the last %s rows %s did worse than a constant prediction, by odds of %s: the constant serves until they do better", number(m.Rows), who, by)
+		return fmt.Sprintf("over the last %s rows %s did worse than a constant prediction, with odds of %s: the constant serves until the newest versions do better", number(m.Rows), who, by)
 	case byKept:
-		return fmt.Sprintf("over the last %s rows the newest versions did worse than version %d, by odds of %s: that one serves until they do better", number(m.Rows), l.s.Kept, by)
+		return fmt.Sprintf("over the last %s rows the newest versions did worse than version %d, with odds of %s: that version serves until they do better", number(m.Rows), l.s.Kept, by)
 	}
 	than := "a constant prediction"
 	if l.s.Serves == byKept {
 		than = "version " + number(l.s.Kept)
 	}
-	return fmt.Sprintf("the newest versions, each on the rows that it answered or would have, did better than %s, by odds of %s (%s)", than, by, l.stood())
+	return fmt.Sprintf("the newest versions did better than %s on rows they were not trained on, with odds of %s (%s)", than, by, l.stood())
 }
 
 // missing says why the newest version does not serve.
@@ -67,11 +67,11 @@ func (l *Line) missing() string {
 	s := &l.s
 	switch {
 	case s.ByHand:
-		return fmt.Sprintf("version %d serves because somebody chose it; `tidemill promote %s --newest` has the newest serve again", s.Kept, l.cfg.Model)
+		return fmt.Sprintf("version %d serves because it was chosen by hand; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
 	case s.Label.Stands:
 		return l.standingStill()
 	case s.Judged < l.least():
-		return fmt.Sprintf("%s rows with a label have come after a version, %s are needed", number(s.Judged), number(l.least()))
+		return fmt.Sprintf("%s labelled rows have arrived to test versions on, %s are needed", number(s.Judged), number(l.least()))
 	}
 	limit, than := l.limit(), "a constant prediction"
 	if s.Serves == byConstant {
@@ -81,11 +81,11 @@ func (l *Line) missing() string {
 	}
 	owed := s.Lost[byNewest].Owed()
 	if owed < 1 {
-		return fmt.Sprintf("nothing tells yet that the newest versions are better than %s (%s)", than, l.stood())
+		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.stood())
 	}
-	why := fmt.Sprintf("odds of %s that the newest versions are better than %s, %s are needed", odds(owed), than, odds(limit))
+	why := fmt.Sprintf("the odds are %s that the newest versions are better than %s; odds of %s are needed", odds(owed), than, odds(limit))
 	if s.Serves == byKept && s.Lost[byNewest] == (Account{}) && s.Means.Rows == 0 {
-		return fmt.Sprintf("version %d serves, and no rows have come that it had not learned", s.Kept)
+		return fmt.Sprintf("version %d serves, and no rows have arrived that it was not trained on", s.Kept)
 	}
 	if owed < limit {
 		why += fmt.Sprintf("; at this pace about %s more rows", number(roughly(float64(s.Means.Rows)*(limit/owed-1))))
@@ -95,7 +95,7 @@ func (l *Line) missing() string {
 
 // trails says why a version is rejected for its predecessor.
 func (l *Line) trails(e *Offer) string {
-	return fmt.Sprintf("on the newest %s rows its mean loss is %.4g, that of version %d before it %.4g: it is broken, or was trained on broken rows",
+	return fmt.Sprintf("on the newest %s rows its mean loss is %.4g, while the previous version %d has %.4g: it is broken, or was trained on broken rows",
 		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before)
 }
 
@@ -105,7 +105,7 @@ func (l *Line) standingStill() string {
 	if v := l.version(); v != 0 {
 		who = "version " + number(v)
 	}
-	return fmt.Sprintf("the last %s labels are all %g, never before were there more than %s alike: nothing is learned from them, %s serves", number(b.Run), b.Last, number(b.Longest), who)
+	return fmt.Sprintf("the last %s labels are all %g, and the longest such run before was %s: the labels look stuck, so %s keeps serving", number(b.Run), b.Last, number(b.Longest), who)
 }
 
 // lineCheck is how the line stands, as evidence.
@@ -122,7 +122,7 @@ func (l *Line) lineCheck(status string) tidemill.Check {
 func (l *Line) beside(e *Offer, status string) tidemill.Check {
 	c := tidemill.Check{
 		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
-		Detail: fmt.Sprintf("mean loss %.4g on the newest %s rows, the version before it %.4g", e.Loss, number(int64(len(e.Worse))), e.Before),
+		Detail: fmt.Sprintf("mean loss %.4g on the newest %s rows; the previous version has %.4g", e.Loss, number(int64(len(e.Worse))), e.Before),
 	}
 	for name, x := range map[string]float64{"loss": e.Loss, "predecessor_loss": e.Before} {
 		if finite(x) { // evidence is JSON, which has no others

@@ -119,7 +119,7 @@ func (b *Book) withdraw() {
 	f.Prior.Swings = leastSwings
 	check := f.compare(b.cfg.Gate, CheckPrior, f.Prior)
 	check.Status = Failed
-	check.Detail = fmt.Sprintf("over the last %s rows its loss is %.4g, a constant's %.4g: behind by %.1f standard errors, %d are enough", number(w.rows), f.Loss, f.Prior.Loss, -r.lead, -withdrawn)
+	check.Detail = fmt.Sprintf("over the last %s rows its loss is %.4g and a constant's is %.4g: worse by %.1f standard errors, and the limit is %d", number(w.rows), f.Loss, f.Prior.Loss, -r.lead, -withdrawn)
 	version := b.champion.Version
 	o := Outcome{
 		Decision: tidemill.Decision{
@@ -128,7 +128,7 @@ func (b *Book) withdraw() {
 		},
 		Champion: &tidemill.Champion{
 			Model: b.cfg.Model, Version: version, Kind: KindWithdraw, By: byGate,
-			Why: fmt.Sprintf("over the last %s rows the loss of version %d is %.4g, a constant's %.4g: the constant serves until a version does better", number(w.rows), version, f.Loss, f.Prior.Loss),
+			Why: fmt.Sprintf("over the last %s rows the loss of version %d is %.4g and a constant's is %.4g: the constant serves until a version does better", number(w.rows), version, f.Loss, f.Prior.Loss),
 		},
 	}
 	for p, next := range b.position(&r.walk) {
@@ -146,7 +146,7 @@ func (b *Book) Watch() string {
 	if !b.watches() || w.rows < provisionalRows || w.events < leastEvents || b.reign.lead >= lagging {
 		return ""
 	}
-	return fmt.Sprintf("version %d, which serves, is in doubt: over the last %s rows its loss is %.4g, a constant's %.4g",
+	return fmt.Sprintf("version %d serves, but may be worse than a constant: over the last %s rows its loss is %.4g and the constant's is %.4g",
 		b.champion.Version, number(w.rows), w.own/w.weight, w.prior/w.weight)
 }
 

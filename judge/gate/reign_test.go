@@ -27,7 +27,7 @@ func TestWatch(t *testing.T) {
 					t.Fatalf("what somebody chose is replaced by %+v", o)
 				}
 			}
-			if !strings.Contains(b.Watch(), "version 1, which serves, is in doubt") {
+			if !strings.Contains(b.Watch(), "version 1 serves, but may be worse than a constant") {
 				t.Errorf("the watch says %q", b.Watch())
 			}
 			continue

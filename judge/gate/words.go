@@ -47,13 +47,13 @@ func (f *Facts) rows(spec tidemill.GateSpec) tidemill.Check {
 	}}
 	switch {
 	case f.Wild:
-		c.Status, c.Detail = Failed, fmt.Sprintf("on one of %s fresh rows its loss is not finite: it predicts what cannot be, or a number beyond all bounds", number(f.Rows+1))
+		c.Status, c.Detail = Failed, fmt.Sprintf("its loss is not finite on one of %s fresh rows: the prediction was invalid or infinite", number(f.Rows+1))
 	case f.Rows < floor(spec):
 		c.Status, c.Detail = Missing, fmt.Sprintf("%s of at least %s fresh rows", number(f.Rows), number(floor(spec)))
 	case !f.enough(spec):
-		c.Status, c.Detail = Missing, fmt.Sprintf("%s fresh rows, but %d of at least %d with the less usual label", number(f.Rows), f.Events, leastEvents)
+		c.Status, c.Detail = Missing, fmt.Sprintf("%s fresh rows, but only %d have a minority label, and the test needs %d", number(f.Rows), f.Events, leastEvents)
 	default:
-		c.Detail = fmt.Sprintf("%s, of at least %s", f.sample(), number(floor(spec)))
+		c.Detail = fmt.Sprintf("%s; at least %s are needed", f.sample(), number(floor(spec)))
 	}
 	return c
 }
@@ -92,10 +92,10 @@ func (f *Facts) compare(spec tidemill.GateSpec, name string, r Rival) tidemill.C
 	case c.Status == Failed:
 		c.Detail += fmt.Sprintf("behind by %.1f standard errors, %.1f needed", -r.lead(), z)
 		if name == CheckPrior && f.Loss > 2*r.Loss {
-			c.Detail += "; such a loss often comes of numbers far from 0 (standardize features, scale a label) or too few steps (lower train.batch)"
+			c.Detail += "; a loss this high is often caused by numbers far from 0 (standardize features, scale a label) or too few steps (lower train.batch)"
 		}
 	case spec.Prove == tidemill.ProveHarm && c.Status == Passed:
-		c.Detail += "not proven worse, which is all that prove: harm asks"
+		c.Detail += "not proven worse, which is all that prove: harm requires"
 	case spec.Prove == tidemill.ProveHarm:
 		c.Detail += "its mean loss is not below the constant's"
 	case c.Status == Passed && margin > 0:
@@ -128,15 +128,15 @@ func (f *Facts) difference(name string, r *Rival) string {
 func (f *Facts) pace(r *Rival, z float64) string {
 	switch {
 	case r.Swings < leastSwings && math.Abs(r.Lead) >= 1:
-		return fmt.Sprintf("the lead rests on %d bursts, at least %d are needed", max(1, r.Swings), leastSwings)
+		return fmt.Sprintf("the lead rests on %d bursts of rows, at least %d are needed", max(1, r.Swings), leastSwings)
 	case r.lead() < 0.3:
-		return fmt.Sprintf("lead %.1f of %.1f: nothing to tell them apart yet", r.lead(), z)
+		return fmt.Sprintf("lead %.1f of %.1f standard errors needed: no clear difference yet", r.lead(), z)
 	}
 	more := float64(f.Rows) * (z*z/(r.lead()*r.lead()) - 1)
 	if more <= 0 {
-		return fmt.Sprintf("lead %.1f of %.1f", r.lead(), z)
+		return fmt.Sprintf("lead %.1f of %.1f standard errors needed", r.lead(), z)
 	}
-	return fmt.Sprintf("lead %.1f of %.1f; at this pace about %s more rows", r.lead(), z, number(roughly(more)))
+	return fmt.Sprintf("lead %.1f of %.1f standard errors needed; at this pace about %s more rows", r.lead(), z, number(roughly(more)))
 }
 
 // reason puts a verdict into one sentence.
@@ -155,9 +155,9 @@ func (f *Facts) reason(spec tidemill.GateSpec, v Verdict, checks []tidemill.Chec
 	case v.Provisional:
 		first := "first version, provisional: "
 		if f.Champion.There {
-			first = fmt.Sprintf("provisional, in the place of version %d, which trails a constant prediction: ", f.Champion.Version)
+			first = fmt.Sprintf("provisional, replacing version %d, which does worse than a constant prediction: ", f.Champion.Version)
 		}
-		return first + f.difference(CheckPrior, &f.Prior) + "; one model in five that is no better gets this far, and proof needs more rows"
+		return first + f.difference(CheckPrior, &f.Prior) + "; one in five models that are no better also passes this test, so proof needs more rows"
 	case v.Decision == tidemill.Published && spec.Prove == tidemill.ProveHarm && !f.Champion.There:
 		return "first version, not proven worse: " + f.difference(CheckPrior, &f.Prior)
 	case v.Decision == tidemill.Published && spec.Prove == tidemill.ProveHarm:
@@ -186,7 +186,7 @@ func (f *Facts) reason(spec tidemill.GateSpec, v Verdict, checks []tidemill.Chec
 func (f *Facts) sample() string {
 	s := number(f.Rows) + " fresh rows"
 	if f.Events < f.Rows/4 {
-		s += fmt.Sprintf(", %s of them with the less usual label", number(f.Events))
+		s += fmt.Sprintf(", %s of them with a minority label", number(f.Events))
 	}
 	return s
 }

@@ -50,7 +50,7 @@ func (p *Page) matters(w http.ResponseWriter, r *http.Request, model string) {
 	}
 	var figures []chart.Figure
 	if f := chart.Importance(found.Importance, m.Label); f != nil {
-		f.Says += fmt.Sprintf(" They came after version %d, which was asked.", found.Version)
+		f.Says += fmt.Sprintf(" Measured with version %d, on rows that it was not trained on.", found.Version)
 		figures = append(figures, *f)
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

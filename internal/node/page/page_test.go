@@ -152,12 +152,12 @@ func TestTroubles(t *testing.T) {
 		"young":     {jobs.Status{State: tidemill.JobRunning}, Model{}, "", false},
 		"paused":    {jobs.Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, Model{}, "too many bad rows", false},
 		"failed":    {jobs.Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, Model{}, "no rows", false},
-		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, Model{}, "a constant answers", false},
-		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, Model{}, "Version 3, which serves, does worse", false},
-		"too late":  {jobs.Status{State: tidemill.JobFinished}, Model{}, "no more will come", false},
+		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, Model{}, "the constant is served", false},
+		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, Model{}, "The serving version 3 does worse", false},
+		"too late":  {jobs.Status{State: tidemill.JobFinished}, Model{}, "no more will be created", false},
 		"judged":    {jobs.Status{State: tidemill.JobFinished, Judging: true}, Model{}, "", false},
 		"notice":    {jobs.Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, Model{}, "column x", true},
-		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{CatchesUp: -1, Behind: 7}, "7 wait", true},
+		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{CatchesUp: -1, Behind: 7}, "7 are waiting", true},
 	} {
 		got := troubles(&c.job, &c.model)
 		switch {
@@ -218,7 +218,7 @@ func TestCharts(t *testing.T) {
 	p := New(Config{Command: c, Sees: func(*http.Request) Rights { return rights }})
 	for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 		code, body := get(t, p, "/page/charts/clicks"+query, nil)
-		if code != http.StatusOK || !strings.Contains(body, "Version 4 has a loss of 0.2 on the newest 500 rows") || !strings.Contains(body, "43 rows wait") {
+		if code != http.StatusOK || !strings.Contains(body, "Version 4 has a loss of 0.2 on the newest 500 rows") || !strings.Contains(body, "43 rows are waiting") {
 			t.Errorf("%q: %d %.500s", query, code, body)
 		}
 	}
@@ -226,7 +226,7 @@ func TestCharts(t *testing.T) {
 		t.Errorf("the judge was asked %d times", n)
 	}
 	for range 3 {
-		if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "after version 3") {
+		if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "Measured with version 3") {
 			t.Errorf("what matters: %d %.300s", code, body)
 		}
 	}

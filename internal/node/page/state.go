@@ -83,7 +83,7 @@ type Member struct {
 	Leaving bool     `json:"leaving,omitempty"`
 }
 
-const notForClients = "jobs, versions and members are shown to those with a certificate for admin"
+const notForClients = "jobs, versions and members are shown only to clients with an admin certificate"
 
 // What the page remembers, and for how long.
 const (

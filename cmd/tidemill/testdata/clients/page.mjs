@@ -32,7 +32,7 @@ async function tabTo(what) {
   }
   throw new Error(`the keyboard does not reach "${what}"`);
 }
-await tabTo("Versions and why");
+await tabTo("Versions and decisions");
 await page.keyboard.press("Enter");
 await page.waitForSelector(".versions li.serving");
 await tabTo("Try a prediction");

@@ -65,7 +65,7 @@ function losses(el, l, numeric) {
   if (numeric) {
     bar.value = Math.min(1, Math.sqrt(share));
     text(number, `off by ${short(Math.sqrt(2 * l.loss))}`);
-    text(small, `root mean square on the newest ${whole(l.rows)} rows; always the mean is off by ${short(Math.sqrt(2 * l.constant))}`);
+    text(small, `root mean square on the newest ${whole(l.rows)} rows; always predicting the mean is off by ${short(Math.sqrt(2 * l.constant))}`);
     return;
   }
   bar.value = Math.min(1, share);
@@ -83,15 +83,15 @@ function showModel(el, m) {
   losses(one(".live"), m.live, numeric);
   losses(one(".learns"), m.learns, numeric);
   one(".knows").parentElement.hidden = !m.made;
-  if (m.knows) value(one(".knows"), moment(m.knows), `its version was made ${since(m.made)}`);
-  else if (m.made) value(one(".knows"), since(m.made), "when its version was made; the rows have no time of their own");
+  if (m.knows) value(one(".knows"), moment(m.knows), `the version was created ${since(m.made)}`);
+  else if (m.made) value(one(".knows"), since(m.made), "when the version was created; the rows have no event time");
   one(".examples").parentElement.hidden = !m.state;
   if (m.state) {
-    let left = "none waits";
+    let left = "no backlog";
     if (m.behind > 0) {
-      left = `${whole(m.behind)} wait`;
-      if (m.catches_up > 0) left += `; at this pace for ${whole(Math.max(1, m.catches_up))} s`;
-      if (m.catches_up < 0) left += ", and they become more";
+      left = `${whole(m.behind)} waiting`;
+      if (m.catches_up > 0) left += `; caught up in about ${whole(Math.max(1, m.catches_up))} s`;
+      if (m.catches_up < 0) left += ", and the backlog is growing";
     }
     value(one(".examples"), whole(m.examples ?? 0), m.state.startsWith("running") || m.behind ? left : "");
   }
@@ -99,8 +99,8 @@ function showModel(el, m) {
   for (const part of el.querySelectorAll(".here")) part.hidden = !t;
   if (t) {
     const also = [["refused", "refused"], ["wrong", "malformed"], ["failed", "failed"]].filter(([k]) => t[k] > 0).map(([k, word]) => `${short(t[k])} ${word}`);
-    value(one(".requests"), t.seconds ? `${short(t.answered)} a second` : "…", [`${whole(t.altogether)} answered since this node began`, ...also].join(", "));
-    value(one(".latency"), t.median_ms ? `${short(t.median_ms)} ms` : "–", t.median_ms ? `99 of 100 take less than ${short(t.p99_ms)} ms` : "no request in the last minute");
+    value(one(".requests"), t.seconds ? `${short(t.answered)} per second` : "…", [`${whole(t.altogether)} answered since this node started`, ...also].join(", "));
+    value(one(".latency"), t.median_ms ? `${short(t.median_ms)} ms` : "–", t.median_ms ? `99 % take less than ${short(t.p99_ms)} ms` : "no request in the last minute");
   }
   each(one(".waits"), m.waits ?? [], (s) => s, () => make("li"), (li, s) => text(li, s));
   if (m.key) showCharts(one(".drawn"), m);
@@ -120,11 +120,11 @@ async function showVersions(el, model) {
   el.dataset.asks = "1";
   try {
     const all = await get("page/versions/" + encodeURIComponent(model));
-    text(el.querySelector(".told"), all.length ? "" : "None yet: the first comes with the first snapshot.");
+    text(el.querySelector(".told"), all.length ? "" : "None yet: the first version is created from the first snapshot.");
     each(el.querySelector("ol"), all, (v) => v.version, () => make("li", {}, make("h4"), make("p"), make("details", {}, make("summary"), make("ul", { class: "checks" }))), (li, v) => {
       const [head, why, evidence] = li.children;
       li.classList.toggle("serving", Boolean(v.serves));
-      head.replaceChildren(`Version ${v.version}: ${v.decision}${v.serves ? ", it serves" : ""} `, make("span", {}, `${whole(v.examples)} rows, made ${moment(v.made)}`));
+      head.replaceChildren(`Version ${v.version}: ${v.decision}${v.serves ? ", serving" : ""} `, make("span", {}, `${whole(v.examples)} rows, made ${moment(v.made)}`));
       text(why, v.reason);
       evidence.hidden = !v.evidence.length;
       text(evidence.firstChild, `Evidence on version ${v.version}`);
@@ -239,7 +239,7 @@ function show(state) {
   });
   $("fine").hidden = state.wrong.length > 0;
   $("limits").hidden = !state.limits;
-  text($("limits"), state.limits ? `Here are the models that this node serves: ${state.limits}.` : "");
+  text($("limits"), state.limits ? `Only the models that this node serves are shown: ${state.limits}.` : "");
   $("none").hidden = state.models.length > 0;
   each($("list"), state.models, (m) => m.name, (m) => {
     const el = $("model").content.firstElementChild.cloneNode(true);
@@ -254,12 +254,12 @@ function show(state) {
   $("cluster").hidden = state.members.length === 0;
   each($("members"), state.members, (m) => m.id, () => {
     const row = make("tr", {}, make("th", { scope: "row" }));
-    for (const of of ["Roles", "Does", "Rows behind"]) row.append(make("td", { "data-of": of }));
+    for (const of of ["Roles", "Work", "Rows behind"]) row.append(make("td", { "data-of": of }));
     return row;
   }, (row, m) => {
     text(row.children[0], m.id + (m.here ? " (this one)" : "") + (m.leaving ? ", is leaving" : ""));
     text(row.children[1], m.roles.join(", "));
-    text(row.children[2], m.does.join("; ") || "nothing at present");
+    text(row.children[2], m.does.join("; ") || "idle");
     text(row.children[3], m.roles.includes("worker") ? whole(m.behind) : "–");
   });
 }
@@ -273,7 +273,7 @@ async function follow() {
     text($("heard"), "");
     $("heard").classList.remove("lost");
   } catch (err) {
-    text($("heard"), heard ? `No answer from this node since ${moment(heard)}; what is below is of then.` : `This page cannot be filled: ${err.message}`);
+    text($("heard"), heard ? `No answer from this node since ${moment(heard)}; the data below is from that time.` : `The node's state cannot be loaded: ${err.message}`);
     $("heard").classList.add("lost");
   }
   setTimeout(follow, document.hidden ? 5 * every : every);
