@@ -12,6 +12,6 @@
 // [Staleness] compares synchronous, bounded and asynchronous training on real data, in one process.
 // [Train] measures one pass over a stream of clicks in one process: speed, quality, memory.
 //
-// Its one law: a result is what was counted, never what was expected; what cannot be counted
+// Invariant: a result is what was counted, never what was expected; what cannot be counted
 // makes the run fail, and everything that is needed to find out why is left in a directory.
 package bench

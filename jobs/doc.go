@@ -1,16 +1,18 @@
-// Package jobs answers people about jobs, and does with them what they say: submit, follow, pause, finish, delete.
+// Package jobs implements users' commands and queries on jobs: submit, watch, pause, finish,
+// delete.
 //
-// A Service stands beside the trainer of its process and asks it, while it leads, by the few methods of Leader; what it answers otherwise
-// stands in the records and in the store. Whoever adds a command writes it here and in package api, which offers it over gRPC; the protocol of
-// training (package trainer/core) is none of its business.
+// A Service runs next to the trainer of its process. While that trainer leads, the Service calls it
+// through the Leader interface; all other answers come from the records and the store. A new
+// command is added here and in package api, which exposes it over gRPC. This package does not take
+// part in the training protocol (package trainer/core).
 //
-// The files, by what somebody wants of a job:
+// The files:
 //
-//	file.go         its file, as it is handed in; submit.go has the steps from there to the job's record
-//	features.go     … what it says of columns and label where the file leaves that open (label.go, counts.go, score.go, graph.go)
-//	from.go         … what it starts from; memory.go has the windows that go with that, proof.go the cuts that its versions are judged by
+//	file.go         the job file as submitted; submit.go turns it into the job's record
+//	features.go     infers the columns and label that the file leaves open (label.go, counts.go, score.go, graph.go)
+//	from.go         warm start; memory.go carries over windowed aggregates, proof.go sets the cuts at which versions are judged
 //	control.go      pause, resume, finish, cancel; savepoint.go, delete.go, replay.go
-//	status.go       how one stands; events.go has what happened to it, watch.go tells of changes
+//	status.go       a job's status; events.go has its history, watch.go streams changes
 //	pipe.go         the same for jobs without a model
-//	verbs.go        all of that by name, for programs written before package api
+//	verbs.go        the same commands by name, for clients that predate package api
 package jobs

@@ -1,19 +1,22 @@
-// Package pipe runs jobs without a model: they read a topic and add to another one what a SELECT makes of its rows.
+// Package pipe runs jobs without a model: each reads a topic, applies a SELECT, and appends the
+// result to another topic.
 //
-// Its one law: each row is in the target once, and rows that came in one partition and go to one stay in their order, whatever dies
-// and however many processes run a pipe at once. Nobody has to own anything for that. An append says by its key up to where the source
-// is read, and which key it follows, so the target itself knows where to go on; the protocol is package core's.
+// Invariant: each row reaches the target exactly once, and rows with the same source and target
+// partition keep their order. This holds through any crash and however many processes run a pipe at
+// once; it does not depend on a lease. The key of each append records how far the source was read
+// and which key it follows, so the target topic itself is the checkpoint. Package core has the
+// protocol.
 //
-// A lease for each pipe keeps two processes from doing the same work. The process that holds it runs one lane for each partition of the source:
+// A lease per pipe only avoids duplicate work. Its holder runs one lane per source partition:
 //
-//	pipes.go   which pipes run here, and what people tell them
-//	submit.go  a statement is checked against its topics, and becomes a Record
-//	record.go  what the cluster knows of a pipe
-//	run.go     one pipe at its owner
-//	lane.go    one partition: read, make, append
-//	query.go   what is made of rows
-//	past.go    columns that remember, at the lane's own place in the log
-//	score.go   predictions, by the version that serves
-//	labels.go  labels that come later, in another topic
-//	stay.go    how much disk the waiting for them takes
+//	pipes.go   the pipes that run in this process, and commands to them
+//	submit.go  checks a statement against its topics and creates a Record
+//	record.go  the cluster's record of a pipe
+//	run.go     runs one pipe
+//	lane.go    one partition: read, transform, append
+//	query.go   the transformation of rows
+//	past.go    windowed aggregates as of the lane's position in the log
+//	score.go   predictions by the serving version
+//	labels.go  delayed labels from another topic
+//	stay.go    the disk space used while waiting for labels
 package pipe

@@ -1,23 +1,23 @@
-// Package ps keeps the parameters of jobs while they are trained: parameter servers.
+// Package ps implements the parameter servers, which hold the parameters of jobs during training.
 //
-// A Server owns the shards that assignments give to its member: their part of every sparse
-// table, their blocks of dense tensors, and in one of them, the home shard, what a job learns
-// beside parameters. Workers pull what a batch needs and push its gradient, tagged with the
-// range of offsets that it came from; the server applies it by the job's optimizer (ps/optim).
-// The trainer asks for a snapshot at a cut: the state is marked copy-on-write when the cut is
-// reached, training goes on, and what was marked is written behind it.
+// A Server owns the shards that are assigned to its member. A shard holds a part of every sparse
+// table and some blocks of the dense tensors. One shard per job, the home shard, also holds the
+// learned transforms and progressive metrics. Workers pull the parameters for a batch and push its
+// gradient, tagged with the batch's range of offsets. The server applies the gradient with the
+// job's optimizer (ps/optim). When the trainer requests a snapshot at a cut, the server marks its
+// state copy-on-write on reaching the cut and writes it in the background while training continues.
 //
-// The law: each example's gradient is applied exactly once. A Core (package core) decides that, a step function
-// without I/O, clock or goroutine that the simulator runs too: who may push (generations and
-// epochs), what was applied (the ledger of ranges), and what waits (pulls of the next round,
-// entries of a round that is not complete, a snapshot whose cut is not reached). At staleness
-// 0 a round is applied in the order of partitions once all its entries are there, so the bits
-// do not depend on who came first. A pull inserts nothing: an unknown id has its initial
-// values, and only applying a push makes a row of it.
+// Invariant: each example's gradient is applied exactly once. A Core (package core) enforces this.
+// It is a step function without I/O, clock or goroutine, which the simulator runs too. It tracks
+// which workers may push (generations and epochs), which ranges were applied (the ledger), and
+// which requests wait (pulls of the next round, pushes of an incomplete round, a snapshot whose cut
+// is not reached). At staleness 0 a round is applied in partition order once all its pushes have
+// arrived, so the result does not depend on arrival order. A pull inserts nothing: an unknown id
+// reads as its initial values, and only a push creates its row.
 //
-// job.go carries out what Core decides, under one lock a job; table.go (rows in cells.go,
-// found by index.go, many at a time by lookup.go) and block.go hold the
-// numbers; server.go follows assignments and restores snapshots. Server is the in-process form
-// of wire.PS. Register offers one over gRPC (grpc.go), NewClient reaches it (client.go); the
-// messages are described in docs/format/rpc.md.
+// job.go carries out the Core's effects, under one lock per job. table.go and block.go hold the
+// parameters; cells.go stores a table's rows, index.go finds them, and lookup.go finds many at
+// once. server.go follows assignments and restores snapshots. Server implements wire.PS in process.
+// Register exposes one over gRPC (grpc.go) and NewClient connects to it (client.go);
+// docs/format/rpc.md describes the messages.
 package ps

@@ -1,5 +1,5 @@
-// Package access says who may ask a node for what: rules by token and by certificate, kept in a file of the operator's. What no rule
-// allows is refused.
+// Package access authorizes requests to a node by token or certificate, using rules in a file that
+// the operator maintains. Requests that no rule allows are refused.
 package access
 
 import (

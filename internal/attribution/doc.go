@@ -1,4 +1,7 @@
-// Package attribution says which columns predictions rest on. Importance is of a model: by how much its loss grows when a column's values
-// change places among labelled rows. Contributions are of one row: Shapley values, which add up to its score. Both ask whoever predicts about rows of
-// their own making, and know nothing else of the model, so a column counts with all that features and crosses make of it.
+// Package attribution measures how much predictions depend on each column.
+//
+// Importance applies to a model: it is the increase in loss when a column's values are permuted
+// among labelled rows. Contributions apply to one row: they are Shapley values, which add up to its
+// score. Both treat the model as a black box and request predictions on synthetic rows, so a
+// column's value includes all features and crosses derived from it.
 package attribution

@@ -1,8 +1,10 @@
-// Package backup copies a running cluster, its stream, records and store, to another place, and makes a data directory of such a copy.
+// Package backup copies the stream, records and store of a running cluster to a bucket, and
+// restores such a copy into a data directory.
 //
-// A backup is one or more cuts in a bucket. Each cut is whole; what one before has already is not copied again. The format is in
-// docs/format/backup.md.
+// A backup consists of one or more cuts. Each cut can be restored by itself, and shares unchanged
+// data with earlier cuts. The format is in docs/format/backup.md.
 //
-// Its one law: what is copied later reaches at least as far as what was copied before. Records go first, then versions, then the snapshots that
-// they were made of, then rows. So every row that a snapshot has yet to train is there, and a restored job trains it.
+// Invariant: data that is copied later is at least as recent as data copied earlier. The order is
+// records, versions, the versions' snapshots, then rows. So the backup has every row that a
+// snapshot has yet to train on, and a restored job trains on it.
 package backup

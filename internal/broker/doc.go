@@ -5,7 +5,7 @@
 // process, URL tells other processes where it listens; Close stops it in the order that
 // loses nothing: connections drained, then the server, then its store.
 //
-// Its one law: what was acknowledged is on disk. Every write is synced before it is
+// Invariant: what was acknowledged is on disk. Every write is synced before it is
 // acknowledged, and a store that does not open is moved aside, whole and named in the log
 // and in Broker.Quarantined, never repaired in place and never deleted.
 //

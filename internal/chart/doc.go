@@ -1,6 +1,8 @@
-// Package chart draws how a model does: lines, bars and points as SVG, each with a table of its values, without script or anything from
-// elsewhere. The page of a node shows them, and a report is made of them.
+// Package chart draws a model's metrics as SVG lines, bars and points, each chart with a table of
+// its values. The output needs no scripts or external resources. The node's page and reports use
+// it.
 //
-// Begin with figures.go, which makes a Figure of each thing that a history.Model tells; plot.go and bars.go draw them, html.go writes them
-// with their tables. Colours are classes of chart.css, so that the same picture is light or dark.
+// figures.go turns a history.Model into Figures, plot.go and bars.go draw them, and html.go writes
+// them with their tables. Colours are classes of chart.css, so one chart works in light and dark
+// themes.
 package chart

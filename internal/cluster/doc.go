@@ -1,16 +1,15 @@
-// Package cluster says which processes there are: who is alive, which roles they have and
-// where they listen. It is gossip (memberlist, which only this package imports), so it is
-// quick and approximate: two nodes may disagree for seconds, and either side of a cut network
-// believes that the other is gone. Therefore it never decides who owns anything; that is
-// internal/lease's. It finds peers, and says sooner than a lease's expiry that one seems gone.
+// Package cluster tracks membership: the live processes, their roles and their addresses. It uses
+// gossip (memberlist, which only this package imports), so it is quick but approximate: two nodes
+// may disagree for seconds, and each side of a network partition considers the other gone.
+// Therefore it never decides ownership; internal/lease does. It finds peers, and detects a likely
+// failure sooner than a lease expires.
 //
-// [New] takes the address, [Cluster.Run] joins and stays until its context ends, then leaves,
-// so that the others know at once. [Cluster.Members] is the present view and
-// [Cluster.Watch] says when to look again.
+// [New] takes the address. [Cluster.Run] joins the cluster and announces its departure when its
+// context ends. [Cluster.Members] is the current view, and [Cluster.Watch] signals changes.
 //
-// A cut that lasts heals by itself: every node keeps calling the seeds and the members it
-// lost, on top of what the library does, which forgets them after half a minute.
+// A long partition heals automatically: every node keeps dialling the seeds and the members it
+// lost, although memberlist forgets them after half a minute.
 //
-// What a member says of itself is a JSON object of at most 512 bytes with one-letter keys (see
-// member.go); unknown keys are ignored, so that versions can differ during an upgrade.
+// A member's metadata is a JSON object of at most 512 bytes with one-letter keys (see member.go).
+// Unknown keys are ignored, so that versions can differ during an upgrade.
 package cluster

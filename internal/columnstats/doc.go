@@ -1,3 +1,4 @@
-// Package columnstats counts what the rows of a topic have in the columns that a job reads, and says what is odd about the newest of them:
-// a column that stopped coming or comes under another name, event times that cannot be. It is pure; the trainer reads the rows.
+// Package columnstats keeps statistics on the columns that a job reads and reports anomalies in the
+// newest rows: a column that has disappeared or was renamed, or implausible event times. It is
+// pure; the trainer reads the rows.
 package columnstats

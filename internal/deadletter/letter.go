@@ -1,8 +1,8 @@
-// Package deadletter says what a dead-letter topic looks like: where the rows that a job put
-// aside are, with where they came from and why (letter.go), and puts them there (topic.go).
+// Package deadletter defines the format of a dead-letter topic (letter.go) and writes to it
+// (topic.go). The topic holds a job's bad rows, each with its origin and the reason.
 //
-// A row keeps its own columns, all nullable here, and has columns more whose names begin with
-// "dead_". A record that could not be decoded has those alone, and its bytes in dead_raw.
+// A row keeps its own columns, all nullable here, and gains columns whose names begin with "dead_".
+// A record that could not be decoded has only those, with its bytes in dead_raw.
 package deadletter
 
 import (

@@ -1,7 +1,9 @@
-// Package diskspace keeps a stream's disk from filling: Decide says, from what is stored and what is free,
-// how much topics may take, how many bytes of old rows have to go, and whether new rows still fit; Choose
-// says which rows those are, and Topics whose rows stay and why; Quota is the part of a disk that a node may
-// use; Reserve holds back the little that a clean-up itself needs.
+// Package diskspace keeps a stream's disk from filling up.
 //
-// Its one law: rows that a job still has to train never go, so it is new rows that are refused.
+// Given the stored and free bytes, Decide computes the space that topics may use, the bytes of old
+// rows to delete, and whether new rows still fit. Choose selects the rows to delete, and Topics
+// reports which rows are retained and why. Quota is a node's share of a disk. Reserve sets aside
+// the space that a clean-up itself needs.
+//
+// Invariant: rows that a job has yet to train on are never deleted; new rows are refused instead.
 package diskspace

@@ -1,3 +1,3 @@
-// Package evaluate measures predictions against labels: what data scientists ask of a model on rows that it has not learned. Its figures are
-// those of scikit-learn's functions on the same predictions.
+// Package evaluate computes quality metrics from predictions and labels. The results equal those of
+// scikit-learn's functions on the same predictions.
 package evaluate

@@ -7,6 +7,6 @@
 // [Network.Deafen] do so in one direction. [Network.Worsen] makes
 // a host's link slow and lossy, [Network.Reset] breaks its connections. [Network.Heal] ends all of it.
 //
-// Its one law: bytes of a connection arrive in order or not at all; packets may be lost, and are
+// Invariant: bytes of a connection arrive in order or not at all; packets may be lost, and are
 // never changed.
 package faultnet

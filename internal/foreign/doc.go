@@ -1,12 +1,15 @@
-// Package foreign computes models that others trained, from the files that their libraries write: ONNX, LightGBM's text, XGBoost's JSON and
-// UBJSON.
+// Package foreign runs models that other libraries trained, from their files: ONNX, LightGBM text,
+// and XGBoost JSON and UBJSON.
 //
-// Read checks a file and returns a Model, which says what it reads of a row and what it predicts; Predict and Score compute it. There is
-// no library and no I/O. A file is data: its ops come from a closed list, it opens no other file, and limits bound what it can take.
-// Files of other kinds, such as pickles, are known by their first bytes, and the error has the line of Python that exports them.
+// Read validates a file and returns a Model, which describes its inputs and its output; Predict and
+// Score run it. The package uses no native library and does no I/O. A file is treated as data: its
+// ops come from a closed list, it opens no other file, and limits bound its resource use. Other
+// kinds of file, such as pickles, are recognized by their first bytes, and the error gives the line
+// of Python that exports them in a supported format.
 //
-// Its one law is that what a model says of a row does not depend on the rows beside it, bit by bit. Products of networks are those of
-// internal/kernel at the machine's best level, so that a processor with AVX2 and one without may differ in the last digit.
+// Invariant: a row's prediction does not depend on the other rows of its batch, bit for bit.
+// Networks use the matrix products of internal/kernel at the machine's best level, so processors
+// with and without AVX2 may differ in the last digit.
 //
 // Trees are in forest, ONNX's graphs in onnx.
 package foreign

@@ -1,5 +1,6 @@
-// Package history says how a model has done so far: by version what served and how good it was, and how the learner did on each part of the
-// rows before it learned them. Charts are drawn from it.
+// Package history assembles a model's history for charts: the served loss of each version, and the
+// progressive validation loss over the rows.
 //
-// Everything comes from records that the gate and the parameter servers keep anyway, so that nothing has to watch a model for it.
+// All of it comes from records that the gate and the parameter servers keep anyway, so no process
+// has to monitor a model for it.
 package history

@@ -1,4 +1,3 @@
-// Package hugepage asks the system to keep memory that is read here and there, large tables, on large pages:
-// where every access is to another page, the processor otherwise looks up addresses for as long as it
-// waits for the values.
+// Package hugepage asks the operating system to back large, randomly accessed tables with huge
+// pages. With small pages, address translation takes about as long as the memory access itself.
 package hugepage

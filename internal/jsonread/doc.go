@@ -1,3 +1,3 @@
-// Package jsonread reads JSON that strangers send: values go straight to where they belong, without a tree of them in between, and
-// what is ambiguous or nested without end is refused with the place.
+// Package jsonread parses untrusted JSON directly into its destination, without building a tree.
+// Ambiguous or too deeply nested input is refused with its position.
 package jsonread

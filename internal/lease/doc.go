@@ -13,7 +13,7 @@
 // process that was paused finds itself invalid before it can act as an owner, and the epoch
 // that travels with its requests lets everyone else refuse it if it does.
 //
-// The law: revisions of one bucket only grow, also from one incarnation of the bucket to the
+// Invariant: revisions of one bucket only grow, also from one incarnation of the bucket to the
 // next. A bucket starts at the microseconds since 1970, which outpace any rate of writes, so
 // epochs stay ordered when a memory bucket is lost with its server. Incarnation tells the two
 // apart for those who keep what they read.

@@ -1,5 +1,5 @@
-// Package logthrottle keeps a log readable while something fails again and again: of warnings and errors that say the same,
-// one a minute passes, and says how many it stands for. Whatever else is logged passes as it is.
+// Package logthrottle rate-limits repeated warnings and errors. Of identical messages, one per
+// minute is logged, with the number of repeats. All other records pass unchanged.
 package logthrottle
 
 import (

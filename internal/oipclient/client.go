@@ -1,5 +1,5 @@
-// Package oipclient asks a serving endpoint for predictions over the Open Inference Protocol, as
-// any other client would: the demo, `tidemill predict` and tests use it.
+// Package oipclient is a client of the Open Inference Protocol. The demo, `tidemill predict` and
+// tests use it to request predictions.
 package oipclient
 
 import (

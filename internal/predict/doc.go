@@ -5,7 +5,7 @@
 // Each goroutine takes a Scorer and calls Predict, or Losses where labels are known; a Scorer
 // reuses its buffers, so that a batch of any size allocates nothing in the steady state.
 //
-// Its one law: a version answers exactly as the snapshot it was made from would have. An id
+// Invariant: a version answers exactly as the snapshot it was made from would have. An id
 // that the version has no row for gets the initial values that training would have given it,
 // or its shard's fallback row where that shard was full.
 package predict

@@ -2,5 +2,5 @@
 // [Process.Ready], read its metrics with [Scrape], and end it as a crash does ([Process.Kill]) or as an
 // operator does ([Process.Stop]).
 //
-// Its one law: no child outlives this process, however that ends (on Linux the kernel sees to it).
+// Invariant: no child outlives this process, however that ends (on Linux the kernel sees to it).
 package process

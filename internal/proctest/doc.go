@@ -4,6 +4,6 @@
 //
 // A Network (internal/faultnet) stands between processes, and can be cut and healed.
 //
-// Its one law: no process outlives its test, not even one that is stopped by its time limit
+// Invariant: no process outlives its test, not even one that is stopped by its time limit
 // (on Linux the kernel sees to that).
 package proctest

@@ -1,13 +1,11 @@
-// Package produce puts files, or what comes down a pipe, into a topic, and is what `tidemill
-// produce` runs.
+// Package produce appends files or standard input to a topic. It implements `tidemill produce`.
 //
-// Run reads rows with package source/file, makes the topic or grows its schema, deals the
-// rows out to partitions and appends them.
+// Run reads rows with package source/file, creates the topic or extends its schema, distributes the
+// rows over partitions and appends them.
 //
-// Its one law: run again, it goes on. Every append carries a key: the input's identity and
-// the number of the input row after its last one. A run begins by asking each partition for
-// the last key under that identity and leaves out the rows before it, so that however a run
-// ended, and however the next one cuts its batches, no row is there twice and none is missing. A
-// key also says which one it follows, so that this holds of runs at the same time, too: each adds
-// what the others have not.
+// Invariant: a repeated run resumes the earlier one. Every append carries a key: the input's
+// identity and the number of the next input row. A run first asks each partition for the last key
+// with that identity and skips the rows before it. So no row is duplicated or lost, however the
+// earlier run ended and whatever the batch sizes are. A key also names the key that it follows, so
+// the same holds for concurrent runs: each appends only the rows that the others have not.
 package produce

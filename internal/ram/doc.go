@@ -1,3 +1,3 @@
-// Package ram says how much memory this process can still get, so that what does not fit is refused with a reason, rather than the
-// process ended by the system.
+// Package ram reports how much memory this process can still allocate, so that callers can refuse
+// work with a reason before the system kills the process.
 package ram

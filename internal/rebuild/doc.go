@@ -1,14 +1,13 @@
-// Package rebuild makes a version again from the stream and compares it with the one that is
-// stored. It takes the nearest snapshot before the version that is still whole, reads the
-// schedules of the manifests after it, and goes through the same rounds once more in one
-// process: the parameter server and the worker are those that trained, and only the trainer's
-// place is taken by a replayer, which grants what was granted then.
+// Package rebuild retrains a version from the stream and compares it with the stored one. It takes
+// the nearest intact snapshot before the version, reads the schedules of the later manifests, and
+// repeats the same rounds in one process. It uses the real parameter server and worker; a replayer
+// takes the trainer's place and repeats the original grants.
 //
-// The law: equal means equal to the bit, in the digest of the state and in every file that
-// serving loads. Where that cannot be found out (rows that the stream dropped, another numeric
-// profile, a job that was not synchronous, snapshots that were collected) Result says so and
-// why; it never compares something easier instead.
+// Equal means bit-identical, in the digest of the state and in every file that serving loads. If
+// that cannot be determined (rows that the stream dropped, another numeric profile, a job that was
+// not synchronous, snapshots that were collected), Result gives the reason. There is no fallback to
+// a weaker comparison.
 //
-// The store is read, but for a savepoint that holds the snapshot while it is copied. What is
-// made goes into a bucket of its own.
+// The only write to the store is a savepoint that holds the snapshot while it is copied. The output
+// goes into a separate bucket.
 package rebuild

@@ -1,15 +1,16 @@
-// Package registry knows the models: which versions there are of each, what was decided on them, which one
-// serves, and which may go. Its records lie beside what package snapshot keeps, in the same object store, and are
-// written in the same way: created once, with a checksum in them.
+// Package registry records each model's versions, the decisions on them, the champion, and which
+// versions may be deleted. Its records are in the same object store as those of package snapshot,
+// and are written in the same way: created once, with an embedded checksum.
 //
 //	models/MODEL/version/000000007/manifest.json, held.json, retired.json
-//	models/MODEL/decision/000000007/000000001.json    a word on version 7, with its evidence; the last one counts
-//	models/MODEL/champion/000000003.json              what serves, and who says so; the last one counts
-//	models/MODEL/label/000000002.json                 names that people have given to versions; the last one counts
+//	models/MODEL/decision/000000007/000000001.json    a decision on version 7, with its evidence; the last one counts
+//	models/MODEL/champion/000000003.json              the serving version and who chose it; the last one counts
+//	models/MODEL/label/000000002.json                 version labels; the last one counts
 //
-// A version is there once its manifest is (snapshot.WriteVersion). Decisions are added to those before; a champion record,
-// which only one writer at a time can append, is what makes a version serve. Whoever takes a model over appends a
-// fence record first, so that its predecessor cannot publish any more.
+// A version exists once its manifest does (snapshot.WriteVersion). Decisions are append-only. A
+// version serves when a champion record names it, and only one writer at a time can append such
+// records. A process that takes over a model first appends a fence record, so that its predecessor
+// can no longer publish.
 //
 // Formats: docs/format/version.md.
 package registry

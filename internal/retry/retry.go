@@ -1,4 +1,4 @@
-// Package retry tries again what a store or a stream refused: for as long as that can help.
+// Package retry repeats a failed call to a store or stream for as long as a retry can succeed.
 package retry
 
 import (

@@ -8,7 +8,7 @@
 // directories on the way, and what has no kind arrives as "internal error" only: its text is
 // in the server's log.
 //
-// The law: nothing is allowed that was not said to be. A server without an Authorize function
+// Invariant: nothing is allowed that was not said to be. A server without an Authorize function
 // refuses every call, and [Security.CheckListen] refuses to listen beyond the machine without
 // certificates or an explicit Insecure.
 //

@@ -1,18 +1,18 @@
-// Package scorer computes predictions in a process of its own. Engines that run foreign code may
-// end their process; what serves, and what judges candidates, must not end with them. So both keep
-// features, tables and dense tensors themselves, and leave the forward pass of such an engine to a
-// child: the same binary, started by the hidden command of Command.
+// Package scorer computes predictions in a child process. An engine that runs foreign code may
+// crash its process, and serving and the judge must survive that. So both keep features, tables and
+// dense tensors themselves, and delegate the forward pass of such an engine to a child: the same
+// binary, started with the hidden command in Command.
 //
-// A Host makes engine.Models that forward to children. A child is given its model once, and dense
-// tensors once per set; then each request is one message and one answer on one of its lanes, a
-// pair of connected sockets that only the two processes have. A child that ends, answers nonsense
-// or does not answer in time is replaced, and the request is computed once more by the new one: a
-// second failure is the request's error (tidemill.ErrNotReady), and nobody else's.
+// A Host makes engine.Models that forward to children. A child receives its model once, and each
+// set of dense tensors once. After that, each request is one message and one response on a lane, a
+// socket pair private to the two processes. A child that exits, sends an invalid response or times
+// out is replaced, and the new child retries the request once. A second failure fails that request
+// alone, with tidemill.ErrNotReady.
 //
-// A child is in a process group of its own, its memory is limited, and it ends when its lanes
-// close, and so with its parent.
+// A child has its own process group and a memory limit. It exits when its lanes close, and
+// therefore with its parent.
 //
-// A graph is also tried in a child before a job may train it, so that a graph that crashes TensorFlow
-// is refused at submit. TryGraph starts that child; AnswerTrial is its side: it compiles the job and
-// computes some made-up batches.
+// A graph is also tried in a child before a job may train it, so that a graph that crashes
+// TensorFlow is refused at submit. TryGraph starts that child. AnswerTrial runs in it, compiles the
+// job and computes some synthetic batches.
 package scorer

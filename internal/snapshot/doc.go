@@ -17,7 +17,7 @@
 // did not change. ReadParts delivers the state back, Export turns it into
 // VersionFiles, WriteVersion and ReadVersion store and load those; package registry says what became of them.
 //
-// The one law: no value is used before the bytes that hold it are verified. A manifest carries
+// Invariant: no value is used before the bytes that hold it are verified. A manifest carries
 // the size and SHA-256 of every blob and a checksum of itself, so a flipped bit anywhere is an
 // error that wraps tidemill.ErrCorrupt and names the blob. And the same state gives the same
 // bytes: rows are sorted by id, names by order, nothing depends on a map or a clock.

@@ -1,10 +1,10 @@
-// Package tableload reads files as one table and puts it into a topic, for `tidemill learn`.
+// Package tableload reads files as one table and loads it into a topic, for `tidemill learn`.
 //
-// Open reads all files once: their columns, how many rows there are and what the label's values are, so that what is wrong is
-// said before anything is stored. A table that is sorted by its label and has no times is shuffled, by a seed: a model that
-// learns row by row would see one class after the other.
+// Open scans all files once for their columns, row count and label values, so that errors are
+// reported before anything is stored. A table that is sorted by its label and has no time column is
+// shuffled with a seed; otherwise online training would see one class after the other.
 //
-// Its one law: a topic holds a table's rows in their order, each once. Compare says whether a topic holds this table, or its
-// beginning; Put adds what is missing. So the same table is never stored twice, and of a file that has grown only the new
-// rows are.
+// Invariant: a topic holds a table's rows in order, each once. Compare reports whether a topic
+// holds this table or a prefix of it, and Put appends the rest. So a table is never stored twice,
+// and of a file that has grown only the new rows are added.
 package tableload

@@ -1,6 +1,6 @@
-// Package tensor writes Arrow columns as tensors of the Open Inference Protocol, and reads them back: clients send columns so, and
-// serving answers with some.
+// Package tensor converts between Arrow columns and tensors of the Open Inference Protocol, for
+// clients' requests and serving's responses.
 //
-// A tensor is its datatype, its elements in binary, and which of them are missing: over gRPC the protocol has no nulls, so a parameter
-// says their positions.
+// A tensor consists of a datatype, binary elements, and the positions of missing values. The
+// protocol has no nulls over gRPC, so a parameter lists those positions.
 package tensor

@@ -1,3 +1,4 @@
-// Package topics offers a node's stream over gRPC, for programs that have rows and speak no protocol of streams: they list and
-// describe topics, and produce. What makes each row of an input count once is package produce's.
+// Package topics exposes a node's stream over gRPC, so that clients can list and describe topics
+// and produce rows without a NATS or Kafka client. Package produce provides the exactly-once
+// guarantee.
 package topics

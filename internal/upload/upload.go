@@ -1,4 +1,5 @@
-// Package upload takes graph files, and models of other libraries, into the object store, where jobs that are submitted next name them.
+// Package upload stores graph files and models of other libraries in the object store, so that jobs
+// submitted afterwards can refer to them.
 package upload
 
 import (

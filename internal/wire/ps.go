@@ -1,6 +1,6 @@
-// Package wire holds what the roles say to each other: the requests and answers of parameter
-// servers and of the trainer, as plain types. It lets a role name what it calls without
-// importing another role; protobuf stays in the clients and servers at the edge.
+// Package wire defines the messages between roles as plain types: the requests and responses of
+// parameter servers and of the trainer. It lets one role call another without importing it;
+// protobuf stays in the clients and servers at the edge.
 package wire
 
 import (

@@ -1,7 +1,7 @@
-// Package zone turns moments into what clocks show where people live, and back. Times are Unix microseconds; what a clock shows is one in
-// which the same digits stand in UTC.
+// Package zone converts between instants and local wall-clock times. Instants are Unix
+// microseconds; a wall-clock time is represented by the instant that has the same digits in UTC.
 //
-// It has the data of all time zones, so that a process without them computes the same.
+// It embeds the time zone database, so results do not depend on the host's.
 package zone
 
 import (

@@ -1,6 +1,7 @@
-// Package jobs is the API by which people and programs tell a cluster what to do with jobs: submit, follow, pause, finish, delete.
+// Package api is the gRPC API for jobs: submit, watch, pause, finish, delete.
 //
-// Every node answers it (Register, in grpc.go), and one whose trainer does not lead asks the one that does. A Client (client.go)
-// makes the calls; of a node of the first release, which has none of them, it asks the same by Trainer.Command. What the answers
-// mean is in package trainer, whose types they are: messages have fields by the names that those have in JSON (plain.go).
+// Every node serves it (Register, in grpc.go); a node whose trainer is not the leader forwards
+// calls to the leader. A Client (client.go) makes the calls. Nodes of the first release lack this
+// API, so the Client falls back to Trainer.Command for them. Messages mirror the Go types of the
+// answers, and their fields are named as in those types' JSON (plain.go).
 package api

@@ -1,59 +1,64 @@
 // Package gate decides which versions of a model may serve. It is pure: no I/O, no clock, no
-// randomness, no goroutine; the same events give the same decisions. A Rule is one of two: a Line judges the versions of a
-// job together and has the newest serve (gate.prove: line), a Book has each version prove itself.
+// randomness, no goroutine; the same events give the same decisions. There are two kinds of Rule. A
+// Line judges the successive versions of a job together and serves the newest (gate.prove: line). A
+// Book tests each version separately.
 //
 // # The line
 //
-// Each row is scored by the version that was newest when it was asked, beside a constant prediction and a version kept from the
-// line. An Account adds up by how many nats the one who serves lost more than another:
+// Each row is scored by the version that was newest when the row arrived, by a constant prediction,
+// and by an earlier version kept as a fallback. An Account is a CUSUM of the serving predictor's
+// excess loss over one alternative, in nats:
 //
 //	sum = max(0, sum + loss_serves − loss_other);  owed = sum − its heaviest row
 //
-// Who is owed 8 nats, odds of 3,000 to 1, serves from then on. So the harm of each takeover is bounded whatever the losses are.
+// When owed reaches 8 nats (odds of 3,000 to 1), that alternative takes over. This bounds the harm
+// of each takeover, whatever the losses are.
 //
 // # Each version
 //
-// A candidate climbs a ladder (Decide): its files are whole, its values finite, it loads and
-// answers, it answers as the trainer did; then, on fresh rows that neither side was trained
-// on, it is proven better than a constant prediction, and not worse than the champion and the anchor by
-// more than the margin. Every decision carries the checks it rests on. While nothing proven serves, a version that
-// probably does better than the constant may, and is marked as provisional.
+// A candidate passes a sequence of checks (Decide): its files are intact, its values are finite, it
+// loads and answers, and its predictions match the trainer's. Then, on fresh rows that neither side
+// was trained on, it must prove better than a constant prediction, and not worse than the champion
+// and the anchor by more than the margin. Every decision carries its checks as evidence. While no
+// proven version serves, a version that is probably better than the constant may serve, marked as
+// provisional.
 //
 // # The test
 //
-// A Lead adds up the differences of two losses, whole and weighted, row by row:
+// A Lead sums the weighted, unclipped differences of two losses, row by row:
 //
 //	d = weight · ((1+margin)·loss_champion − loss_candidate)
 //
-// in k = 32 to 63 blocks of equal length. How the blocks' sums b vary, and go with those before them, tells how far the whole sum S
-// wanders by chance. With C_j = Σ (b_i−b̄)(b_{i−j}−b̄):
+// in k = 32 to 63 blocks of equal length. The variance and autocovariances of the block sums b
+// estimate the variance V of the total S. With C_j = Σ (b_i−b̄)(b_{i−j}−b̄):
 //
 //	V    = k/(k−1) · max(C₀, k/(k−8) · (C₀ + 2·Σ_{j=1..8} (1−j/9)·C_j))
 //	H    = max(0, −sign(S)·Σd³/Σd²)
 //	t    = max(0, |S| − 6H) / √V
 //	lead = sign(S)·√((k−1)·ln(1 + t²/(k−1)))
 //
-// H is the size of the rare heavy rows that speak against the lead: what if six more of them had come? The last line puts
-// Student's t into standard errors of a normal distribution. A lead that rests on fewer than five swings of the blocks
-// counts as none. It is looked at after every block; 3.4 keeps the probability to err near 0.01 all the same (needed).
+// H is the size of the rare large differences that count against the lead; t allows for six more of
+// them. The last line converts Student's t to standard errors of a normal distribution. A lead that
+// rests on fewer than five swings of the blocks counts as none. The lead is tested after every
+// block; the threshold of 3.4 keeps the error probability near 0.01 despite the repeated tests (see
+// needed).
 //
-// # The reign
+// # Monitoring the champion
 //
-// What serves is compared with the constant on the last rows for as long as it does: below −1 it is in doubt, and a provisional
-// version may take its place; below −2 it is withdrawn (KindWithdraw).
+// The champion is continuously compared with the constant on the latest rows. With a lead below −1,
+// a provisional version may replace it; below −2 it is withdrawn (KindWithdraw).
 //
 // # The book
 //
-// A Book keeps several candidates under test at once. It is a step function: Offer, Rows,
-// ByHand, Fallback and End go in, decisions come out, and Wants says which version has to be
-// scored from where. It remembers the losses of a window of rows, so a candidate that comes late,
-// or one that meets a new champion, is judged on the very rows it would have been judged on
-// anyway.
+// A Book tests several candidates at once. It is a step function: Offer, Rows, ByHand, Fallback and
+// End go in, decisions come out, and Wants says which version has to be scored from which offset.
+// It keeps the losses of a window of rows. So a candidate that arrives late, or that meets a new
+// champion, is judged on the same rows as it would have been otherwise.
 //
 // # Creep
 //
-// A margin lost at each of many publishes adds up, so a candidate must also hold against the
-// anchor, which moves only to a version proven superior to the anchor itself (margin zero), to
-// the first version, or to one chosen by hand. Proof against the champion alone would not do:
-// down by almost a margin and up by a hair, again and again, would carry the anchor down.
+// Losing up to the margin at each of many publishes adds up, so a candidate is also tested against
+// the anchor. The anchor moves only to a version proven better than the anchor itself (margin
+// zero), to the first version, or to one chosen by hand. Proof against the champion alone would not
+// suffice: repeatedly losing almost a margin and then gaining a little would lower the anchor.
 package gate

@@ -1,9 +1,11 @@
-// Package core is the protocol of one job at a parameter server: who may push, what was applied, and what waits.
+// Package core is a parameter server's protocol for one job. It tracks which workers may push,
+// which ranges were applied, and which requests wait.
 //
-// A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine. Package ps carries out its
-// effects with real services, and the simulator (internal/sim) with made-up ones and faults. Rows and tensors are the runner's.
+// A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine.
+// Package ps carries out its effects with real services, and the simulator (internal/sim) with
+// simulated services and faults. The caller holds the rows and tensors.
 //
 //	core.go      generations, epochs, the ledger of ranges, rounds, snapshots
-//	handover.go  a shard that passes from one server to another
-//	base.go      which snapshot the next one may be written on top of
+//	handover.go  moving a shard from one server to another
+//	base.go      the snapshot on which the next incremental one may be based
 package core

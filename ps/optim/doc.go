@@ -7,7 +7,7 @@
 // of a row that nobody has trained, Apply is one update, and Scale is what a schedule
 // multiplies the learning rate with, a function of the number of examples trained.
 //
-// The laws, which the tests check for every Rule:
+// The invariants, which the tests check for every Rule:
 //
 //   - Values of a row are updated one by one: cutting a row into parts gives the same bits.
 //   - Finite in, finite out: what would overflow stays at the largest float32. (NaN comes

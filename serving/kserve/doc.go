@@ -1,3 +1,3 @@
-// Package kserve speaks what KServe's first protocol has beside TensorFlow Serving's routes, which its clients use too
-// (serving/tfs): the list of models, and whether the server is alive.
+// Package kserve implements the routes that KServe's V1 protocol adds to those of TensorFlow
+// Serving (serving/tfs): the model list and the liveness check.
 package kserve

@@ -1,5 +1,5 @@
-// Package openapi describes over HTTP, as OpenAPI 3.1 at /openapi.json, how the models of a server are asked: each with its own columns, so that
-// tools generate typed clients and forms.
+// Package openapi serves an OpenAPI 3.1 description at /openapi.json. It describes each model's
+// prediction request with that model's columns, so that tools can generate typed clients and forms.
 package openapi
 
 import (

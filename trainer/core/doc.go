@@ -1,14 +1,15 @@
-// Package core is the protocol of a job at its leading trainer: who owns what, which batches make up each round, when a cut is
-// taken, and when everything goes back to one.
+// Package core is the leading trainer's protocol for one job: the ownership of shards and
+// partitions, the batches of each round, when a cut is taken, and when the job restarts from one.
 //
-// A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine. What runs around it turns
-// news into events, calls Step and carries out the effects in order; package trainer does that with real services, and the
-// simulator (internal/sim) with made-up ones and faults. Its fields are its own, so the state that was tested is the one that runs.
+// A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine.
+// Its caller turns inputs into events, calls Step and carries out the effects in order. Package
+// trainer does so with real services, and the simulator (internal/sim) with simulated services and
+// faults. A Core's fields are private, so production runs the same state transitions as the tests.
 //
-//	core.go     events, effects, leading and going back to a cut
-//	rounds.go   offers of workers become runs of rounds; cuts and their barriers
-//	plan.go     shards and partitions that change while training goes on
-//	profile.go  who can compute with the job's bits
-//	place.go    who owns what; relieve.go moves shards from busy owners
-//	budget.go   rows put aside, and when they are too many
+//	core.go     events, effects, leadership and restarts from a cut
+//	rounds.go   groups workers' offers into runs of rounds; cuts and their barriers
+//	plan.go     changes to shards and partitions during training
+//	profile.go  the members whose numeric profile matches the job's
+//	place.go    placement of shards and partitions; relieve.go moves shards off busy servers
+//	budget.go   the limit on bad rows
 package core

@@ -1,5 +1,7 @@
-// Package link is how workers and their trainer talk over gRPC: reports one way and grants the other, on one stream for each worker and
-// job. What they mean is in internal/wire, whose Coordinator has the same methods in one process.
+// Package link is the gRPC transport between workers and their trainer. Each worker has one stream
+// per job, which carries reports to the trainer and grants back. Package internal/wire defines the
+// messages; its Coordinator has the same methods in process.
 //
-// The same service takes commands as text and answers in JSON, for programs written before package jobs.
+// The service also accepts commands as text and answers in JSON, for clients that predate package
+// jobs.
 package link

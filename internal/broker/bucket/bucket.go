@@ -1,5 +1,5 @@
-// Package bucket makes key-value buckets as the servers allow them: on three of a cluster, and with a
-// bound where the account asks for one.
+// Package bucket creates NATS key-value buckets within the servers' constraints: with three
+// replicas in a cluster, and with a size limit if the account requires one.
 package bucket
 
 import (

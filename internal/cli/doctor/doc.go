@@ -1,10 +1,8 @@
-// Package doctor looks for what keeps a node from running well: a data directory that cannot
-// be written to, a slow or full disk, ports in use, nodes that do not answer, jobs whose
-// owners are gone, a clock that is off.
+// Package doctor diagnoses problems of a node: an unwritable data directory, a slow or full disk,
+// ports in use, unreachable nodes, jobs whose owners are gone, a wrong clock.
 //
-// Examine runs all checks and gives each a Finding: ok, warn or fail, what was seen, and what
-// to do about it.
+// Examine runs all checks and returns a Finding for each: ok, warn or fail, the observation, and a
+// remedy.
 //
-// Its one law: it changes nothing that it did not make itself. The file that measures the disk
-// is its own and is removed.
+// It changes no existing file. The temporary file that measures the disk is removed afterwards.
 package doctor

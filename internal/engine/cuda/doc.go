@@ -8,7 +8,7 @@
 // partitions overlap: one's batch is copied while another's is computed. Dense parameters stay on the device; tensors whose
 // values have changed are sent again.
 //
-// Its one law: equal batches have equal bits on GPUs of one kind with one driver, whatever was computed before. There are no
+// Invariant: equal batches have equal bits on GPUs of one kind with one driver, whatever was computed before. There are no
 // floating-point atomics: ids that share a row are grouped on the processor, and their gradients added in the batch's order.
 //
 // A device that fails, or has no memory left, is an error that wraps engine.ErrDevice.

@@ -7,7 +7,7 @@
 // reused: nothing is allocated in the steady state, and a batch of one costs about what its
 // ids and layers cost.
 //
-// Its one law: the order of every sum follows from the batch alone, in float32, however many goroutines the sums
+// Invariant: the order of every sum follows from the batch alone, in float32, however many goroutines the sums
 // are dealt out to, so equal batches give equal bits on every machine with the same Profile. Sums run over
 // examples, then ids, then factors in ascending order. (Of the products of layers in bfloat16, two and two factors
 // are exchanged; see kernel.BFloat16.) So what Predict and Evaluate compute of a row does not depend on the rows beside it.

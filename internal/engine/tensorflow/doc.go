@@ -8,7 +8,7 @@
 // gradient by it is fetched and spread over the rows. Dense tensors are fed as well, so that a
 // graph holds no parameter and a session no state.
 //
-// Its one law: with one thread, equal batches give equal bits on every machine with the same
+// Invariant: with one thread, equal batches give equal bits on every machine with the same
 // Profile, on any Stepper, whatever it computed before.
 //
 // TensorFlow ends the process on some malformed input. Everything that reaches it is checked

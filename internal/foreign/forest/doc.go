@@ -1,5 +1,7 @@
-// Package forest adds up the leaves that decision trees lead a row to, whoever trained the trees.
+// Package forest evaluates ensembles of decision trees, independently of the library that trained
+// them.
 //
-// A reader of files fills Trees, with the comparisons that its library makes, and New checks them and lays them out for walking. Its one
-// law is that a row's sum does not depend on the rows beside it: trees are added in their order, starting from Base.
+// A file reader fills Trees, using its library's comparison rules; New validates them and lays them
+// out for traversal. A row's sum does not depend on the other rows of its batch: trees are added in
+// order, starting from Base.
 package forest

@@ -1,10 +1,11 @@
-// Package onnx computes ONNX graphs as exports of scikit-learn, LightGBM, XGBoost, CatBoost and PyTorch contain them: pipelines, trees,
-// linear models and small networks.
+// Package onnx runs the ONNX graphs that scikit-learn, LightGBM, XGBoost, CatBoost and PyTorch
+// export: pipelines, trees, linear models and small networks.
 //
-// Read checks a file and returns a Graph: every op is one of a closed list (ops.go), what does not depend on a row is computed once, and
-// steps that only make the label are left out. Run computes rows. Each row's bits are those that it has alone; Read tries that with a few
-// rows, and refuses a graph in which rows look at each other.
+// Read validates a file and returns a Graph. Every op must be in a closed list (ops.go). Constants
+// are folded, and steps that only compute the class label are dropped. Run evaluates rows. A row's
+// result is bit-identical in any batch; Read tests that on a few rows and refuses a graph whose
+// rows depend on each other.
 //
-// What cannot be computed of a row, such as the embedding of a category that is not there, is NaN, as a missing value is. Errors of Run are
-// about the graph, not about rows.
+// A value that cannot be computed for a row, such as the embedding of an unknown category, is NaN,
+// like a missing value. Errors of Run concern the graph, not rows.
 package onnx

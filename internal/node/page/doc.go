@@ -1,6 +1,7 @@
-// Package page shows people in a browser how models, versions and the cluster stand, what is wrong and what to do about it, and lets
-// them try a prediction.
+// Package page serves a node's web page. The page shows the status of models, versions and the
+// cluster, lists problems with their remedies, and has a form for trying a prediction.
 //
-// static/ is the page itself; it asks for /page/state every two seconds, which state.go puts together from what the leading trainer
-// and this node's serving say. advice.go decides what is wrong. Nothing here changes anything: commands do that.
+// static/ holds the page, which polls /page/state every two seconds. state.go assembles that state
+// from the leading trainer and this node's serving, and advice.go detects problems. The page is
+// read-only.
 package page

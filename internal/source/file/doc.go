@@ -5,7 +5,7 @@
 // read-only stream of whole files, one partition each, the offset being the row number,
 // which is what replaying wants.
 //
-// Its one law: a row is read as it stands or named as bad, with file, line and column. A
+// Invariant: a row is read as it stands or named as bad, with file, line and column. A
 // schema that is not given is inferred from the first rows (int64, float64, bool, UTC
 // timestamp, utf8), and a later row that does not fit it is a bad row, not a reason to guess
 // again. An empty field is null, and so are words such as NA and NaN among numbers and times. An infinity is a bad row.

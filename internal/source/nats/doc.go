@@ -6,7 +6,7 @@
 // one append, with the offset of its first row, so that a partition's offsets are dense and
 // the message that holds an offset is found by a search over sequences.
 //
-// Its one law: the log is the truth. The next offset is read from the last message, and an
+// Invariant: the log is the truth. The next offset is read from the last message, and an
 // append is published under the condition that this message is still the last one; whoever
 // loses that race reads the tail again. The last key of a prefix is the last message under
 // the prefix's own subject, so what was appended is known from what is stored, however the

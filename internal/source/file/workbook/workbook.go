@@ -1,5 +1,6 @@
-// Package workbook reads a sheet of an Excel workbook as csv, so that what is true of tables as text is true of it too: titles above the
-// header, units, missing values. Programs pass CSV as file.Options.Workbook, so that the core does not carry the library.
+// Package workbook converts a sheet of an Excel workbook to csv, so that it gets the same handling
+// as text tables: titles above the header, units, missing values. Programs pass CSV as
+// file.Options.Workbook, so that the core does not link the Excel library.
 package workbook
 
 import (
