@@ -128,6 +128,9 @@ type LabelSpec struct {
 	// Missing says what becomes of rows without a label: they are bad rows (default), or MissingSkip: passed over and counted,
 	// neither put aside nor held against the job. So are then those whose label is a word such as NA or ?.
 	Missing string `json:"missing,omitempty" yaml:"missing"`
+	// Regression: Offset is subtracted from each label before it is narrowed to 32 bits, for labels that lie far from 0 and close
+	// together. The model computes differences from it; answers have it added again, in 64 bits.
+	Offset float64 `json:"offset,omitempty" yaml:"offset"`
 }
 
 // MissingSkip passes over rows without a label.

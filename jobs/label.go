@@ -55,7 +55,7 @@ func (j *newJob) readLabel(ctx context.Context) error {
 	if err != nil || labels.Plain() {
 		return err
 	}
-	completed := tidemill.LabelSpec{Column: l.Column, Missing: l.Missing}
+	completed := tidemill.LabelSpec{Column: l.Column, Missing: l.Missing, Offset: l.Offset}
 	what, _, err := autospec.Task(&completed, schema.Field(at[0]), labels)
 	if err != nil {
 		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {

@@ -398,7 +398,7 @@ func TestScoresOddRows(t *testing.T) {
 	if risk.Value(0) != 0.25 || risk.IsValid(1) || risk.Value(2) != 0.25 || version.Value(0) != 0 {
 		t.Errorf("%v by version %v", risk, version)
 	}
-	lists := column([]float32{0.1, 0.9, 0.2, 0.8}, 2, 3, []feature.BadRow{{Row: 1}}, arrow.FixedSizeListOf(2, arrow.PrimitiveTypes.Float32))
+	lists := column([]float32{0.1, 0.9, 0.2, 0.8}, 0, 2, 3, []feature.BadRow{{Row: 1}}, arrow.FixedSizeListOf(2, arrow.PrimitiveTypes.Float32))
 	if got := fmt.Sprint(lists); got != "[[0.1 0.9] (null) [0.2 0.8]]" {
 		t.Error("of several classes:", got)
 	}

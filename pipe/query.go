@@ -393,28 +393,28 @@ func (x *mind) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arr
 			return nil, err
 		}
 	}
-	return column(answers, m.Outputs(), int(few.NumRows()), bad, t), nil
+	return column(answers, m.Spec().Label.Offset, m.Outputs(), int(few.NumRows()), bad, t), nil
 }
 
-// column lays out answers to n rows but for the bad ones, which are null.
-func column(answers []float32, outputs, n int, bad []feature.BadRow, t arrow.DataType) arrow.Array {
+// column lays out answers to n rows but for the bad ones, which are null. offset is that of the model's label.
+func column(answers []float32, offset float64, outputs, n int, bad []feature.BadRow, t arrow.DataType) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, t)
 	defer b.Release()
-	values, _ := b.(*array.Float32Builder)
-	lists, _ := b.(*array.FixedSizeListBuilder)
-	if lists != nil {
-		values = lists.ValueBuilder().(*array.Float32Builder)
-	}
 	for i := range n {
 		if len(bad) > 0 && bad[0].Row == i {
 			bad = bad[1:]
 			b.AppendNull()
 			continue
 		}
-		if lists != nil {
-			lists.Append(true)
+		switch b := b.(type) {
+		case *array.FixedSizeListBuilder:
+			b.Append(true)
+			b.ValueBuilder().(*array.Float32Builder).AppendValues(answers[:outputs], nil)
+		case *array.Float64Builder:
+			b.Append(offset + float64(answers[0]))
+		case *array.Float32Builder:
+			b.Append(float32(offset + float64(answers[0])))
 		}
-		values.AppendValues(answers[:outputs], nil)
 		answers = answers[outputs:]
 	}
 	return b.NewArray()

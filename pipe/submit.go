@@ -406,6 +406,9 @@ func (s *submission) answers(ctx context.Context, i int, name string) (arrow.Dat
 	if m.Label.Type == tidemill.Multiclass {
 		return arrow.FixedSizeListOf(int32(len(m.Label.Classes)), arrow.PrimitiveTypes.Float32), nil
 	}
+	if m.Label.Offset != 0 {
+		return arrow.PrimitiveTypes.Float64, nil
+	}
 	return arrow.PrimitiveTypes.Float32, nil
 }
 

@@ -38,7 +38,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	if err != nil {
 		return nil, err
 	}
-	a := &Answer{Model: model, Version: v.number, Cut: v.learned, Rows: rows, Outputs: v.model.Outputs(), Classes: v.classes}
+	a := &Answer{Model: model, Version: v.number, Cut: v.learned, Rows: rows, Outputs: v.model.Outputs(), Classes: v.classes, Offset: v.model.Spec().Label.Offset}
 	start := q.now()
 	t, err := q.enter(ctx, client, model, work)
 	if err != nil {

@@ -46,9 +46,10 @@ type Answer struct {
 	Cut     string
 	Rows    int
 	Outputs int
-	Values  []float32
-	Classes []string // see Description
-	Made    []Made   // what Call.Made names
+	Values  []float32 // without Offset
+	Offset  float64   // the label's; where it is not 0, clients get Wide instead of Values
+	Classes []string  // see Description
+	Made    []Made    // what Call.Made names
 	// MemoryThrough is when the newest row was appended that columns remember; zero: the model has none, or no row was.
 	MemoryThrough time.Time
 	// Created and Watermark are those of the version; see Description. Stale: they are older than Config.MaxStaleness, or what columns
@@ -57,6 +58,28 @@ type Answer struct {
 	Stale              bool
 
 	queued, computed time.Duration
+}
+
+// Wide returns the predictions with the label's offset added, or nil for a model without one.
+func (a *Answer) Wide() []float64 {
+	if a.Offset == 0 {
+		return nil
+	}
+	wide := make([]float64, len(a.Values))
+	for i, x := range a.Values {
+		wide[i] = a.Offset + float64(x)
+	}
+	return wide
+}
+
+// Datatype is that of the predictions as clients get them.
+func (a *Answer) Datatype() string { return outputDatatype(a.Offset) }
+
+func outputDatatype(offset float64) string {
+	if offset != 0 {
+		return "FP64"
+	}
+	return "FP32"
 }
 
 // Constant reports whether the answer is the same for all rows: what served has fallen behind a constant prediction, and nothing

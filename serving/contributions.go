@@ -144,7 +144,8 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, s *pre
 	for _, c := range columns {
 		m.Columns = append(m.Columns, c.Name)
 	}
-	add := func(values []float64) {
+	add := func(values []float64) { // of one row, the base value last
+		values[len(values)-1] += v.model.Spec().Label.Offset
 		for _, x := range values {
 			m.Raw = binary.LittleEndian.AppendUint64(m.Raw, math.Float64bits(x))
 		}
@@ -152,8 +153,7 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, s *pre
 	if v.constant != nil {
 		base := predict.Score(v.constant, v.model.Spec().Label.Type == tidemill.Regression)
 		for range rows.NumRows() {
-			add(make([]float64, len(columns)*len(base)))
-			add(base)
+			add(append(make([]float64, len(columns)*len(base)), base...))
 		}
 		return m, nil
 	}

@@ -86,7 +86,7 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 		}
 		d.Inputs = append(d.Inputs, f)
 	}
-	d.Output = Field{Name: OutputName, Datatype: "FP32", Shape: []int64{-1}}
+	d.Output = Field{Name: OutputName, Datatype: outputDatatype(v.model.Spec().Label.Offset), Shape: []int64{-1}}
 	if n := v.model.Outputs(); n > 1 {
 		d.Output.Shape = append(d.Output.Shape, int64(n))
 	}

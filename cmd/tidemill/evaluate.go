@@ -301,12 +301,13 @@ func (m *grader) ask(ctx context.Context, q *question, columns []string, c file.
 	if m.out.By != "" {
 		by = c.Rows.Column(c.Rows.Schema().FieldIndices(m.out.By)[0])
 	}
+	guesses := ans.Less(m.spec.Label.Offset)
 	for i, y := range labels {
 		if math.IsNaN(y) {
 			m.out.Unlabelled++
 			continue
 		}
-		weight, guess := 1.0, ans.Predictions[i*ans.Outputs:(i+1)*ans.Outputs]
+		weight, guess := 1.0, guesses[i*ans.Outputs:(i+1)*ans.Outputs]
 		if weights != nil {
 			weight = weights[i]
 		}

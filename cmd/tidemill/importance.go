@@ -84,7 +84,7 @@ func (m *grader) weigh(ctx context.Context, q question) error {
 			if err != nil {
 				return nil, err
 			}
-			out = append(out, ans.Predictions...)
+			out = append(out, ans.Less(m.spec.Label.Offset)...)
 		}
 		return out, nil
 	})

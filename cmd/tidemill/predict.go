@@ -401,6 +401,9 @@ func whole(ans oipclient.Answer, c file.Chunk) error {
 
 // value is the prediction of row i for JSON.
 func value(ans oipclient.Answer, i int) any {
+	if ans.Wide != nil {
+		return ans.Wide[i]
+	}
 	if ans.Outputs == 1 {
 		return ans.Predictions[i]
 	}
@@ -409,6 +412,9 @@ func value(ans oipclient.Answer, i int) any {
 
 // words is the prediction of row i for people.
 func words(ans oipclient.Answer, i int) string {
+	if ans.Wide != nil {
+		return fmt.Sprintf("%.15g", ans.Wide[i])
+	}
 	var words []string
 	for _, x := range ans.Predictions[i*ans.Outputs : (i+1)*ans.Outputs] {
 		words = append(words, fmt.Sprintf("%.4g", x))

@@ -56,19 +56,14 @@ func newScored(name string) (*scored, error) {
 // add writes rows and their predictions: a column prediction, or prediction_0, prediction_1, … of several classes, and version.
 func (s *scored) add(c file.Chunk, ans oipclient.Answer) error {
 	if s.w == nil {
-		if err := s.begin(c.Rows.Schema(), ans.Outputs); err != nil {
+		if err := s.begin(c.Rows.Schema(), ans); err != nil {
 			return err
 		}
 	}
 	n := int(c.Rows.NumRows())
 	columns := append([]arrow.Array(nil), c.Rows.Columns()...)
 	for k := range ans.Outputs {
-		b := array.NewFloat32Builder(memory.DefaultAllocator)
-		for i := range n {
-			b.Append(ans.Predictions[i*ans.Outputs+k])
-		}
-		columns = append(columns, b.NewArray())
-		b.Release()
+		columns = append(columns, predictionColumn(ans, k))
 	}
 	b := array.NewInt64Builder(memory.DefaultAllocator)
 	for range n {
@@ -90,7 +85,24 @@ func (s *scored) add(c file.Chunk, ans oipclient.Answer) error {
 	return s.w.Write(rec)
 }
 
-func (s *scored) begin(rows *arrow.Schema, outputs int) (err error) {
+// predictionColumn returns output k of each row. The caller releases it.
+func predictionColumn(ans oipclient.Answer, k int) arrow.Array {
+	if ans.Wide != nil {
+		b := array.NewFloat64Builder(memory.DefaultAllocator)
+		defer b.Release()
+		b.AppendValues(ans.Wide, nil)
+		return b.NewArray()
+	}
+	b := array.NewFloat32Builder(memory.DefaultAllocator)
+	defer b.Release()
+	for i := k; i < len(ans.Predictions); i += ans.Outputs {
+		b.Append(ans.Predictions[i])
+	}
+	return b.NewArray()
+}
+
+func (s *scored) begin(rows *arrow.Schema, first oipclient.Answer) (err error) {
+	outputs := first.Outputs
 	fields := append([]arrow.Field(nil), rows.Fields()...)
 	add := func(name string, t arrow.DataType) {
 		for rows.HasField(name) { // the rows have been scored before
@@ -98,7 +110,9 @@ func (s *scored) begin(rows *arrow.Schema, outputs int) (err error) {
 		}
 		fields = append(fields, arrow.Field{Name: name, Type: t})
 	}
-	if outputs == 1 {
+	if first.Wide != nil {
+		add("prediction", arrow.PrimitiveTypes.Float64)
+	} else if outputs == 1 {
 		add("prediction", arrow.PrimitiveTypes.Float32)
 	}
 	for k := range outputs {

@@ -67,7 +67,7 @@ type Point struct {
 	Mean  []float64       `json:"mean_prediction"` // by output
 }
 
-// Predict returns predictions, [rows × outputs]. It is called by several goroutines.
+// Predict returns predictions, [rows × outputs], without the label's offset. It is called by several goroutines.
 type Predict func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error)
 
 // Measure computes the importance of the named columns on the rows of s. The same rows give the same result.
@@ -209,6 +209,7 @@ func (m *measurer) dependence(ctx context.Context, of []int, column string) ([]P
 		for i, x := range got {
 			p.Mean[i%len(p.Mean)] += float64(x) / float64(len(of))
 		}
+		p.Mean[0] += m.label.Offset
 		out = append(out, p)
 	}
 	return out, nil

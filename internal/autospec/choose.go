@@ -78,6 +78,7 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 	if open {
 		c.keep(labels.Former)
 	}
+	c.chooseOffset(labels)
 	leaks := labels.leaks(s.Label.Type)
 	for _, f := range schema.Fields() {
 		switch {

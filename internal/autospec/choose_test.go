@@ -191,7 +191,6 @@ func TestRefused(t *testing.T) {
 	for _, tt := range []struct{ name, text, label, want string }{
 		{"a misspelt label", "x,clicked\n1,0\n2,1\n", "cliked", `did you mean "clicked"`},
 		{"names", names, "who", "more like names than like classes"},
-		{"numbers far from 0", rowsOf("x,y", 300, func(_ int, r *rand.Rand) []any { return []any{r.Float64(), fmt.Sprintf("%.3f", 1.7e9+r.NormFloat64())} }), "y", "around 1700000000 and differ by"},
 		{"nothing else", "y\n0\n1\n", "y", "no column beside the label"},
 		{"a date", "x,day\n1,2026-01-01\n2,2026-01-02\n", "day", "label"},
 	} {
@@ -218,5 +217,18 @@ func TestNoRows(t *testing.T) {
 	spec.Defaults(s)
 	if err := spec.Check(s, schema); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestLabelsFarFromZeroGetAnOffset(t *testing.T) {
+	for _, tt := range []struct{ mean, deviation, want float64 }{
+		{1.7e9, 4, 1.7e9}, {-1.7e12, 4000, -1.7e12}, {1_234_567, 0.05, 1_234_567}, {1.7e9, 1e7, 0}, {2026, 3, 0}, {0, 1e-9, 0},
+	} {
+		text := rowsOf("x,y", 300, func(_ int, r *rand.Rand) []any {
+			return []any{r.Float64(), fmt.Sprintf("%.12f", tt.mean+tt.deviation*r.NormFloat64())}
+		})
+		if l := choose(t, text, tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}}).Label; l.Type != tidemill.Regression || l.Offset != tt.want {
+			t.Errorf("labels of %g ± %g: %+v, want a regression with offset %g", tt.mean, tt.deviation, l, tt.want)
+		}
 	}
 }

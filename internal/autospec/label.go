@@ -138,10 +138,31 @@ func meant(words []string, v string) bool {
 // deviation is the standard deviation of labels that are numbers.
 func (l *Labels) deviation() float64 { return math.Sqrt(l.square / float64(max(1, l.rows))) }
 
-// tooFar reports whether labels lie so far from 0 that a float32 hardly tells them apart.
-func (l *Labels) tooFar() bool {
+// offset returns a round number near the labels if they lie so far from 0 that a float32 has fewer than 256 values within their
+// standard deviation, and 0 otherwise.
+func (l *Labels) offset() float64 {
 	step := math.Abs(l.mean) / (1 << 23)
-	return l.rows > 1 && l.deviation() > 0 && l.deviation() < 20*step
+	if l.rows < 2 || !(l.deviation() > 0 && l.deviation() < 256*step) {
+		return 0
+	}
+	unit := math.Pow10(int(math.Ceil(math.Log10(l.deviation()))) + 1)
+	return math.Round(l.mean/unit) * unit
+}
+
+// chooseOffset gives a numeric label an offset where it needs one. A model keeps the offset that it had, so that it can go on from
+// what it has learned.
+func (c *chooser) chooseOffset(l *Labels) {
+	s := &c.s.Label
+	if s.Type != tidemill.Regression || s.Offset != 0 {
+		return
+	}
+	if s.Offset = l.offset(); l.Former != nil && l.Former.Column == s.Column && l.Former.Offset != 0 {
+		s.Offset = l.Former.Offset
+	}
+	if s.Offset != 0 {
+		c.note("the labels lie far from 0 and close together: the model learns their difference from %s (label.offset), and answers in 64 bits",
+			strconv.FormatFloat(s.Offset, 'f', -1, 64))
+	}
 }
 
 // Plain reports whether nearly all labels are 0 or 1, or true or false; so it is where there are none.
@@ -198,9 +219,6 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 		}
 	}
 	switch {
-	case s.Type == tidemill.Regression && l.tooFar():
-		return tidemill.Invalid("the labels in column %q lie around %s and differ by %s or so: models compute in 32 bits, in which that is lost",
-			fmt.Sprintf("predict their difference from a number near them, in SQL %s - %.0f AS label", quoted(s.Column), math.Round(l.mean)), s.Column, fmt.Sprintf("%.0f", l.mean), short(l.deviation()))
 	case s.Type == tidemill.Regression:
 		c.choice.Label = "a number to predict (regression)"
 	case s.AtLeast != nil:
@@ -390,7 +408,9 @@ func (c *chooser) keep(former *tidemill.LabelSpec) {
 // error wraps tidemill.ErrInvalid.
 func Task(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes []string, err error) {
 	c := &chooser{s: &tidemill.Spec{Label: *s}, choice: &tidemill.Choice{}}
-	err = c.label(f, l)
+	if err = c.label(f, l); err == nil {
+		c.chooseOffset(l)
+	}
 	*s = c.s.Label
 	return c.choice.Label, c.choice.Notes, err
 }

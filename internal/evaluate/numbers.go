@@ -9,7 +9,7 @@ import (
 func (s *Sheet) numbers(r *Result) {
 	var total, mean, squares, absolute, off float64
 	for i, y := range s.labels {
-		w, e := s.weight(i), float64(s.guesses[i])-y
+		w, e := s.weight(i), s.residual(i)
 		if w == 0 {
 			continue
 		}

@@ -20,7 +20,8 @@ func New(label tidemill.LabelSpec) *Sheet {
 	return &Sheet{label: label, outputs: max(1, len(label.Classes))}
 }
 
-// Add takes a row: its label as a model reads it (a class's number, 0 or 1, or the value), its weight and what was predicted for it.
+// Add takes a row: its label as a model reads it (a class's number, 0 or 1, or the value), its weight and what was predicted for it,
+// without the label's offset.
 func (s *Sheet) Add(label, weight float64, guess []float32) error {
 	if len(guess) != s.outputs {
 		return tidemill.Invalid("a row has %d predictions, and its label %d", "", len(guess), s.outputs)
@@ -48,6 +49,9 @@ func (s *Sheet) weight(i int) float64 {
 	return s.weights[i]
 }
 
+// residual is by how much the predicted number of row i exceeds its label.
+func (s *Sheet) residual(i int) float64 { return float64(s.guesses[i]) - (s.labels[i] - s.label.Offset) }
+
 // Loss is the log loss of classes or the RMSE of numbers, as Result has them; NaN where no row weighs anything.
 func (s *Sheet) Loss() float64 {
 	var loss, total float64
@@ -56,7 +60,7 @@ func (s *Sheet) Loss() float64 {
 		total += w
 		switch {
 		case s.label.Type == tidemill.Regression:
-			loss += w * (float64(p[0]) - y) * (float64(p[0]) - y)
+			loss += w * s.residual(i) * s.residual(i)
 		case s.outputs > 1:
 			loss += w * logLoss(float64(p[int(y)]))
 		case y == 1:

@@ -19,6 +19,7 @@ type label struct {
 	col     int
 	kind    string
 	atLeast *float64
+	offset  float64
 	category
 	values *idSet    // position in classes
 	class  []float32 // label of each position
@@ -72,7 +73,7 @@ func held(f float64, t arrow.DataType) float64 {
 }
 
 func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) label {
-	l := label{kind: s.Type, category: newCategory(seedOf("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
+	l := label{kind: s.Type, offset: s.Offset, category: newCategory(seedOf("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
 	if s.AtLeast != nil {
 		least := held(*s.AtLeast, t)
 		l.atLeast = &least
@@ -128,10 +129,10 @@ func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
 		}
 		for i, v := range x {
 			switch {
-			case !(math.Abs(v) <= math.MaxFloat32):
+			case !(math.Abs(v-l.offset) <= math.MaxFloat32):
 				dst[i] = nan
 			case l.atLeast == nil:
-				dst[i] = float32(v)
+				dst[i] = float32(v - l.offset)
 			case v >= *l.atLeast:
 				dst[i] = 1
 			default:

@@ -40,6 +40,11 @@ func (c *checker) label() {
 	if kind != tidemill.Multiclass && len(l.Classes) > 0 {
 		c.add("label.classes", "leave it out, or set type: multiclass", "classes has no meaning for a %s label", kind)
 	}
+	if kind != tidemill.Regression && l.Offset != 0 {
+		c.add("label.offset", "leave it out, or set type: regression", "offset has no meaning for a %s label", kind)
+	} else if !finite(l.Offset) {
+		c.add("label.offset", "", "offset must be a finite number")
+	}
 	switch kind {
 	case tidemill.Binary:
 		if l.AtLeast != nil {

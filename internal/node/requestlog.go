@@ -120,7 +120,9 @@ func appendRequest(b *array.RecordBuilder, s serving.Sampled) {
 		b.Field(4).(*array.Int64Builder).Append(int64(i))
 		values := s.Values[i*s.Outputs : (i+1)*s.Outputs]
 		text, err := json.Marshal(values)
-		if s.Outputs == 1 {
+		if s.Offset != 0 {
+			text, err = json.Marshal(s.Offset + float64(values[0]))
+		} else if s.Outputs == 1 {
 			text, err = json.Marshal(values[0])
 		}
 		if err != nil { // answers are finite

@@ -92,6 +92,8 @@ type Answer struct {
 	Cut         string
 	Predictions []float32 // [rows × Outputs]
 	Outputs     int
+	// Wide are the predictions of a model whose label has an offset, of which Predictions has too few digits; else nil.
+	Wide []float64
 }
 
 // Predict sends the named columns of rows; version "" is the champion. The lists of one column are equally
@@ -231,6 +233,18 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 	return req, nil
 }
 
+// Less returns the predictions without the offset of the model's label, as the model computed them.
+func (a Answer) Less(offset float64) []float32 {
+	if a.Wide == nil {
+		return a.Predictions
+	}
+	out := make([]float32, len(a.Wide))
+	for i, x := range a.Wide {
+		out[i] = float32(x - offset)
+	}
+	return out
+}
+
 // answer reads what the service of a model answers.
 func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
 	if len(resp.Outputs) != 1 || len(resp.RawOutputContents) != 1 || len(resp.RawOutputContents[0])%4 != 0 {
@@ -245,6 +259,13 @@ func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
 		a.Outputs = int(s[1])
 	}
 	raw := resp.RawOutputContents[0]
+	if resp.Outputs[0].Datatype == "FP64" {
+		for ; len(raw) >= 8; raw = raw[8:] {
+			a.Wide = append(a.Wide, math.Float64frombits(binary.LittleEndian.Uint64(raw)))
+		}
+		a.Predictions = a.Less(0)
+		return a, nil
+	}
 	a.Predictions = make([]float32, len(raw)/4)
 	for i := range a.Predictions {
 		a.Predictions[i] = math.Float32frombits(binary.LittleEndian.Uint32(raw[4*i:]))

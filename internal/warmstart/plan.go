@@ -223,6 +223,8 @@ func (p *Plan) label() {
 		p.add(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
 	case a.Label.Column != b.Label.Column:
 		p.add(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
+	case a.Label.Offset != b.Label.Offset:
+		p.add(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
 	case widened(a.Label, b.Label):
 		p.add(Carried, what, "values are known that were bad rows before")
 	case classOf(a.Label) != classOf(b.Label):

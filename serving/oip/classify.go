@@ -3,6 +3,7 @@ package oip
 import (
 	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 	"strconv"
 
@@ -79,15 +80,18 @@ func (r *answer) datatype() string {
 	if r.labels != nil {
 		return "BYTES"
 	}
-	return "FP32"
+	return r.Datatype()
 }
 
 // raw is the answer's tensor as bytes.
 func (r *answer) raw() []byte {
-	if r.labels == nil {
+	var b []byte
+	if r.labels == nil && r.Offset == 0 {
 		return rawFloat32(r.Values)
 	}
-	var b []byte
+	for _, x := range r.Wide() {
+		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(x))
+	}
 	for _, l := range r.labels {
 		b = append(binary.LittleEndian.AppendUint32(b, uint32(len(l))), l...)
 	}

@@ -208,6 +208,8 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 			for _, l := range resp.labels {
 				out.Contents.BytesContents = append(out.Contents.BytesContents, []byte(l))
 			}
+		case resp.Offset != 0:
+			out.Contents = &pb.InferTensorContents{Fp64Contents: resp.Wide()}
 		default:
 			out.Contents = &pb.InferTensorContents{Fp32Contents: resp.Values}
 		}

@@ -375,7 +375,11 @@ func (r *answer) appendData(b []byte) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendFloat(b, x)
+		if r.Offset != 0 {
+			b = strconv.AppendFloat(b, r.Offset+float64(x), 'f', -1, 64)
+		} else {
+			b = appendFloat(b, x)
+		}
 	}
 	return b
 }

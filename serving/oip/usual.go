@@ -165,6 +165,9 @@ func (r *answer) message(id string) []byte {
 	b = protowire.AppendTag(b, fieldShape, protowire.BytesType)
 	b = protowire.AppendBytes(b, dims)
 	b = protowire.AppendTag(b, fieldAnswerRaw, protowire.BytesType)
+	if r.Offset != 0 {
+		return protowire.AppendBytes(b, r.raw())
+	}
 	b = protowire.AppendVarint(b, uint64(4*len(r.Values)))
 	for _, x := range r.Values {
 		b = binary.LittleEndian.AppendUint32(b, math.Float32bits(x))

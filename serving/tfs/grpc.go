@@ -124,6 +124,9 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		return nil, err
 	}
 	out := &pb.TensorProto{Dtype: pb.DataType_DT_FLOAT, FloatVal: a.Values, TensorShape: &pb.TensorShapeProto{Dim: []*pb.TensorShapeProto_Dim{{Size: int64(a.Rows)}}}}
+	if a.Offset != 0 {
+		out.Dtype, out.FloatVal, out.DoubleVal = pb.DataType_DT_DOUBLE, nil, a.Wide()
+	}
 	if a.Outputs > 1 {
 		out.TensorShape.Dim = append(out.TensorShape.Dim, &pb.TensorShapeProto_Dim{Size: int64(a.Outputs)})
 	}
@@ -196,7 +199,7 @@ func (p *predictionService) Regress(ctx context.Context, in *pb.RegressionReques
 func regressions(a *serving.Answer) *pb.RegressionResult {
 	r := &pb.RegressionResult{}
 	for _, x := range a.Values {
-		r.Regressions = append(r.Regressions, &pb.Regression{Value: x})
+		r.Regressions = append(r.Regressions, &pb.Regression{Value: float32(a.Offset + float64(x))}) // the message has no wider field
 	}
 	return r
 }

@@ -410,6 +410,10 @@ func predictions(a *serving.Answer) json.RawMessage {
 			b = append(b, ',')
 		}
 		row := a.Values[i*a.Outputs : (i+1)*a.Outputs]
+		if a.Offset != 0 {
+			b = number(b, a.Offset+float64(row[0]))
+			continue
+		}
 		if a.Outputs == 1 {
 			b = number(b, row[0])
 			continue
@@ -427,7 +431,7 @@ func predictions(a *serving.Answer) json.RawMessage {
 }
 
 // number writes the shortest text that reads back as x; predictions are finite.
-func number(b []byte, x float32) []byte {
+func number[T float32 | float64](b []byte, x T) []byte {
 	text, err := json.Marshal(x)
 	if err != nil {
 		panic(fmt.Sprintf("a prediction is not finite: %v", x))

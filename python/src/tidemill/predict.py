@@ -30,8 +30,10 @@ class Predictions:
     model: str
     version: int
     """0: nothing does better than a constant prediction, which has answered."""
-    values: npt.NDArray[np.float32]
-    """`[rows]` probabilities of the positive class or values; `[rows, classes]` of a multiclass model."""
+    values: npt.NDArray[np.floating[Any]]
+    """`[rows]` probabilities of the positive class or values; `[rows, classes]` of a multiclass model.
+
+    They are float32, but float64 for a model with `label.offset`."""
     index: Any = None
     """The index of the pandas rows that were asked about, else None."""
     made: pa.Table | None = None
@@ -145,7 +147,7 @@ class Question:
         parts = [decode(a) for a in answers]
         if not parts:
             shape = list(meta.outputs[0].shape) if meta.outputs else [-1]
-            values = np.zeros([0, *shape[1:]], dtype=np.float32)
+            values: npt.NDArray[np.floating[Any]] = np.zeros([0, *shape[1:]], dtype=np.float32)
         else:
             values = np.concatenate(parts)
         index = getattr(self.rows, "index", None) if is_pandas(self.rows) else None
@@ -164,14 +166,15 @@ def is_pandas(rows: Rows) -> bool:
     return type(rows).__module__.partition(".")[0] == "pandas"
 
 
-def decode(a: inference_pb2.ModelInferResponse) -> npt.NDArray[np.float32]:
-    if not a.outputs or len(a.raw_output_contents) != len(a.outputs) or a.outputs[0].datatype != "FP32":
+def decode(a: inference_pb2.ModelInferResponse) -> npt.NDArray[np.floating[Any]]:
+    if not a.outputs or len(a.raw_output_contents) != len(a.outputs) or a.outputs[0].datatype not in ("FP32", "FP64"):
         raise CorruptError(f"the answer has {len(a.outputs)} outputs")
-    values = np.frombuffer(a.raw_output_contents[0], dtype="<f4")
+    wide = a.outputs[0].datatype == "FP64"
+    values = np.frombuffer(a.raw_output_contents[0], dtype="<f8" if wide else "<f4")
     shape = tuple(a.outputs[0].shape)
     if len(shape) not in (1, 2) or int(np.prod(shape)) != len(values):
         raise CorruptError(f"the answer has {len(values)} numbers of shape {list(shape)}")
-    return values.reshape(shape).astype(np.float32)
+    return values.reshape(shape).astype(np.float64 if wide else np.float32)
 
 
 def column(a: inference_pb2.ModelInferResponse, i: int, rows: int) -> Any:

@@ -237,7 +237,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
             time.sleep(pause)
             pause = min(1.5 * pause, 0.2)
 
-    def _ask(self, X: Any) -> npt.NDArray[np.float32]:
+    def _ask(self, X: Any) -> npt.NDArray[np.floating[Any]]:
         check_is_fitted(self)
         X, _ = self._read(X, None, reset=False)
         if not self.version_:

@@ -52,6 +52,8 @@ class Label:
     missing: str | None = None
     """skip: rows without a label are passed over; else they are bad rows"""
     _: KW_ONLY
+    offset: float | None = None
+    """regression: a number near labels that lie far from 0; the model learns their difference from it"""
 
 
 @dataclass
