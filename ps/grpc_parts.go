@@ -19,7 +19,7 @@ import (
 
 // This file is the gRPC edge of pulls and pushes that are larger than a message may be, both ends of it. They travel as the
 // bytes of one message in parts; the receiver puts it together and goes on as with any other. So a push that is cut off on
-// its way was never made, and one that has arrived is applied once, whatever its size (docs/design/0138).
+// its way was never made, and one that has arrived is applied once, whatever its size (docs/design/protocol.md#large-requests-are-split).
 
 const (
 	// partBytes is how much of a message a part has at most, partRoom what else is in a part.

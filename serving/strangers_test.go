@@ -52,7 +52,7 @@ func comesBack(t *testing.T, heap uint64, goroutines int) {
 }
 
 // What comes of requests that nobody meant: an error with its kind from the same process, while others get their answers, and no memory
-// is left behind. The cases are those that no test of a protocol has; docs/design/0125 says where each kind is tried.
+// is left behind. The cases are those that no test of a protocol has; docs/design/serving.md#malformed-requests says where each kind is tried.
 func TestOddRequests(t *testing.T) {
 	e := open(t, serving.Config{})
 	e.publish(1)

@@ -22,7 +22,7 @@ import (
 // A job's record is taken up in this order: read it, have the store confirm the lease, write it
 // by compare-and-set at the revision that was read. Whatever a later leader writes comes after
 // the confirmation, so this one's write then fails: a predecessor never replaces what its
-// successor wrote, whatever its clock says (docs/design/0039).
+// successor wrote, whatever its clock says (docs/design/fences.md#read-confirm-write).
 type term struct {
 	t      *Trainer
 	ctx    context.Context

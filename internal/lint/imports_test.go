@@ -220,7 +220,7 @@ func TestWireTypesStopAtTheEdge(t *testing.T) {
 
 // Every module that is imported has a line with its reason.
 func TestDependenciesHaveReasons(t *testing.T) {
-	const page = "docs/design/0011-dependencies.md"
+	const page = "docs/design/dependencies.md"
 	reasons := string(text(t, page))
 	_, all := sources(t)
 	missing := map[string]string{}

@@ -126,27 +126,53 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-// Pages that comments in code send the reader to, decisions also by their number alone, as in docs/design/0011.
-func TestPagesNamedInCodeExist(t *testing.T) {
-	named := regexp.MustCompile(`docs/(?:[a-z0-9-]+/)*[A-Za-z0-9-]+\.md`)
-	numbered := regexp.MustCompile(`docs/design/\d{4}\b`)
-	decisions := map[string]bool{}
-	for _, page := range pages(t) {
-		decisions[numbered.FindString(page)] = true
+var (
+	// citation is a page named by its path from the root, with or without an anchor.
+	citation = regexp.MustCompile(`docs/(?:[a-z0-9-]+/)*[A-Za-z0-9-]+\.md(?:#[\w-]+)?`)
+	// numbered is a design page named by a number. Those pages have names.
+	numbered = regexp.MustCompile(`design/\d+`)
+)
+
+// badCitations describes each citation in b whose page or heading does not exist.
+func badCitations(t *testing.T, b []byte) []string {
+	var bad []string
+	for _, cited := range citation.FindAllString(string(b), -1) {
+		page, anchor, _ := strings.Cut(cited, "#")
+		if _, err := os.Stat(at(page)); err != nil {
+			bad = append(bad, cited+": there is no such page")
+		} else if anchor != "" && !anchors(text(t, page))[anchor] {
+			bad = append(bad, cited+": the page has no such heading")
+		}
 	}
+	for _, cited := range numbered.FindAllString(string(b), -1) {
+		bad = append(bad, cited+": cite a decision as docs/design/PAGE.md#heading")
+	}
+	return bad
+}
+
+// Pages and headings that any tracked text cites, such as comments in Go, Python, YAML and shell.
+func TestCitedPagesExist(t *testing.T) {
 	for _, name := range tracked(t) {
-		if !strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, ".proto") {
+		if name == "internal/lint/links_test.go" {
 			continue
 		}
-		for _, page := range named.FindAllString(string(text(t, name)), -1) {
-			if _, err := os.Stat(at(page)); err != nil && name != "internal/lint/links_test.go" {
-				t.Errorf("%s names %s, which does not exist", name, page)
-			}
+		for _, bad := range badCitations(t, text(t, name)) {
+			t.Errorf("%s cites %s", name, bad)
 		}
-		for _, page := range numbered.FindAllString(string(text(t, name)), -1) {
-			if !decisions[page] {
-				t.Errorf("%s names decision %s, which does not exist", name, page)
-			}
+	}
+}
+
+// The check itself.
+func TestBadCitations(t *testing.T) {
+	for comment, want := range map[string]int{
+		"// See docs/design/fences.md.":                      0,
+		"# Why (docs/design/fences.md#read-confirm-write).":  0,
+		"// See docs/design/fences.md#read-confirm.":         1,
+		"// See docs/design/hedges.md#read-confirm-write.":   1,
+		"// A decision by its number alone: docs/design/39.": 1,
+	} {
+		if got := badCitations(t, []byte(comment)); len(got) != want {
+			t.Errorf("badCitations(%q) = %q, want %d", comment, got, want)
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 //	graphs/SHA256.graph     graphs/SHA256.taken
 //	graphs/SHA256-1.graph   and so on
 //
-// docs/design/0060 says why that is safe.
+// docs/design/snapshots.md#collecting-graph-files says why that is safe.
 
 // maxGraph is how long a graph file can be: as graphfile.MaxBytes.
 const maxGraph = 512 << 20

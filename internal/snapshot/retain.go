@@ -14,7 +14,7 @@ import (
 // always kept, and nothing is removed from folders above the last record. So no later manifest
 // can come to need what the newest one that the collector saw does not need, not even when that
 // one is old by now. Only taking up an older snapshot could do that, and it is held by a
-// savepoint, made so that one of the two always sees the other (docs/design/0016).
+// savepoint, made so that one of the two always sees the other (docs/design/snapshots.md#garbage-collection).
 
 // ChainRecord is what Decide looks at of one record of a job's chain.
 type ChainRecord struct {

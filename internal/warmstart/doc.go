@@ -9,5 +9,5 @@
 // agree, values are copied bit for bit, so a job that restarts with its own spec reaches the same
 // digest as an uninterrupted one.
 //
-// What decides and what was rejected: docs/design/0020-what-carries-over.md.
+// What decides and what was rejected: docs/design/snapshots.md#warm-starts.
 package warmstart

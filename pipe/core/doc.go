@@ -8,5 +8,5 @@
 // appended once, and in order.
 //
 // Its one law: where the last key under a partition's prefix has the number N, the target partition has all rows before offset N
-// that belong there, each once. An append says which key it follows, so none comes in between (docs/design/0041).
+// that belong there, each once. An append says which key it follows, so none comes in between (docs/design/rows.md#conditional-appends).
 package core

@@ -1,7 +1,8 @@
 """Where partitions end, noted in the bucket of topics.
 
 A partition's last message says which offset the next row gets. On a server that somebody else runs it
-can go, by a purge or a limit of age, and offsets go on nevertheless (docs/design/0085). Whoever appends
+can go, by a purge or a limit of age, and offsets go on nevertheless
+(docs/design/nats.md#offsets-survive-a-purge). Whoever appends
 notes the end a moment later; nothing waits for that but the end of a connection."""
 
 from __future__ import annotations
