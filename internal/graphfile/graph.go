@@ -12,15 +12,9 @@ type graph struct {
 	order  []int // every node after those that it takes from
 }
 
-// refusal is why ops with one of parts in their name are refused.
-type refusal struct {
-	parts        []string
-	what, remedy string
-}
-
 // whyNot says why op is not in the table, and what to do.
 func whyNot(op string) (what, remedy string) {
-	for _, r := range refused {
+	for _, r := range ops().refused {
 		for _, part := range r.parts {
 			if strings.Contains(op, part) {
 				return "op " + op + " " + r.what, r.remedy
@@ -72,7 +66,7 @@ func (r *reader) graph(data []byte) (*graph, error) {
 			return nil, r.bad(again, "two nodes are called %q", n.name)
 		}
 		g.byName[n.name] = i
-		sig, ok := signatures[n.op]
+		sig, ok := ops().allowed[n.op]
 		if !ok {
 			what, remedy := whyNot(n.op)
 			return nil, r.bad(remedy, "node %q: %s", n.name, what)
@@ -106,7 +100,7 @@ func (r *reader) graph(data []byte) (*graph, error) {
 
 // resolve finds the nodes that n takes from, and checks that types agree.
 func (g *graph) resolve(n *node) error {
-	sig := signatures[n.op]
+	sig := ops().allowed[n.op]
 	want, err := n.expand(sig.in)
 	if err != nil {
 		return err

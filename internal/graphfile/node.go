@@ -19,33 +19,6 @@ const (
 	maxConstants = 256 << 20
 )
 
-// signature is an op as TensorFlow's registry has it.
-type signature struct {
-	in, out []arg
-	attrs   []attribute
-}
-
-// arg is one argument or result: of a fixed type, of the type that attribute attr says, or one
-// of each type of attribute list; number says how many of it there are.
-type arg struct {
-	fixed  uint64
-	attr   string
-	list   string
-	number string
-}
-
-// attribute is one attribute of an op.
-type attribute struct {
-	name     string
-	kind     string
-	optional bool     // it may be left out, and is value then
-	value    int64    // of an int or a type
-	bounded  bool     // an int, or the length of a list, is at least least
-	least    int64    //
-	types    types    // that a type may be
-	texts    []string // that a text may be; nil: any
-}
-
 // node is a node of the graph.
 type node struct {
 	name    string
