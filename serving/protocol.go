@@ -22,9 +22,6 @@ const (
 	Predict Verb = "predict"
 )
 
-// Verbs lists those that a rule can allow.
-func Verbs() []Verb { return []Verb{Probe, Describe, Predict} }
-
 // Protocol is how one family of clients asks a Server. Its package turns their messages into Calls and Answers into theirs, and
 // declares here all that it answers and which verb each of it is. Whoever listens has no list of its own, and refuses what no
 // protocol declares.

@@ -103,16 +103,6 @@ func TestHTMLIsOnePage(t *testing.T) {
 	}
 }
 
-func TestText(t *testing.T) {
-	var b bytes.Buffer
-	if err := Text(&b, sample()); err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(b.String(), "2M rows/s (1M–3M)") || !strings.Contains(b.String(), "a note") {
-		t.Error(b.String())
-	}
-}
-
 func TestPlotsOfAnything(t *testing.T) {
 	value := rapid.Float64Range(-1e12, 1e12)
 	rapid.Check(t, func(t *rapid.T) {

@@ -17,17 +17,6 @@ import (
 // Sample is some rows of a topic: for each partition, parts of it in the order of their offsets.
 type Sample [][]arrow.RecordBatch
 
-// Rows counts them.
-func (s Sample) Rows() int {
-	n := 0
-	for _, p := range s {
-		for _, r := range p {
-			n += int(r.NumRows())
-		}
-	}
-	return n
-}
-
 // Release frees all parts.
 func (s Sample) Release() {
 	for _, p := range s {

@@ -40,9 +40,6 @@ var abilities = []Ability{
 var planned = []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP,
 	tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}
 
-// Abilities lists what engines can do.
-func Abilities() []Ability { return slices.Clone(abilities) }
-
 // Names lists the engines that a spec may name.
 func Names() []string {
 	var names []string

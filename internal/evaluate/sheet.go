@@ -50,7 +50,9 @@ func (s *Sheet) weight(i int) float64 {
 }
 
 // residual is by how much the predicted number of row i exceeds its label.
-func (s *Sheet) residual(i int) float64 { return float64(s.guesses[i]) - (s.labels[i] - s.label.Offset) }
+func (s *Sheet) residual(i int) float64 {
+	return float64(s.guesses[i]) - (s.labels[i] - s.label.Offset)
+}
 
 // Loss is the log loss of classes or the RMSE of numbers, as Result has them; NaN where no row weighs anything.
 func (s *Sheet) Loss() float64 {

@@ -67,9 +67,6 @@ func (p *Process) Done() <-chan struct{} { return p.done }
 // Err returns how the process ended: nil when it exited with 0. Call it after Done.
 func (p *Process) Err() error { return p.err }
 
-// Output returns the first line of standard output as far as it is there.
-func (p *Process) Output() []byte { return p.out.line() }
-
 // Ready waits for the first line of standard output, which says in JSON that the process is
 // ready, and decodes it into v. tidemill.ErrUnavailable: the process ended before, or ctx did, or the line
 // says why it does not start.

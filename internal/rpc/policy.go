@@ -76,15 +76,6 @@ func permit(what string, allowed, roles []string) error {
 		what, strings.Join(allowed, ", "), strings.Join(roles, ", "), tidemill.ErrDenied)
 }
 
-// PeerRole returns the first role in the certificate of the call's peer, "" when there is no
-// certificate or it names none.
-func PeerRole(ctx context.Context) string {
-	if roles := PeerRoles(ctx); len(roles) > 0 {
-		return roles[0]
-	}
-	return ""
-}
-
 // PeerRoles returns the roles in the verified certificate of the call's peer.
 func PeerRoles(ctx context.Context) []string {
 	roles, _ := peerRoles(ctx)

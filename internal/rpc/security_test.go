@@ -51,7 +51,7 @@ func serverCreds(t *testing.T, s Security, clients ClientCerts) credentials.Tran
 func TestMutualTLS(t *testing.T) {
 	dir, other := devCA(t), devCA(t)
 	service := &probe{check: func(ctx context.Context, _ string) error {
-		return fmt.Errorf("%s of %v: %w", PeerRole(ctx), PeerRoles(ctx), tidemill.ErrNotReady)
+		return fmt.Errorf("peer of %v: %w", PeerRoles(ctx), tidemill.ErrNotReady)
 	}}
 	policy := Policy{Allow: map[string][]string{checkMethod: {"worker", "trainer"}}, Plain: true}
 	addr, _, _ := run(t, service, ServerConfig{Authorize: policy.Authorize, Credentials: serverCreds(t, certs(dir, "ps"), RequireClientCerts)})
@@ -62,14 +62,14 @@ func TestMutualTLS(t *testing.T) {
 		want error
 		text string
 	}{
-		"worker":            {addr, certs(dir, "worker"), tidemill.ErrNotReady, "worker of [worker]"},
-		"node":              {addr, certs(dir, NodeCert), tidemill.ErrNotReady, "stream of [stream worker ps trainer serving store]"},
+		"worker":            {addr, certs(dir, "worker"), tidemill.ErrNotReady, "peer of [worker]"},
+		"node":              {addr, certs(dir, NodeCert), tidemill.ErrNotReady, "peer of [stream worker ps trainer serving store]"},
 		"wrong role":        {addr, certs(dir, "client"), tidemill.ErrDenied, "certificate for one of the roles worker, trainer, and the caller's is for client"},
 		"other authority":   {addr, certs(other, "worker"), tidemill.ErrUnavailable, ""},
 		"believes another":  {addr, Security{Cert: certs(dir, "worker").Cert, Key: certs(dir, "worker").Key, CA: certs(other, "ca").CA}, tidemill.ErrUnavailable, ""},
 		"no certificate":    {addr, Security{CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
 		"plain":             {addr, Security{}, tidemill.ErrUnavailable, ""},
-		"open, worker":      {open, certs(dir, "worker"), tidemill.ErrNotReady, "worker of [worker]"},
+		"open, worker":      {open, certs(dir, "worker"), tidemill.ErrNotReady, "peer of [worker]"},
 		"open, none":        {open, Security{CA: certs(dir, "ca").CA}, tidemill.ErrDenied, "the caller shows none"},
 		"open, other's":     {open, Security{Cert: certs(other, "worker").Cert, Key: certs(other, "worker").Key, CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
 		"a client as a ps?": {runAs(t, service, dir, "client"), certs(dir, "worker"), tidemill.ErrUnavailable, ""},

@@ -51,9 +51,6 @@ func (d *Digest) SubBlock(tensor uint64, b Block) { d.Sub(BlockDigest(tensor, b)
 // AddAux adds named bytes.
 func (d *Digest) AddAux(name string, data []byte) { d.Add(AuxDigest(name, data)) }
 
-// SubAux takes named bytes out again.
-func (d *Digest) SubAux(name string, data []byte) { d.Sub(AuxDigest(name, data)) }
-
 // Kinds keep a row, a block and named bytes apart that happen to have equal contents.
 const (
 	digestRow uint64 = 1 + iota

@@ -110,21 +110,6 @@ func (c *Servers) Kill(i int) {
 	_ = cmd.Wait()                          // with the signal, which is no news
 }
 
-// Reload has server i read its configuration again, of which old is replaced by with.
-func (c *Servers) Reload(i int, old, with string) {
-	c.t.Helper()
-	text, err := os.ReadFile(c.conf[i])
-	if err == nil {
-		err = os.WriteFile(c.conf[i], []byte(strings.ReplaceAll(string(text), old, with)), 0o600)
-	}
-	if err == nil {
-		err = c.running[i].Process.Signal(syscall.SIGHUP)
-	}
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // URL names all servers; user is "", or user:password.
 func (c *Servers) URL(user string) string {
 	if user != "" {

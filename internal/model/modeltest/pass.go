@@ -3,7 +3,6 @@
 package modeltest
 
 import (
-	"math"
 	"slices"
 	"testing"
 
@@ -212,18 +211,6 @@ func (p *Pass) Predict(rows arrow.RecordBatch) ([]float32, error) {
 	dst := make([]float32, p.in.N*p.Model.Engine.Outputs())
 	p.step.Predict(dst, p.derived, p.look, &engine.Params{Rows: p.params.Rows, Dense: p.served})
 	return dst, nil
-}
-
-// Mean returns that of v in float64; NaN of none.
-func Mean(v []float32) float64 {
-	sum := 0.0
-	for _, x := range v {
-		sum += float64(x)
-	}
-	if len(v) == 0 {
-		return math.NaN()
-	}
-	return sum / float64(len(v))
 }
 
 // Inputs returns the labels of rows as the model has them.

@@ -1,9 +1,7 @@
 // Package file reads rows from files: csv, tsv, JSON, libsvm, Vowpal Wabbit's text, Arrow IPC and, where the
 // program brings the reader along, Parquet; gzipped or not.
 //
-// OpenRows streams one file as record batches, which is what producing wants; New makes a
-// read-only stream of whole files, one partition each, the offset being the row number,
-// which is what replaying wants.
+// OpenRows streams one file as record batches.
 //
 // Invariant: a row is read as it stands or named as bad, with file, line and column. A
 // schema that is not given is inferred from the first rows (int64, float64, bool, UTC

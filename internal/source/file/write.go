@@ -19,9 +19,6 @@ type Writer interface {
 	Close() error
 }
 
-// Written lists the formats that tables are written in.
-func Written() []Format { return []Format{Parquet, Arrow, CSV} }
-
 // NewWriter begins a table of the given schema in w. newParquet makes one in Parquet; see package file/parquet.
 func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.Writer, *arrow.Schema) (Writer, error)) (Writer, error) {
 	switch {

@@ -31,11 +31,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.kind }
 
-// Codes of the library (cuda.h, CUresult).
-const (
-	codeInvalidValue = 1
-	codeNoMemory     = 2
-)
+// codeNoMemory is a code of the library (cuda.h, CUresult).
+const codeNoMemory = 2
 
 // kindOf says what can be done about a code. What is not listed is a mistake of the caller's, or damage that nobody knows.
 func kindOf(code int) error {
