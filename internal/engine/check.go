@@ -2,6 +2,19 @@ package engine
 
 import "github.com/tidemill/tidemill"
 
+// Span returns the range [lo, hi) of IDs that belongs to example i.
+func (in *Inputs) Span(i int) (lo, hi int32) {
+	return in.Offsets[i*in.Fields], in.Offsets[(i+1)*in.Fields]
+}
+
+// Value returns the value of IDs[j]: 1 when Values is empty.
+func (in *Inputs) Value(j int32) float32 {
+	if len(in.Values) == 0 {
+		return 1
+	}
+	return in.Values[j]
+}
+
 // Check reports whether the slices of in fit together and, with labels, whether there is one
 // for each example. Drivers rely on it and do not check again; what fills Inputs and what
 // reads them from elsewhere calls it. The error wraps tidemill.ErrInvalid.

@@ -22,11 +22,11 @@ type Scratch struct {
 // up in the table; it is asked once for each field. In the steady state nothing is allocated.
 func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int) bool) {
 	look.Unique = look.Unique[:0]
-	look.Index = grow(look.Index, len(in.IDs))
+	look.Index = Sized(look.Index, len(in.IDs))
 	if len(in.IDs) == 0 {
 		return
 	}
-	scratch.uses = grow(scratch.uses, in.Fields)
+	scratch.uses = Sized(scratch.uses, in.Fields)
 	every := true
 	for f := range scratch.uses {
 		scratch.uses[f] = uses(f)
@@ -71,7 +71,7 @@ func Lookups(look []Lookup, scratch *Scratch, in *Inputs, m Model) []Lookup {
 // close to each other, and can serve shards at the same time.
 func (s *Scratch) Sort(look *Lookup, v int) {
 	n := len(look.Unique)
-	s.place, s.starts, s.ids = grow(s.place, n), grow(s.starts, v+1), grow(s.ids, n)
+	s.place, s.starts, s.ids = Sized(s.place, n), Sized(s.starts, v+1), Sized(s.ids, n)
 	clear(s.starts)
 	for k, id := range look.Unique {
 		shard := tidemill.ShardOf(id, v)
@@ -103,7 +103,7 @@ func (s *Scratch) begin(n int) {
 	for size < 2*n && size < s.size {
 		size *= 2
 	}
-	s.slots = grow(s.slots, size)
+	s.slots = Sized(s.slots, size)
 	clear(s.slots)
 }
 
@@ -144,7 +144,7 @@ func (s *Scratch) add(look *Lookup, ids []uint64, index []int32) {
 
 // double makes twice as many slots for the distinct ids so far, and returns them.
 func (s *Scratch) double(unique []uint64) []uint32 {
-	s.slots = grow(s.slots, 2*len(s.slots))
+	s.slots = Sized(s.slots, 2*len(s.slots))
 	clear(s.slots)
 	mask := uint64(len(s.slots) - 1)
 	for k, id := range unique {
@@ -157,9 +157,9 @@ func (s *Scratch) double(unique []uint64) []uint32 {
 	return s.slots
 }
 
-// grow returns a slice of length n, s itself where it is large enough. Its contents are
+// Sized returns a slice of length n, s itself where it is large enough. Its contents are
 // unspecified.
-func grow[T any](s []T, n int) []T {
+func Sized[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n, n+n/4)
 	}

@@ -511,3 +511,24 @@ func (b *builder) cross(layers, rank int) error {
 	b.Cross.Head = b.tensor("cross_head", b.last(in), in, b.Outputs)
 	return nil
 }
+
+// MustFit panics unless a stepper's arguments have the shapes of the plan and of each other. It costs a
+// few comparisons per batch; in itself is trusted to satisfy Inputs.Check. The message begins with engine.
+func (p *Plan) MustFit(engine string, in *Inputs, look []Lookup, params *Params) {
+	if in.Fields != p.Shape.Fields || in.Width != p.Shape.Width {
+		panic(engine + ": inputs do not have the shape that the model was compiled for")
+	}
+	if len(look) != len(p.Tables) || len(params.Rows) != len(p.Tables) || len(params.Dense) != len(p.Tensors) {
+		panic(engine + ": lookups or parameters do not match the model's tables and tensors")
+	}
+	for t, spec := range p.Tables {
+		if len(look[t].Index) != len(in.IDs) || len(params.Rows[t]) != len(look[t].Unique)*spec.Dim {
+			panic(engine + ": table " + spec.Name + ": lookup or rows do not match the inputs")
+		}
+	}
+	for k := range p.Tensors {
+		if len(params.Dense[k]) != p.Tensors[k].Len() {
+			panic(engine + ": tensor " + p.Tensors[k].Name + " does not have its length")
+		}
+	}
+}

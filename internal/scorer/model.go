@@ -85,8 +85,8 @@ func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 
 // Evaluate implements engine.Stepper.
 func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	s.res.Predictions = sized(s.res.Predictions, in.N*s.m.facts.Outputs)
-	s.res.Losses = sized(s.res.Losses, in.N)
+	s.res.Predictions = engine.Sized(s.res.Predictions, in.N*s.m.facts.Outputs)
+	s.res.Losses = engine.Sized(s.res.Losses, in.N)
 	s.err = s.m.call(opEvaluate, in, look, p, func(r *reader) {
 		readExactly(r, s.res.Predictions, "predictions")
 		readExactly(r, s.res.Losses, "losses")
@@ -123,11 +123,4 @@ func (m *Model) call(op byte, in *engine.Inputs, look []engine.Lookup, p *engine
 		read(l.r)
 		return l.r.err != nil, l.r.err
 	})
-}
-
-func sized(s []float32, n int) []float32 {
-	if cap(s) < n {
-		return make([]float32, n, n+n/4)
-	}
-	return s[:n]
 }

@@ -115,7 +115,7 @@ func (s *stepper) Err() error { return s.err }
 
 // Predict implements engine.Stepper.
 func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	s.check(in, look, p)
+	s.m.plan.MustFit("cuda", in, look, p)
 	if len(dst) != in.N*s.m.plan.Outputs {
 		panic("cuda: Predict needs a destination of N × Outputs values")
 	}
@@ -141,15 +141,15 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 }
 
 func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) *engine.Result {
-	s.check(in, look, p)
+	s.m.plan.MustFit("cuda", in, look, p)
 	if len(in.Labels) != in.N {
 		panic("cuda: a step needs a label for each example")
 	}
 	r := &s.res
-	r.Predictions, r.Losses = grow(r.Predictions, in.N*s.m.plan.Outputs), grow(r.Losses, in.N)
+	r.Predictions, r.Losses = engine.Sized(r.Predictions, in.N*s.m.plan.Outputs), engine.Sized(r.Losses, in.N)
 	if learn {
 		for t := range r.RowGrads {
-			r.RowGrads[t] = grow(r.RowGrads[t], len(p.Rows[t]))
+			r.RowGrads[t] = engine.Sized(r.RowGrads[t], len(p.Rows[t]))
 		}
 	}
 	if in.N == 0 {
@@ -177,27 +177,6 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 		copy(s.dense, from)
 	}
 	return r
-}
-
-// check panics when what the caller joined does not fit together; in itself is trusted to satisfy Inputs.Check.
-func (s *stepper) check(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	plan := s.m.plan
-	if in.Fields != plan.Shape.Fields || in.Width != plan.Shape.Width {
-		panic("cuda: inputs do not have the shape that the model was compiled for")
-	}
-	if len(look) != len(plan.Tables) || len(p.Rows) != len(plan.Tables) || len(p.Dense) != len(plan.Tensors) {
-		panic("cuda: lookups or parameters do not match the model's tables and tensors")
-	}
-	for t, spec := range plan.Tables {
-		if len(look[t].Index) != len(in.IDs) || len(p.Rows[t]) != len(look[t].Unique)*spec.Dim {
-			panic("cuda: table " + spec.Name + ": lookup or rows do not match the inputs")
-		}
-	}
-	for k, t := range plan.Tensors {
-		if len(p.Dense[k]) != t.Len() {
-			panic("cuda: tensor " + t.Name + " does not have its length")
-		}
-	}
 }
 
 // run computes a batch: predictions, with evaluate losses, and with learn gradients. They are then in s.down, in that order.
@@ -397,12 +376,4 @@ func (s *stepper) layers(x *layers, layers []engine.Layer, n int, learn bool) {
 			s.need(&x.before[l], n*layer.Out)
 		}
 	}
-}
-
-// grow returns a slice of length n, v itself where it is large enough. Its contents are unspecified.
-func grow(v []float32, n int) []float32 {
-	if cap(v) < n {
-		return make([]float32, n, n+n/4)
-	}
-	return v[:n]
 }

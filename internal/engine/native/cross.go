@@ -34,11 +34,11 @@ func newCrossState(c *engine.Cross, level kernel.Level, precision kernel.Precisi
 // reserve makes room for blocks of n examples of in values.
 func (st *crossState) reserve(c *engine.Cross, n, in int) {
 	for l, layer := range c.Layers {
-		st.x[l+1] = grow(st.x[l+1], n*in)
-		st.t[l], st.dt[l] = grow(st.t[l], n*in), grow(st.dt[l], n*in)
-		st.u[l], st.du[l] = grow(st.u[l], n*layer.Rank), grow(st.du[l], n*layer.Rank)
+		st.x[l+1] = engine.Sized(st.x[l+1], n*in)
+		st.t[l], st.dt[l] = engine.Sized(st.t[l], n*in), engine.Sized(st.dt[l], n*in)
+		st.u[l], st.du[l] = engine.Sized(st.u[l], n*layer.Rank), engine.Sized(st.du[l], n*layer.Rank)
 	}
-	st.dx = grow(st.dx, n*in)
+	st.dx = engine.Sized(st.dx, n*in)
 }
 
 // begin prepares for the gradients of a block of n examples.
@@ -171,7 +171,7 @@ func (s *stepper) crossBackward(ln *lane, sp span, c *engine.Cross, in int, inpu
 			p.rightGrad.PutRows(sp.at, dt)
 		}
 		// What has been summed is added to dx at once, so that it is the same by panels and without.
-		ln.part = grow(ln.part, n*in)
+		ln.part = engine.Sized(ln.part, n*in)
 		if layer.Rank == 0 {
 			s.multiplyT(ln, ln.part, dt, &p.rightT, layer.Weight, n, in, in)
 		} else {

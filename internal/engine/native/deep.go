@@ -74,7 +74,7 @@ func (s *stepper) gather(sp span, dst []float32, stride, from int, c columns) {
 		for at, f := range c.fields {
 			sum := h[at*c.dim : (at+1)*c.dim]
 			for j := offsets[f]; j < offsets[f+1]; j++ {
-				s.level.Axpy(sum, value(in, j), rows[int(index[j])*dim+c.skip:][:c.dim])
+				s.level.Axpy(sum, in.Value(j), rows[int(index[j])*dim+c.skip:][:c.dim])
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func (s *stepper) fieldRows(e int, c columns, v []float32) (r kernel.Rows, ok bo
 	if !s.single || len(c.fields) != s.in.Fields || len(v) == 0 {
 		return r, false
 	}
-	lo, hi := ids(s.in, e)
+	lo, hi := s.in.Span(e)
 	return kernel.Rows{V: v[c.skip:], Index: s.look[c.table].Index[lo:hi], X: s.values(lo, hi), Stride: s.plan.Tables[c.table].Dim, Dim: c.dim}, true
 }
 
@@ -106,7 +106,7 @@ func (s *stepper) scatter(grad []float32, stride, from int, c columns) {
 		for at, f := range c.fields {
 			g := h[at*c.dim : (at+1)*c.dim]
 			for j := offsets[f]; j < offsets[f+1]; j++ {
-				s.level.Axpy(rows[int(index[j])*dim+c.skip:][:c.dim], value(in, j), g)
+				s.level.Axpy(rows[int(index[j])*dim+c.skip:][:c.dim], in.Value(j), g)
 			}
 		}
 	}

@@ -16,16 +16,16 @@ func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
 	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
 	width := k * fm.Dim
 	sums := s.sums[:n*width]
-	s.linear = grow(s.linear, n*k)
+	s.linear = engine.Sized(s.linear, n*k)
 	clear(sums)
 	clear(s.linear)
 	if w > 0 {
 		x, v := s.block.all(s.in.Dense, w), s.p.Dense[fm.DenseFactors]
-		s.squares = grow(s.squares, n*w)
+		s.squares = engine.Sized(s.squares, n*w)
 		for i, v := range x {
 			s.squares[i] = v * v
 		}
-		halves := grow(ln.squares, w*k)
+		halves := engine.Sized(ln.squares, w*k)
 		ln.squares = halves
 		for i := range halves {
 			of := v[i*fm.Dim : (i+1)*fm.Dim]
@@ -69,7 +69,7 @@ func (s *stepper) scaleFactors(sp span, fm *engine.FM) {
 func (s *stepper) terms(f *foldedField, fm *engine.FM) {
 	k := s.plan.Outputs
 	table, stride := s.p.Rows[fm.Table], s.plan.Tables[fm.Table].Dim
-	f.terms, f.slopes = grow(f.terms, len(f.rows)*k), grow(f.slopes, len(f.rows)*k)
+	f.terms, f.slopes = engine.Sized(f.terms, len(f.rows)*k), engine.Sized(f.slopes, len(f.rows)*k)
 	s.level.Squares(f.terms, f.embeddings)
 	for i, row := range f.rows {
 		w := table[int(row)*stride:][:k]
@@ -111,7 +111,7 @@ func (s *stepper) numberGrads(ln *lane, fm *engine.FM) {
 	width := k * fm.Dim
 	v, grads := s.p.Dense[fm.DenseFactors], s.res.DenseGrads[fm.DenseFactors]
 	ln.gemm.TN(grads, s.block.all(s.in.Dense, w), s.sums[:n*width], w, width, n)
-	slopes := grow(ln.squares, w*k)
+	slopes := engine.Sized(ln.squares, w*k)
 	ln.squares = slopes
 	clear(slopes)
 	ln.gemm.TN(slopes, s.squares[:n*w], s.block.all(s.dscores, k), w, k, n)

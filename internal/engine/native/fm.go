@@ -14,7 +14,7 @@ func (s *stepper) fmForward(ln *lane, sp span, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
 	sums := sp.rows(s.sums, width)
-	ln.squares = grow(ln.squares, width)
+	ln.squares = engine.Sized(ln.squares, width)
 	clear(sums)
 	for i := range sp.n() {
 		e := sp.lo + i
@@ -47,7 +47,7 @@ func (s *stepper) embedsFactors() bool { return s.single && s.deep != nil && !s.
 // factors are those of an example's ids in v, which lies as the table's rows.
 func (s *stepper) factors(fm *engine.FM, e int, v []float32) kernel.Rows {
 	k := s.plan.Outputs
-	lo, hi := ids(s.in, e)
+	lo, hi := s.in.Span(e)
 	r := kernel.Rows{Index: s.look[fm.Table].Index[lo:hi], X: s.values(lo, hi), Stride: k * (1 + fm.Dim), Dim: k * fm.Dim}
 	if len(v) > 0 {
 		r.V = v[k:]

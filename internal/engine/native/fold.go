@@ -93,7 +93,7 @@ func (s *stepper) planFolds(d *engine.Deep) {
 	s.grads = append(s.grads, func(ln *lane) {
 		if s.deep.folding && width > 0 {
 			units, n := &s.deep.living[1].of, s.block.n()
-			ln.picked = grow(ln.picked, width*units.Len())
+			ln.picked = engine.Sized(ln.picked, width*units.Len())
 			clear(ln.picked)
 			ln.gemm.TN(ln.picked, s.block.all(s.in.Dense, width), s.deep.grads[1][:n*units.Len()], width, units.Len(), n)
 			s.level.SpreadColumns(s.res.DenseGrads[layer.Weight][len(d.Fields)*d.Dim*layer.Out:], ln.picked, units)
@@ -121,7 +121,7 @@ func (s *stepper) distinct(ln *lane, d *engine.Deep, at int) {
 	}
 	n, places := s.block.n(), ln.places
 	of := f.ids.Reset(n)
-	rows := grow(f.rows, n)
+	rows := engine.Sized(f.rows, n)
 	found, step := int32(0), s.in.Fields
 	index = index[s.block.lo*step+d.Fields[at]:]
 	for i := range of {
@@ -141,7 +141,7 @@ func (s *stepper) distinct(ln *lane, d *engine.Deep, at int) {
 	for _, row := range f.rows {
 		ln.places[row] = 0
 	}
-	f.embeddings = grow(f.embeddings, len(f.rows)*d.Dim)
+	f.embeddings = engine.Sized(f.embeddings, len(f.rows)*d.Dim)
 	s.level.GatherRows(f.embeddings, kernel.Rows{V: table[d.Skip:], Index: f.rows, X: s.ones[:len(f.rows)], Stride: stride, Dim: d.Dim})
 	if s.plan.FM != nil && s.deep.begun {
 		s.terms(f, s.plan.FM)
@@ -162,7 +162,7 @@ func (s *stepper) multiplyStrip(ln *lane, d *engine.Deep, unit int) {
 		for i := range some {
 			ids += len(some[i].rows)
 		}
-		ln.products, ln.shared = grow(ln.products, ids*n), ln.shared[:0]
+		ln.products, ln.shared = engine.Sized(ln.products, ids*n), ln.shared[:0]
 		products := ln.products
 		for i := range some {
 			f := &some[i]
@@ -194,13 +194,13 @@ func (s *stepper) foldStrip(ln *lane, d *engine.Deep, at, unit int) {
 	clear(weight)
 	for from := 0; from < ids; from += stripIDs {
 		to := min(from+stripIDs, ids)
-		ln.sums = grow(ln.sums, (to-from)*n)
+		ln.sums = engine.Sized(ln.sums, (to-from)*n)
 		s.level.SumGroups(ln.sums, s.strip(unit), &f.ids, from, to, n)
 		ln.gemm.ColumnsTN(weight, n, f.embeddings[from*d.Dim:to*d.Dim], ln.sums, d.Dim, n, to-from)
 		grads := f.grads[from*d.Dim : to*d.Dim]
 		part := grads
 		if unit > 0 {
-			ln.partial = grow(ln.partial, len(grads))
+			ln.partial = engine.Sized(ln.partial, len(grads))
 			part = ln.partial
 		}
 		ln.gemm.PartNN(part, d.Dim, ln.sums, &f.turned, to-from, kernel.Part{Row: unit, Rows: n, Columns: d.Dim}, nil)

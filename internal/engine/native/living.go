@@ -43,7 +43,7 @@ func (s *stack) choose(l, n int) {
 	}
 	v.of.Choose(v.units, len(v.sums))
 	if s.pruned {
-		v.acts = grow(v.acts, n*len(v.units))
+		v.acts = engine.Sized(v.acts, n*len(v.units))
 	}
 }
 
@@ -91,7 +91,7 @@ func (s *stack) chooseFirst(n int) {
 		}
 	}
 	s.choose(1, n)
-	s.strips = grow(s.strips, (len(v.units)+stripUnits-1)/stripUnits)
+	s.strips = engine.Sized(s.strips, (len(v.units)+stripUnits-1)/stripUnits)
 	for i := range s.strips {
 		s.strips[i].Choose(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
 	}
@@ -111,7 +111,7 @@ func (s *stepper) layFirst(ln *lane, d *engine.Deep, task int) {
 		return
 	}
 	f := &s.folded[task]
-	ln.picked = grow(ln.picked, d.Dim*len(first.units))
+	ln.picked = engine.Sized(ln.picked, d.Dim*len(first.units))
 	s.level.PickColumns(ln.picked, s.p.Dense[layer.Weight][task*d.Dim*layer.Out:(task+1)*d.Dim*layer.Out], &first.of)
 	f.turned.Reset(s.level, kernel.Float32, d.Dim, len(first.units))
 	f.turned.PackT(ln.picked)
@@ -119,13 +119,13 @@ func (s *stepper) layFirst(ln *lane, d *engine.Deep, task int) {
 	if s.plan.FM != nil && s.deep.begun {
 		parts++
 	}
-	f.grads = grow(f.grads, parts*len(f.embeddings))
-	f.weight = grow(f.weight, d.Dim*len(first.units))
+	f.grads = engine.Sized(f.grads, parts*len(f.embeddings))
+	f.weight = engine.Sized(f.weight, d.Dim*len(first.units))
 }
 
 // rows returns the rows of v that units name, each of width values, until the next call.
 func (ln *lane) rows(v []float32, units []int32, width int) []float32 {
-	ln.picked = grow(ln.picked, len(units)*width)
+	ln.picked = engine.Sized(ln.picked, len(units)*width)
 	for i, u := range units {
 		copy(ln.picked[i*width:(i+1)*width], v[int(u)*width:])
 	}
@@ -155,7 +155,7 @@ func (s *stepper) layRest(ln *lane, l int) {
 		return
 	}
 	from, to := d.living[l].units, &d.living[l+1].of
-	d.dense[l] = grow(d.dense[l], len(from)*to.Len())
+	d.dense[l] = engine.Sized(d.dense[l], len(from)*to.Len())
 	s.level.PickColumns(d.dense[l], ln.rows(s.p.Dense[d.layers[l].Weight], from, d.layers[l].Out), to)
 	d.turned[l].Reset(s.level, d.precision, len(from), to.Len())
 	d.turned[l].PackT(d.dense[l])

@@ -56,14 +56,14 @@ func (s *stack) out() []float32 { return s.acts[len(s.layers)] }
 func (s *stack) reserve(n int) {
 	for l, layer := range s.layers {
 		if l == 0 && !s.begun {
-			s.acts[0] = grow(s.acts[0], n*layer.In)
+			s.acts[0] = engine.Sized(s.acts[0], n*layer.In)
 		}
 		if l == 0 && !s.folding {
-			s.grads[0] = grow(s.grads[0], n*layer.In)
+			s.grads[0] = engine.Sized(s.grads[0], n*layer.In)
 		}
-		s.acts[l+1], s.grads[l+1] = grow(s.acts[l+1], n*layer.Out), grow(s.grads[l+1], n*layer.Out)
+		s.acts[l+1], s.grads[l+1] = engine.Sized(s.acts[l+1], n*layer.Out), engine.Sized(s.grads[l+1], n*layer.Out)
 		if layer.Gain >= 0 {
-			s.norms[l], s.outs[l], s.invs[l] = grow(s.norms[l], n*layer.Out), grow(s.outs[l], n*layer.Out), grow(s.invs[l], n)
+			s.norms[l], s.outs[l], s.invs[l] = engine.Sized(s.norms[l], n*layer.Out), engine.Sized(s.outs[l], n*layer.Out), engine.Sized(s.invs[l], n)
 		}
 	}
 }

@@ -90,7 +90,7 @@ type stepper struct {
 
 // Predict implements engine.Stepper.
 func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	s.check(in, look, p)
+	s.plan.MustFit("native", in, look, p)
 	if len(dst) != in.N*s.plan.Outputs {
 		panic("native: Predict needs a destination of N × Outputs values")
 	}
@@ -116,20 +116,20 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 func (s *stepper) Err() error { return nil }
 
 func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) *engine.Result {
-	s.check(in, look, p)
+	s.plan.MustFit("native", in, look, p)
 	if len(in.Labels) != in.N {
 		panic("native: a step needs a label for each example")
 	}
 	r := &s.res
 	k := s.plan.Outputs
-	r.Predictions = grow(r.Predictions, in.N*k)
-	r.Losses = grow(r.Losses, in.N)
+	r.Predictions = engine.Sized(r.Predictions, in.N*k)
+	r.Losses = engine.Sized(r.Losses, in.N)
 	if learn {
 		for t := range r.RowGrads {
-			r.RowGrads[t] = grow(r.RowGrads[t], len(p.Rows[t]))
+			r.RowGrads[t] = engine.Sized(r.RowGrads[t], len(p.Rows[t]))
 		}
 		if d := s.plan.Deep; d != nil && d.Dropout > 0 {
-			s.dropped, s.unused = grow(s.dropped, in.N*k), grow(s.unused, in.N)
+			s.dropped, s.unused = engine.Sized(s.dropped, in.N*k), engine.Sized(s.unused, in.N)
 		}
 	}
 	s.evaluate, s.learn, s.dst = true, learn, r.Predictions
@@ -141,7 +141,7 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.in, s.look, s.p = in, look, p
 	k := s.plan.Outputs
-	s.scores, s.dscores = grow(s.scores, in.N*k), grow(s.dscores, in.N*k)
+	s.scores, s.dscores = engine.Sized(s.scores, in.N*k), engine.Sized(s.dscores, in.N*k)
 	s.direct = in.N < panelRows && s.plan.Precision == kernel.Float32
 	s.single = len(in.IDs) == in.N*in.Fields
 	for i, at := range in.Offsets {
@@ -159,7 +159,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 	if len(in.Values) == 0 {
 		most := rows // what folding needs
 		for i := range in.N {
-			lo, hi := ids(in, i)
+			lo, hi := in.Span(i)
 			most = max(most, int(hi-lo))
 		}
 		for len(s.ones) < most {
@@ -198,13 +198,13 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 // reserve makes room for blocks of at most n examples.
 func (s *stepper) reserve(n int) {
 	if f := s.plan.FM; f != nil {
-		s.sums = grow(s.sums, n*s.plan.Outputs*f.Dim)
+		s.sums = engine.Sized(s.sums, n*s.plan.Outputs*f.Dim)
 	}
 	if s.bottom != nil {
 		s.bottom.reserve(n)
 	}
 	if x := s.plan.Interaction; x != nil {
-		s.vectors, s.dvectors = grow(s.vectors, n*x.Vectors*x.Dim), grow(s.dvectors, n*x.Vectors*x.Dim)
+		s.vectors, s.dvectors = engine.Sized(s.vectors, n*x.Vectors*x.Dim), engine.Sized(s.dvectors, n*x.Vectors*x.Dim)
 	}
 	if d := s.plan.Deep; d != nil {
 		s.deep.reserve(n)
@@ -212,7 +212,7 @@ func (s *stepper) reserve(n int) {
 			s.cross.reserve(s.plan.Cross, n, d.In)
 		}
 		if s.deep.folding {
-			s.strips = grow(s.strips, n*d.Layers[0].Out)
+			s.strips = engine.Sized(s.strips, n*d.Layers[0].Out)
 		}
 	}
 }
@@ -257,28 +257,6 @@ func (s *stepper) chunk(ln *lane, task int) {
 		s.losses(sp, s.dropped, s.unused)
 	}
 	s.backward(ln, sp)
-}
-
-// check panics when what the caller joined does not fit together. It costs a few comparisons
-// per batch; in itself is trusted to satisfy Inputs.Check.
-func (s *stepper) check(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	plan := s.plan
-	if in.Fields != plan.Shape.Fields || in.Width != plan.Shape.Width {
-		panic("native: inputs do not have the shape that the model was compiled for")
-	}
-	if len(look) != len(plan.Tables) || len(p.Rows) != len(plan.Tables) || len(p.Dense) != len(plan.Tensors) {
-		panic("native: lookups or parameters do not match the model's tables and tensors")
-	}
-	for t, spec := range plan.Tables {
-		if len(look[t].Index) != len(in.IDs) || len(p.Rows[t]) != len(look[t].Unique)*spec.Dim {
-			panic("native: table " + spec.Name + ": lookup or rows do not match the inputs")
-		}
-	}
-	for k := range plan.Tensors {
-		if len(p.Dense[k]) != len(s.res.DenseGrads[k]) {
-			panic("native: tensor " + plan.Tensors[k].Name + " does not have its length")
-		}
-	}
 }
 
 // forward computes a span's scores, and keeps what the gradient will need.
@@ -422,26 +400,4 @@ func (s *stepper) values(lo, hi int32) []float32 {
 		return s.in.Values[lo:hi]
 	}
 	return s.ones[:hi-lo]
-}
-
-// ids returns the range of in.IDs that belongs to example i.
-func ids(in *engine.Inputs, i int) (lo, hi int32) {
-	return in.Offsets[i*in.Fields], in.Offsets[(i+1)*in.Fields]
-}
-
-// value returns the value of the id at position j.
-func value(in *engine.Inputs, j int32) float32 {
-	if len(in.Values) == 0 {
-		return 1
-	}
-	return in.Values[j]
-}
-
-// grow returns a slice of length n, s itself where it is large enough. Its contents are
-// unspecified.
-func grow[T any](s []T, n int) []T {
-	if cap(s) < n {
-		return make([]T, n, n+n/4)
-	}
-	return s[:n]
 }

@@ -7,18 +7,18 @@ func (s *stepper) wideForward(ln *lane, sp span, table, dense, dim int) {
 	if table >= 0 {
 		rows, index := s.p.Rows[table], s.look[table].Index
 		for i := sp.lo; i < sp.hi; i++ {
-			lo, hi := ids(in, i)
+			lo, hi := in.Span(i)
 			if k == 1 {
 				z := s.scores[i]
 				for j := lo; j < hi; j++ {
-					z += float32(value(in, j) * rows[int(index[j])*dim])
+					z += float32(in.Value(j) * rows[int(index[j])*dim])
 				}
 				s.scores[i] = z
 				continue
 			}
 			z := s.scores[i*k : (i+1)*k]
 			for j := lo; j < hi; j++ {
-				s.level.Axpy(z, value(in, j), rows[int(index[j])*dim:][:k])
+				s.level.Axpy(z, in.Value(j), rows[int(index[j])*dim:][:k])
 			}
 		}
 	}
@@ -42,17 +42,17 @@ func (s *stepper) wideGrad(ln *lane, table, dense, dim int) {
 // linearGrad adds the gradient of example i's linear weights to rows of grads.
 func (s *stepper) linearGrad(i int, grads []float32, index []int32, dim int) {
 	in, k := s.in, s.plan.Outputs
-	lo, hi := ids(in, i)
+	lo, hi := in.Span(i)
 	if k == 1 {
 		dz := s.dscores[i]
 		for j := lo; j < hi; j++ {
-			grads[int(index[j])*dim] += float32(value(in, j) * dz)
+			grads[int(index[j])*dim] += float32(in.Value(j) * dz)
 		}
 		return
 	}
 	dz := s.dscores[i*k : (i+1)*k]
 	for j := lo; j < hi; j++ {
-		s.level.Axpy(grads[int(index[j])*dim:][:k], value(in, j), dz)
+		s.level.Axpy(grads[int(index[j])*dim:][:k], in.Value(j), dz)
 	}
 }
 

@@ -80,7 +80,7 @@ func (s *graphStepper) begin(prog *program, in *engine.Inputs, look []engine.Loo
 	if len(in.Labels) != in.N {
 		panic("tensorflow: a step needs a label for each example")
 	}
-	s.res.Predictions, s.res.Losses = grow(s.res.Predictions, in.N*s.m.Outputs()), grow(s.res.Losses, in.N)
+	s.res.Predictions, s.res.Losses = engine.Sized(s.res.Predictions, in.N*s.m.Outputs()), engine.Sized(s.res.Losses, in.N)
 	if in.N == 0 || s.run == nil {
 		return false
 	}

@@ -81,17 +81,17 @@ func (s *stepper) addUp(linear []float32, in *engine.Inputs, look []engine.Looku
 	clear(linear)
 	for i := range in.N {
 		z := linear[i*k : (i+1)*k]
-		lo, hi := ids(in, i)
+		lo, hi := in.Span(i)
 		if k == 1 {
 			sum := z[0]
 			for j := lo; j < hi; j++ {
-				sum += float32(value(in, j) * rows[int(index[j])*dim])
+				sum += float32(in.Value(j) * rows[int(index[j])*dim])
 			}
 			z[0] = sum
 			continue
 		}
 		for j := lo; j < hi; j++ {
-			s.m.level.Axpy(z, value(in, j), rows[int(index[j])*dim:][:k])
+			s.m.level.Axpy(z, in.Value(j), rows[int(index[j])*dim:][:k])
 		}
 	}
 }
@@ -99,7 +99,7 @@ func (s *stepper) addUp(linear []float32, in *engine.Inputs, look []engine.Looku
 // factors are those of an example's ids in v, which lies as the table's rows.
 func (s *stepper) factors(f *engine.FM, i int, v []float32, in *engine.Inputs, look []engine.Lookup) kernel.Rows {
 	k := s.m.plan.Outputs
-	lo, hi := ids(in, i)
+	lo, hi := in.Span(i)
 	r := kernel.Rows{Index: look[f.Table].Index[lo:hi], X: s.values(in, lo, hi), Stride: k * (1 + f.Dim), Dim: k * f.Dim}
 	if len(v) > 0 {
 		r.V = v[k:]
@@ -140,7 +140,7 @@ func (s *stepper) embed(deep []float32, embedded bool, in *engine.Inputs, look [
 		for x, f := range d.Fields {
 			sum := h[x*d.Dim : (x+1)*d.Dim]
 			for j := in.Offsets[i*in.Fields+f]; j < in.Offsets[i*in.Fields+f+1]; j++ {
-				s.m.level.Axpy(sum, value(in, j), rows[int(index[j])*dim+d.Skip:][:d.Dim])
+				s.m.level.Axpy(sum, in.Value(j), rows[int(index[j])*dim+d.Skip:][:d.Dim])
 			}
 		}
 	}
@@ -194,7 +194,7 @@ func (s *stepper) spreadDeep(dh []float32, in *engine.Inputs, look []engine.Look
 		for x, f := range d.Fields {
 			g := dh[i*d.In+x*d.Dim:][:d.Dim]
 			for j := in.Offsets[i*in.Fields+f]; j < in.Offsets[i*in.Fields+f+1]; j++ {
-				s.m.level.Axpy(grads[int(index[j])*dim+d.Skip:][:d.Dim], value(in, j), g)
+				s.m.level.Axpy(grads[int(index[j])*dim+d.Skip:][:d.Dim], in.Value(j), g)
 			}
 		}
 	}
@@ -206,16 +206,16 @@ func (s *stepper) spreadLinear(dz []float32, in *engine.Inputs, look []engine.Lo
 	k, dim := s.m.plan.Outputs, s.m.plan.Tables[table].Dim
 	grads, index := s.res.RowGrads[table], look[table].Index
 	for i := range in.N {
-		lo, hi := ids(in, i)
+		lo, hi := in.Span(i)
 		if k == 1 {
 			d := dz[i]
 			for j := lo; j < hi; j++ {
-				grads[int(index[j])*dim] += float32(value(in, j) * d)
+				grads[int(index[j])*dim] += float32(in.Value(j) * d)
 			}
 			continue
 		}
 		for j := lo; j < hi; j++ {
-			s.m.level.Axpy(grads[int(index[j])*dim:][:k], value(in, j), dz[i*k:(i+1)*k])
+			s.m.level.Axpy(grads[int(index[j])*dim:][:k], in.Value(j), dz[i*k:(i+1)*k])
 		}
 	}
 }
@@ -242,17 +242,4 @@ func (s *stepper) spreadFactors(dz, sums, dh []float32, in *engine.Inputs, look 
 			s.m.level.ScatterFactors(grads[k+c*f.Dim:], r, sums[i*width+c*f.Dim:][:f.Dim], dz[i*k+c], d, width)
 		}
 	}
-}
-
-// ids returns the range of in.IDs that belongs to example i.
-func ids(in *engine.Inputs, i int) (lo, hi int32) {
-	return in.Offsets[i*in.Fields], in.Offsets[(i+1)*in.Fields]
-}
-
-// value returns the value of the id at position j.
-func value(in *engine.Inputs, j int32) float32 {
-	if len(in.Values) == 0 {
-		return 1
-	}
-	return in.Values[j]
 }

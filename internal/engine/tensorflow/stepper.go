@@ -37,7 +37,7 @@ func (s *stepper) Err() error { return s.err }
 
 // Predict implements engine.Stepper.
 func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	s.check(in, look, p)
+	s.m.plan.MustFit("tensorflow", in, look, p)
 	if len(dst) != in.N*s.m.plan.Outputs {
 		panic("tensorflow: Predict needs a destination of N × Outputs values")
 	}
@@ -99,12 +99,12 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 // begin fills in what Evaluate and Step have in common; it reports whether there is anything to
 // compute.
 func (s *stepper) begin(in *engine.Inputs, look []engine.Lookup, p *engine.Params) bool {
-	s.check(in, look, p)
+	s.m.plan.MustFit("tensorflow", in, look, p)
 	if len(in.Labels) != in.N {
 		panic("tensorflow: a step needs a label for each example")
 	}
 	k := s.m.plan.Outputs
-	s.res.Predictions, s.res.Losses = grow(s.res.Predictions, in.N*k), grow(s.res.Losses, in.N)
+	s.res.Predictions, s.res.Losses = engine.Sized(s.res.Predictions, in.N*k), engine.Sized(s.res.Losses, in.N)
 	if in.N == 0 || s.run == nil {
 		return false
 	}
@@ -148,40 +148,9 @@ func (s *stepper) keep(in *engine.Inputs) {
 	}
 }
 
-// check panics when what the caller joined does not fit together; in itself is trusted to satisfy
-// Inputs.Check.
-func (s *stepper) check(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	plan := s.m.plan
-	if in.Fields != plan.Shape.Fields || in.Width != plan.Shape.Width {
-		panic("tensorflow: inputs do not have the shape that the model was compiled for")
-	}
-	if len(look) != len(plan.Tables) || len(p.Rows) != len(plan.Tables) || len(p.Dense) != len(plan.Tensors) {
-		panic("tensorflow: lookups or parameters do not match the model's tables and tensors")
-	}
-	for t, spec := range plan.Tables {
-		if len(look[t].Index) != len(in.IDs) || len(p.Rows[t]) != len(look[t].Unique)*spec.Dim {
-			panic("tensorflow: table " + spec.Name + ": lookup or rows do not match the inputs")
-		}
-	}
-	for k, t := range plan.Tensors {
-		if len(p.Dense[k]) != t.Len() {
-			panic("tensorflow: tensor " + t.Name + " does not have its length")
-		}
-	}
-}
-
-// grow returns a slice of length n, s itself where it is large enough. Its contents are
-// unspecified.
-func grow(s []float32, n int) []float32 {
-	if cap(s) < n {
-		return make([]float32, n, n+n/4)
-	}
-	return s[:n]
-}
-
 // zeros returns n zeros in the memory of s where it is large enough.
 func zeros(s []float32, n int) []float32 {
-	s = grow(s, n)
+	s = engine.Sized(s, n)
 	clear(s)
 	return s
 }
