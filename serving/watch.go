@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"strings"
 	"time"
@@ -64,20 +63,14 @@ func (s *Server) discover(ctx context.Context, follow func(name string)) {
 // scan follows every model that the store has anything of.
 func (s *Server) scan(ctx context.Context, follow func(name string)) error {
 	const root = "models/"
-	it := s.cfg.Store.List(&blob.ListOptions{Prefix: root, Delimiter: "/"})
-	for {
-		o, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
+	objects, listErr := s.cfg.Store.List(&blob.ListOptions{Prefix: root, Delimiter: "/"}).All(ctx)
+	for o := range objects {
 		name := strings.TrimSuffix(strings.TrimPrefix(o.Key, root), "/")
 		if o.IsDir && snapshot.CheckName("model", name) == nil {
 			follow(name)
 		}
 	}
+	return listErr()
 }
 
 // follow applies a model's champion records until ctx ends. It is the one writer of what the

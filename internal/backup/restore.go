@@ -47,7 +47,7 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 	it := to.Store.List(nil)
 	if _, err := it.Next(ctx); err == nil {
 		return r, tidemill.Invalid("the store is not empty", "restore into one of its own, such as another prefix of the bucket")
-	} else if !errors.Is(err, io.EOF) {
+	} else if err != io.EOF { // a wrapped EOF is a broken connection
 		return r, snapshot.StoreError("list", "", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Store)) {

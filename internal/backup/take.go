@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"strings"
 	"time"
@@ -284,19 +283,13 @@ func (k *taker) store(ctx context.Context) error {
 }
 
 func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) error {
-	it := k.from.Store.List(&blob.ListOptions{Prefix: prefix})
-	for {
-		o, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return snapshot.StoreError("list", prefix, err)
-		}
+	objects, listErr := k.from.Store.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
+	for o := range objects {
 		if _, ok := into[o.Key]; !ok && !o.IsDir && (prefix != "" || !strings.HasPrefix(o.Key, "models/") && !strings.HasPrefix(o.Key, "jobs/")) {
 			into[o.Key] = Blob{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.c.Number}
 		}
 	}
+	return snapshot.StoreError("list", prefix, listErr())
 }
 
 // blob copies one, unless the cut before has it. missing: it has gone meanwhile.

@@ -178,17 +178,10 @@ func (c *Chain) numbers(ctx context.Context) ([]int64, error) {
 	return out, err
 }
 
-// list calls f with the name of every blob under prefix, in order.
+// List calls f with the name of every blob under prefix, in order.
 func List(ctx context.Context, b *blob.Bucket, prefix string, f func(key string) error) error {
-	it := b.List(&blob.ListOptions{Prefix: prefix})
-	for {
-		obj, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return StoreError("list", prefix, err)
-		}
+	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
+	for obj := range objects {
 		if obj.IsDir {
 			continue
 		}
@@ -196,6 +189,7 @@ func List(ctx context.Context, b *blob.Bucket, prefix string, f func(key string)
 			return err
 		}
 	}
+	return StoreError("list", prefix, listErr())
 }
 
 // create writes a blob that must not exist yet (tidemill.ErrExists).

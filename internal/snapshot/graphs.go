@@ -3,7 +3,6 @@ package snapshot
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
 	"time"
 
@@ -131,17 +130,14 @@ func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, er
 // Folders returns the names directly below prefix that other names go on from.
 func Folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
 	var out []string
-	it := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"})
-	for {
-		obj, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return out, nil
-		}
-		if err != nil {
-			return nil, StoreError("list", prefix, err)
-		}
+	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"}).All(ctx)
+	for obj := range objects {
 		if obj.IsDir {
 			out = append(out, strings.TrimSuffix(strings.TrimPrefix(obj.Key, prefix), "/"))
 		}
 	}
+	if err := listErr(); err != nil {
+		return nil, StoreError("list", prefix, err)
+	}
+	return out, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -171,19 +170,13 @@ func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 // folders lists the names directly below prefix.
 func folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
 	var out []string
-	it := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"})
-	for {
-		o, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return out, nil
-		}
-		if err != nil {
-			return nil, err
-		}
+	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"}).All(ctx)
+	for o := range objects {
 		if o.IsDir {
 			out = append(out, strings.TrimSuffix(strings.TrimPrefix(o.Key, prefix), "/"))
 		}
 	}
+	return out, listErr()
 }
 
 // look is a Look under way.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -21,17 +20,11 @@ func (l *look) files(ctx context.Context) ([]string, error) {
 		return nil, nil
 	}
 	var out []string
-	it := l.b.List(&blob.ListOptions{})
-	for {
-		o, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return out, nil
-		}
-		if err != nil {
-			return nil, err
-		}
+	objects, listErr := l.b.List(&blob.ListOptions{}).All(ctx)
+	for o := range objects {
 		out = append(out, o.Key)
 	}
+	return out, listErr()
 }
 
 // rest verifies those files that reading whole snapshots and versions has not: records of every kind,

@@ -221,18 +221,15 @@ func cancelled(t *testing.T, b *blob.Bucket) {
 func keys(t testing.TB, b *blob.Bucket, prefix, delimiter string) []string {
 	t.Helper()
 	out := []string{}
-	it := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: delimiter})
-	for {
-		o, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return out
-		}
-		must(t, err)
+	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: delimiter}).All(ctx)
+	for o := range objects {
 		if o.IsDir != strings.HasSuffix(o.Key, "/") {
 			t.Fatalf("%q: IsDir is %v", o.Key, o.IsDir)
 		}
 		out = append(out, o.Key)
 	}
+	must(t, listErr())
+	return out
 }
 
 func listing(t *testing.T, b *blob.Bucket) {
