@@ -4,15 +4,11 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/examples"
@@ -22,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/trainer"
 )
 
 // StalenessConfig says what Staleness compares.
@@ -131,41 +126,17 @@ func median(runs []staleRun) StalenessResult {
 // train runs one job over a full stream.
 func train(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out staleRun, err error) {
 	over := make(chan end, 1)
-	n, err := node.New(node.Config{
-		Trainer: trainer.Events{State: func(_, state, reason string) {
-			select {
-			case over <- end{state, reason, time.Now()}:
-			default:
-			}
-		}},
-		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker},
-		RPC: "127.0.0.1:0", HTTP: "-", Gossip: "-", Stream: "-", Slots: cfg.Slots, Logger: slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		return out, err
-	}
-	g, gctx := errgroup.WithContext(ctx)
-	nctx, stop := context.WithCancel(gctx)
-	defer stop()
-	g.Go(func() error { return n.Run(nctx) })
-	g.Go(func() error {
-		defer stop()
-		select {
-		case <-n.Ready():
-		case <-nctx.Done():
-			return nctx.Err()
-		}
-		doc, err := fill(gctx, cfg, n, w, staleness)
+	err = withNode(ctx, node.Config{
+		Trainer: tellEnd(over),
+		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots,
+	}, func(ctx context.Context, n *node.Node) error {
+		doc, err := fill(ctx, cfg, n, w, staleness)
 		if err != nil {
 			return err
 		}
-		out, err = finish(gctx, n, doc, over)
+		out, err = finish(ctx, n, doc, over)
 		return err
 	})
-	err = g.Wait()
-	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		err = nil
-	}
 	return out, err
 }
 

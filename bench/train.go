@@ -150,12 +150,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	over := make(chan end, 1)
 	var failures atomic.Int64
 	err = withNode(ctx, node.Config{
-		Trainer: trainer.Events{State: func(_, state, reason string) {
-			select {
-			case over <- end{state, reason, time.Now()}:
-			default:
-			}
-		}},
+		Trainer: tellEnd(over),
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.record,
 	}, func(ctx context.Context, n *node.Node) error {
@@ -183,6 +178,16 @@ func emptyStore(dir string) error {
 		}
 	}
 	return err
+}
+
+// tellEnd returns events that send a job's change of state to over, unless one is waiting there.
+func tellEnd(over chan<- end) trainer.Events {
+	return trainer.Events{State: func(_, state, reason string) {
+		select {
+		case over <- end{state, reason, time.Now()}:
+		default:
+		}
+	}}
 }
 
 // withNode runs a node on free loopback ports for as long as f takes.

@@ -12,7 +12,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -30,6 +29,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // Watch is the verb for metrics, jobs, versions and members. The others are those of package serving: probe, describe, predict.
@@ -227,11 +227,7 @@ func (f *File) read() error {
 		data, err = os.ReadFile(f.path)
 	}
 	if err != nil {
-		var p *os.PathError
-		if errors.As(err, &p) {
-			err = p.Err
-		}
-		return tidemill.Invalid("the file %q with rules for access cannot be read: %v", "make it with tidemill token", filepath.Base(f.path), err)
+		return tidemill.Invalid("the file %q with rules for access cannot be read: %v", "make it with tidemill token", filepath.Base(f.path), patherr.Cause(err))
 	}
 	f.stamp = info
 	rules, err := Parse(data)

@@ -2,7 +2,6 @@ package expr
 
 import (
 	"math"
-	"strconv"
 	"strings"
 )
 
@@ -110,14 +109,5 @@ func roundPlaces(has, n int) func(float64) float64 {
 // wholeAway rounds to the nearest whole number, halves away from 0, as decimals and texts are.
 func wholeAway(v float64) (int64, bool) { return wholeOf(math.Round(v)) }
 
-// textOfFloat writes a number of 32 bits with the digits that tell it from others.
-func textOfFloat(v float64) string {
-	if a := math.Abs(v); a != 0 && (a < 1e-4 || a >= 1e16) {
-		return strconv.FormatFloat(v, 'e', -1, 32)
-	}
-	s := strconv.FormatFloat(v, 'f', -1, 32)
-	if !strings.Contains(s, ".") {
-		s += ".0"
-	}
-	return s
-}
+// textOfFloat is textOf for a number of 32 bits.
+func textOfFloat(v float64) string { return formatFloat(v, 32) }

@@ -273,11 +273,13 @@ func parseNumber(s string) (float64, bool) {
 }
 
 // textOf writes a number with the digits that tell it from others: 1.0, 0.25, 1e+16.
-func textOf(v float64) string {
+func textOf(v float64) string { return formatFloat(v, 64) }
+
+func formatFloat(v float64, bits int) string {
 	if a := math.Abs(v); a != 0 && (a < 1e-4 || a >= 1e16) {
-		return strconv.FormatFloat(v, 'e', -1, 64)
+		return strconv.FormatFloat(v, 'e', -1, bits)
 	}
-	s := strconv.FormatFloat(v, 'f', -1, 64)
+	s := strconv.FormatFloat(v, 'f', -1, bits)
 	if !strings.Contains(s, ".") {
 		s += ".0"
 	}

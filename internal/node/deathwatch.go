@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -189,7 +190,7 @@ func (n *Node) succeed(ctx context.Context, member string) error {
 	}
 	tmp := name + ".tmp"
 	if err := os.WriteFile(tmp, []byte(member), 0o644); err != nil {
-		return pathless(err)
+		return patherr.Cause(err)
 	}
-	return pathless(os.Rename(tmp, name))
+	return patherr.Cause(os.Rename(tmp, name))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -54,7 +55,7 @@ func readIdentity(dir string) (identity, error) {
 		return identity{}, nil
 	}
 	if err != nil {
-		return identity{}, fmt.Errorf("read the cluster's name in the data directory: %w", pathless(err))
+		return identity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.Cause(err))
 	}
 	i, err := parseIdentity(b)
 	if err != nil {

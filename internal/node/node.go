@@ -33,6 +33,7 @@ import (
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/lease/natskv"
 	"github.com/tidemill/tidemill/internal/logthrottle"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
@@ -250,15 +251,7 @@ func dirError(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the data directory's disk is full; free space and start the node again: %w", tidemill.ErrFull)
 	}
-	return fmt.Errorf("data directory: %w: %w", tidemill.ErrInvalid, pathless(err))
-}
-
-func pathless(err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
-		return p.Err
-	}
-	return err
+	return fmt.Errorf("data directory: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
 }
 
 func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) error {

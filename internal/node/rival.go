@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // carriesName is the file of a data directory that says since when its stream is carried at its present address. A copy of the
@@ -72,7 +73,7 @@ func readJSON(dir, name string, v any) error {
 		err = json.Unmarshal(b, v)
 	}
 	if err != nil {
-		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, pathless(err))
+		return fmt.Errorf("%s of data directory %q: %w: %w", name, filepath.Base(dir), tidemill.ErrCorrupt, patherr.Cause(err))
 	}
 	return nil
 }

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // Roles of people and programs that are no nodes.
@@ -96,7 +97,7 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("the directory for certificates cannot be made: %w: %w", tidemill.ErrInvalid, pathless(err))
+		return nil, fmt.Errorf("the directory for certificates cannot be made: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
 	}
 	for _, c := range wanted {
 		for _, f := range []string{c.Cert, c.Key} {
@@ -216,7 +217,7 @@ func loadCA(dir string) (*x509.Certificate, crypto.Signer, error) {
 	case errors.Is(kerr, fs.ErrNotExist):
 		return nil, nil, tidemill.Invalid("the directory has ca.pem but not ca-key.pem, so nothing can be signed", "use the directory that the authority was made in, or another one for a new authority")
 	case cerr != nil || kerr != nil:
-		return nil, nil, fmt.Errorf("the authority in ca.pem and ca-key.pem cannot be read: %w: %w", tidemill.ErrInvalid, pathless(errors.Join(cerr, kerr)))
+		return nil, nil, fmt.Errorf("the authority in ca.pem and ca-key.pem cannot be read: %w: %w", tidemill.ErrInvalid, patherr.Cause(errors.Join(cerr, kerr)))
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
@@ -303,7 +304,7 @@ func create(path, kind string, der []byte, mode os.FileMode) error {
 		if errors.Is(err, fs.ErrExist) {
 			return taken(filepath.Base(path))
 		}
-		return fmt.Errorf("%s cannot be written: %w: %w", filepath.Base(path), tidemill.ErrInvalid, pathless(err))
+		return fmt.Errorf("%s cannot be written: %w: %w", filepath.Base(path), tidemill.ErrInvalid, patherr.Cause(err))
 	}
 	var b bytes.Buffer
 	err = pem.Encode(&b, &pem.Block{Type: kind, Bytes: der})
@@ -315,15 +316,6 @@ func create(path, kind string, der []byte, mode os.FileMode) error {
 
 func taken(name string) error {
 	return fmt.Errorf("%s is already there and is not overwritten; use another directory or name: %w", name, tidemill.ErrExists)
-}
-
-// pathless is err without the path of the file that it is about.
-func pathless(err error) error {
-	var p *fs.PathError
-	if errors.As(err, &p) {
-		return p.Err
-	}
-	return err
 }
 
 func day(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // Security is how a process proves who it is and whom it believes: PEM files, read again when
@@ -340,14 +341,14 @@ func (f *files) read() (*material, error) {
 	if f.sec.Cert != "" {
 		cert, err := tls.LoadX509KeyPair(f.sec.Cert, f.sec.Key)
 		if err != nil {
-			return nil, fmt.Errorf("the certificate and key of --tls-cert and --tls-key cannot be used: %w: %w", tidemill.ErrInvalid, pathless(err))
+			return nil, fmt.Errorf("the certificate and key of --tls-cert and --tls-key cannot be used: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
 		}
 		m.cert = &cert
 	}
 	if f.sec.CA != "" {
 		pem, err := os.ReadFile(f.sec.CA)
 		if err != nil {
-			return nil, fmt.Errorf("the CA of --tls-ca cannot be read: %w: %w", tidemill.ErrInvalid, pathless(err))
+			return nil, fmt.Errorf("the CA of --tls-ca cannot be read: %w: %w", tidemill.ErrInvalid, patherr.Cause(err))
 		}
 		m.pool = x509.NewCertPool()
 		if !m.pool.AppendCertsFromPEM(pem) {

@@ -156,6 +156,11 @@ func word(s string) string {
 	if plainWord.MatchString(s) && !slices.Contains(loaded, strings.ToLower(s)) {
 		return s
 	}
+	return Quote(s)
+}
+
+// Quote writes text in quotes, so that YAML reads it as one string.
+func Quote(s string) string {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)

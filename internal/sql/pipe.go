@@ -76,9 +76,9 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 func (r *reader) pipe(s *statement, p *Pipe) *node {
 	root := &node{}
 	reads := r.own(s, p)
-	root.add("model", quote(p.Name), p.at[AtName])
-	root.add("stream", "", s.topic.at).add("topic", quote(s.topic.text), s.topic.at)
-	root.add("label", "", s.model.at).add("column", quote(noLabel), s.model.at)
+	root.add("model", spec.Quote(p.Name), p.at[AtName])
+	root.add("stream", "", s.topic.at).add("topic", spec.Quote(s.topic.text), s.topic.at)
+	root.add("label", "", s.model.at).add("column", spec.Quote(noLabel), s.model.at)
 	columns := &node{key: "columns", origin: origin{at: s.items[0].at}}
 	for i := range s.items {
 		it := &s.items[i]
@@ -102,12 +102,12 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 	}
 	for _, it := range s.items {
 		if it.over != nil {
-			root.add("time", "", it.over.order.at).add("column", quote(it.over.order.text), it.over.order.at)
+			root.add("time", "", it.over.order.at).add("column", spec.Quote(it.over.order.text), it.over.order.at)
 			break
 		}
 	}
 	if l := r.late(s); l != nil && root.find("time") == nil {
-		root.add("time", "", l.at).add("column", quote(l.late.RowTime), l.at)
+		root.add("time", "", l.at).add("column", spec.Quote(l.late.RowTime), l.at)
 	}
 	if len(columns.parts) > 0 {
 		root.parts = append(root.parts, columns)

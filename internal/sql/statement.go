@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // statement is a job as it is written. Offsets are bytes of the text.
@@ -345,7 +346,7 @@ func (r *reader) value(o *option) {
 		if strings.ContainsAny(t.Text, "\n\r") {
 			r.Fail(t.At, "write it in one line", "the text has several lines")
 		}
-		o.value = quote(t.Text)
+		o.value = spec.Quote(t.Text)
 		if strings.HasPrefix(t.Text, "{") || strings.HasPrefix(t.Text, "[") {
 			o.value = t.Text
 		}

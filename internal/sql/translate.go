@@ -1,8 +1,6 @@
 package sql
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // Is reports whether a file holds a statement: by its name, or by its first word.
@@ -100,33 +99,22 @@ func (n *node) named(name string) *node {
 		if own == nil {
 			own = p.find("column")
 		}
-		if own != nil && own.value == quote(name) {
+		if own != nil && own.value == spec.Quote(name) {
 			return p
 		}
 	}
 	return nil
 }
 
-// quote writes text as YAML reads it whole.
-func quote(s string) string {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(s); err != nil {
-		return strconv.Quote(s)
-	}
-	return strings.TrimSuffix(b.String(), "\n")
-}
-
 // tree is the job's file.
 func (r *reader) tree(s *statement) *node {
 	root := &node{}
-	root.add("model", quote(s.model.text), s.model.at)
+	root.add("model", spec.Quote(s.model.text), s.model.at)
 	topic := s.topic.text
 	if r.late(s) != nil {
 		topic = s.model.text + rowsEnd
 	}
-	root.add("stream", "", s.topic.at).add("topic", quote(topic), s.topic.at)
+	root.add("stream", "", s.topic.at).add("topic", spec.Quote(topic), s.topic.at)
 	label := root.add("label", "", s.items[0].name.at)
 	columns := &node{key: "columns", origin: origin{at: s.items[0].name.at}}
 	features := &node{key: "features", origin: columns.origin}
@@ -135,7 +123,7 @@ func (r *reader) tree(s *statement) *node {
 	}
 	for _, it := range s.items {
 		if it.over != nil {
-			root.add("time", "", it.over.order.at).add("column", quote(it.over.order.text), it.over.order.at)
+			root.add("time", "", it.over.order.at).add("column", spec.Quote(it.over.order.text), it.over.order.at)
 			break
 		}
 	}
@@ -176,17 +164,17 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 		if !isLabel {
 			r.Fail(it.name.at, "write AS label", "what comes later is known to nobody who predicts")
 		}
-		label.add("column", quote(it.name.text), it.name.at)
+		label.add("column", spec.Quote(it.name.text), it.name.at)
 		return
 	}
 	plain := it.node != nil && it.node.Op == expr.OpColumn
 	if isLabel && plain {
-		label.add("column", quote(it.node.Name), it.from)
+		label.add("column", spec.Quote(it.node.Name), it.from)
 		return
 	}
 	if !plain {
 		c := columns.add("", "", it.name.at)
-		c.add("name", quote(it.name.text), it.name.at)
+		c.add("name", spec.Quote(it.name.text), it.name.at)
 		if it.over == nil {
 			r.expression(c, "expr", &it.part)
 		} else {
@@ -195,7 +183,7 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 			if len(w.by) > 0 {
 				var by []string
 				for _, b := range w.by {
-					by = append(by, quote(b.text))
+					by = append(by, spec.Quote(b.text))
 				}
 				c.add("by", "["+strings.Join(by, ", ")+"]", w.by[0].at)
 			}
@@ -207,17 +195,17 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 		}
 	}
 	if isLabel {
-		label.add("column", quote(it.name.text), it.name.at)
+		label.add("column", spec.Quote(it.name.text), it.name.at)
 		return
 	}
 	f := features.add("", "", it.at)
 	if !plain {
-		f.add("column", quote(it.name.text), it.at)
+		f.add("column", spec.Quote(it.name.text), it.at)
 		return
 	}
-	f.add("column", quote(it.node.Name), it.from)
+	f.add("column", spec.Quote(it.node.Name), it.from)
 	if it.name.text != it.node.Name {
-		f.add("name", quote(it.name.text), it.name.at)
+		f.add("name", spec.Quote(it.name.text), it.name.at)
 	}
 }
 
@@ -232,7 +220,7 @@ func (r *reader) expression(to *node, key string, p *part) {
 	} else {
 		text = p.node.String()
 	}
-	n := to.add(key, quote(text), p.from)
+	n := to.add(key, spec.Quote(text), p.from)
 	if exact {
 		n.origin.copied, n.origin.column = p.from, 1
 	}
@@ -241,20 +229,20 @@ func (r *reader) expression(to *node, key string, p *part) {
 // measured writes what a count, a sum or a mean is of. An expression has a space or a bracket, by which it is known.
 func (r *reader) measured(to *node, key string, it *item) {
 	if it.known && it.arg.node == nil {
-		to.add(key, quote(it.of.text+ignoreNulls), it.of.at)
+		to.add(key, spec.Quote(it.of.text+ignoreNulls), it.of.at)
 		return
 	} else if it.known {
-		to.add(key, quote("("+it.arg.node.String()+")"+ignoreNulls), it.arg.from)
+		to.add(key, spec.Quote("("+it.arg.node.String()+")"+ignoreNulls), it.arg.from)
 		return
 	}
 	if it.arg.node == nil {
-		to.add(key, quote(it.of.text), it.of.at)
+		to.add(key, spec.Quote(it.of.text), it.of.at)
 		return
 	}
 	if text := strings.TrimSpace(r.text[it.arg.from:it.arg.to]); strings.ContainsAny(text, " (") {
 		r.expression(to, key, &it.arg)
 	} else {
-		to.add(key, quote("("+it.arg.node.String()+")"), it.arg.from)
+		to.add(key, spec.Quote("("+it.arg.node.String()+")"), it.arg.from)
 	}
 }
 
@@ -295,7 +283,7 @@ func (r *reader) option(root *node, o *option) {
 		if at == root.find("features") || at == root.find("columns") {
 			if next = at.named(key); next == nil && at.key == "features" && !last && o.path[i+1] == "cross" {
 				next = at.add("", "", o.at)
-				next.add("name", quote(key), o.at)
+				next.add("name", spec.Quote(key), o.at)
 			}
 			if next == nil {
 				var names []string
@@ -406,7 +394,7 @@ func keyOf(key string) string {
 	if plainKey.MatchString(key) && !slices.Contains([]string{"y", "n", "yes", "no", "on", "off", "true", "false", "null"}, strings.ToLower(key)) {
 		return key
 	}
-	return quote(key)
+	return spec.Quote(key)
 }
 
 // place is where a line and column of the YAML comes from.

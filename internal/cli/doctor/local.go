@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
@@ -34,7 +35,7 @@ func (e *exam) directory() {
 		e.fresh(check)
 		return
 	case err != nil:
-		e.note(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", pathless(err))
+		e.note(check, Fail, "it cannot be read: %v", "check its owner and permissions, or choose another with --data-dir", patherr.Cause(err))
 		return
 	case !st.IsDir():
 		e.note(check, Fail, "it is a file", "choose another with --data-dir")
@@ -47,7 +48,7 @@ func (e *exam) directory() {
 	}
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
-		e.note(check, Fail, "files cannot be made in it: %v", "check its owner, permissions and the disk", pathless(err))
+		e.note(check, Fail, "files cannot be made in it: %v", "check its owner, permissions and the disk", patherr.Cause(err))
 		return
 	}
 	f.Close()
@@ -95,7 +96,7 @@ func (e *exam) fresh(check string) {
 	}
 	probe, err := os.MkdirTemp(parent, ".doctor-")
 	if err != nil {
-		e.note(check, Fail, "it does not exist and cannot be made: %v", "choose another with --data-dir", pathless(err))
+		e.note(check, Fail, "it does not exist and cannot be made: %v", "choose another with --data-dir", patherr.Cause(err))
 		return
 	}
 	os.Remove(probe)
@@ -151,7 +152,7 @@ func (e *exam) disk(ctx context.Context) {
 	const remedy = "use a local SSD: every acknowledged append waits for a flush"
 	switch {
 	case err != nil:
-		e.note("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", pathless(err))
+		e.note("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.Cause(err))
 	case took > awfulSync:
 		e.note("disk flush", Fail, "%v each", remedy, took.Round(time.Millisecond))
 	case took > slowSync:
@@ -222,12 +223,4 @@ func (e *exam) ports() {
 	default:
 		e.note("ports", OK, "the default ports are free", "")
 	}
-}
-
-func pathless(err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
-		return p.Err
-	}
-	return err
 }

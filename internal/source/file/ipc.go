@@ -114,13 +114,7 @@ func (b *batchRows) Close() error {
 func (b *batchRows) plainBatch(rec arrow.RecordBatch) (arrow.RecordBatch, error) {
 	defer rec.Release()
 	cols := make([]arrow.Array, len(b.cols))
-	defer func() {
-		for _, c := range cols {
-			if c != nil {
-				c.Release()
-			}
-		}
-	}()
+	defer rows.ReleaseAll(cols)
 	for k, c := range b.cols {
 		var err error
 		if cols[k], err = convert(rec.Column(c.at), c.field.Type, b.mem); err != nil {

@@ -3,7 +3,6 @@ package kafka
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // security returns the options that authenticate both sides, from the files that the spec names.
@@ -45,11 +45,7 @@ func readFile(what, name string) ([]byte, error) {
 	if err == nil {
 		return b, nil
 	}
-	var path *os.PathError
-	if errors.As(err, &path) {
-		err = path.Err
-	}
-	return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("stream.kafka.%s cannot be read: %v", what, err), Remedy: "every node that reads the topic needs the file"}
+	return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("stream.kafka.%s cannot be read: %v", what, patherr.Cause(err)), Remedy: "every node that reads the topic needs the file"}
 }
 
 func tlsConfig(spec *tidemill.KafkaTLS) (*tls.Config, error) {

@@ -109,13 +109,7 @@ func Concat(parts []arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch,
 	}
 	schema := parts[0].Schema()
 	cols := make([]arrow.Array, schema.NumFields())
-	defer func() {
-		for _, c := range cols {
-			if c != nil {
-				c.Release()
-			}
-		}
-	}()
+	defer ReleaseAll(cols)
 	same := make([]arrow.Array, len(parts))
 	for i := range cols {
 		for j, p := range parts {

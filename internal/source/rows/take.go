@@ -18,13 +18,7 @@ func Take(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.Record
 		mem = memory.DefaultAllocator
 	}
 	cols := make([]arrow.Array, rows.NumCols())
-	defer func() {
-		for _, c := range cols {
-			if c != nil {
-				c.Release()
-			}
-		}
-	}()
+	defer ReleaseAll(cols)
 	for i := range cols {
 		c, err := take(rows.Column(i), idx, mem)
 		if err != nil {
@@ -33,6 +27,15 @@ func Take(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.Record
 		cols[i] = c
 	}
 	return array.NewRecordBatch(rows.Schema(), cols, int64(len(idx))), nil
+}
+
+// ReleaseAll releases the arrays that are not nil.
+func ReleaseAll(arrays []arrow.Array) {
+	for _, a := range arrays {
+		if a != nil {
+			a.Release()
+		}
+	}
 }
 
 func contiguous(idx []int) bool {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math/bits"
 	"os"
 	"os/exec"
@@ -17,6 +16,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // sharedRoom is how much memory both processes see. It takes nothing until it is written to.
@@ -63,7 +64,7 @@ func (b *bridge) begin() (err error) {
 	}
 	program, remove, err := unpack()
 	if err != nil {
-		return fmt.Errorf("%w: the program that calls its driver cannot be written: %w", ErrBusy, pathless(err))
+		return fmt.Errorf("%w: the program that calls its driver cannot be written: %w", ErrBusy, patherr.Cause(err))
 	}
 	defer remove()
 	b.cmd = exec.Command(program)
@@ -80,7 +81,7 @@ func (b *bridge) begin() (err error) {
 		return err
 	}
 	if err := b.cmd.Start(); err != nil {
-		return fmt.Errorf("%w: the program that calls its driver does not start, which needs glibc: %w", ErrMissing, pathless(err))
+		return fmt.Errorf("%w: the program that calls its driver does not start, which needs glibc: %w", ErrMissing, patherr.Cause(err))
 	}
 	var hello [40]byte
 	_, err = io.ReadFull(stdout, hello[:])
@@ -117,15 +118,6 @@ func unpack() (string, func(), error) {
 	_, err = f.Write(program)
 	err = errors.Join(err, f.Chmod(0o700), f.Close())
 	return f.Name(), func() { os.Remove(f.Name()) }, err
-}
-
-// pathless returns the reason in an error of a file, whose name says nothing here.
-func pathless(err error) error {
-	var path *fs.PathError
-	if errors.As(err, &path) {
-		return path.Err
-	}
-	return err
 }
 
 // close ends the process. Shared memory stays mapped, since others may still look at it, and is empty from then on.

@@ -1,0 +1,16 @@
+// Package patherr takes file paths out of errors. Messages name a file by its role or base name,
+// because they reach logs and clients that should not learn a machine's directories.
+package patherr
+
+import (
+	"errors"
+	"io/fs"
+)
+
+// Cause returns the reason inside the first *fs.PathError of err, or err itself when it has none.
+func Cause(err error) error {
+	if p, ok := errors.AsType[*fs.PathError](err); ok {
+		return p.Err
+	}
+	return err
+}
