@@ -25,7 +25,6 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
@@ -122,12 +121,7 @@ func (d *driftRun) train(ctx context.Context) error {
 	ended := make(chan end, 1)
 	return withNode(ctx, node.Config{
 		DataDir: d.dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker},
-		Trainer: trainer.Events{State: func(_, state, reason string) {
-			select {
-			case ended <- end{state, reason, time.Now()}:
-			default:
-			}
-		}},
+		Trainer: tellEnd(ended),
 	}, func(ctx context.Context, n *node.Node) error {
 		_, err := finish(ctx, n, doc, ended)
 		return err

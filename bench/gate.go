@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"runtime"
@@ -48,9 +49,7 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 	if cfg.Candidates <= 0 {
 		cfg.Candidates = 1000
 	}
-	if cfg.Gate.Margin == 0 {
-		cfg.Gate.Margin = 0.01
-	}
+	cfg.Gate.Margin = cmp.Or(cfg.Gate.Margin, 0.01)
 	streams, err := chosen(cfg.Streams)
 	if err != nil {
 		return nil, err

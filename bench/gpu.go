@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,7 +57,7 @@ func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 	r := report.New("gpu", "Steps on "+strings.Join(d.Devices, "; ")+", driver for CUDA "+d.Version+": rows/s with all copies. bound-rows/s is of the slower of copies and kernels alone.")
 	for range cfg.Runs {
 		for _, m := range gpuModels() {
-			if len(cfg.Models) > 0 && !contains(cfg.Models, m.name) {
+			if len(cfg.Models) > 0 && !slices.Contains(cfg.Models, m.name) {
 				continue
 			}
 			if err := over(ctx, "gpu"); err != nil {
@@ -68,15 +69,6 @@ func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 		}
 	}
 	return r.Done(), nil
-}
-
-func contains(list []string, name string) bool {
-	for _, s := range list {
-		if s == name {
-			return true
-		}
-	}
-	return false
 }
 
 func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {

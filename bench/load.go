@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -194,10 +195,7 @@ func integers(columns []string, rows int, value func(column int) int64) arrow.Re
 func (l *load) totals() (requests, retried, failed int64, versions []int64, problems []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for v := range l.versions {
-		versions = append(versions, v)
-	}
-	slices.Sort(versions)
+	versions = slices.Sorted(maps.Keys(l.versions))
 	return l.requests, l.retried, l.failed, versions, slices.Clone(l.problems)
 }
 

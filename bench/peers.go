@@ -367,10 +367,7 @@ func some(v float64) *float64 {
 // tidemill runs one pass by a process of this program.
 func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest) (*pass, error) {
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
-	precision := c.job.Precision
-	if precision == "" {
-		precision = tidemill.Float32
-	}
+	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	out, err := process.Run(ctx, cfg.Binary, "bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
 		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream"))
 	if err != nil {

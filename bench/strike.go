@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -152,9 +153,7 @@ func (c *chaos) measure(ctx context.Context, role string, nth int, measured <-ch
 		c.mu.Lock()
 		alone := c.faults == nth && len(c.busy) <= 1 || role == ""
 		if alone {
-			if role == "" {
-				role = faultAll
-			}
+			role = cmp.Or(role, faultAll)
 			c.recovered[role] = append(c.recovered[role], d)
 		}
 		c.mu.Unlock()

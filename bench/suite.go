@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"time"
 
@@ -52,9 +53,7 @@ func latencies(took []float64, prefix string) map[string]float64 {
 // merge adds the metrics of others to m and returns it.
 func merge(m map[string]float64, others ...map[string]float64) map[string]float64 {
 	for _, o := range others {
-		for k, v := range o {
-			m[k] = v
-		}
+		maps.Copy(m, o)
 	}
 	return m
 }

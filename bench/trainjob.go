@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -68,9 +69,7 @@ func (cfg *ClicksJobConfig) memory() (yaml string, names []string, err error) {
 // ClicksJob returns the YAML of a job over workload.Clicks: logarithms of the numbers, hashed
 // categories, and hyper-parameters that suit one pass.
 func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
-	if cfg.Model == "" {
-		cfg.Model = tidemill.Logistic
-	}
+	cfg.Model = cmp.Or(cfg.Model, tidemill.Logistic)
 	memory, names, err := cfg.memory()
 	if err != nil {
 		return nil, err
@@ -78,9 +77,7 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	if cfg.Model == tidemill.Auto {
 		return autoJob(cfg, memory, names), nil
 	}
-	if cfg.Optimizer == "" {
-		cfg.Optimizer = tidemill.Adagrad
-	}
+	cfg.Optimizer = cmp.Or(cfg.Optimizer, tidemill.Adagrad)
 	if cfg.Batch == 0 {
 		cfg.Batch = 512
 		if cfg.Model == tidemill.Logistic {
@@ -93,12 +90,8 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	if cfg.Hidden == nil {
 		cfg.Hidden = []int{256, 128}
 	}
-	if cfg.Snapshots == "" {
-		cfg.Snapshots = "10s"
-	}
-	if cfg.Precision == "" {
-		cfg.Precision = tidemill.Float32
-	}
+	cfg.Snapshots = cmp.Or(cfg.Snapshots, "10s")
+	cfg.Precision = cmp.Or(cfg.Precision, tidemill.Float32)
 	if cfg.Precision != tidemill.Float32 && (cfg.Precision != tidemill.BFloat16 && cfg.Precision != tidemill.TF32 || cfg.Model != tidemill.DeepFM) {
 		return nil, tidemill.Invalid("the precision %q of %s", "use float32, or bfloat16 or tf32 for deepfm", cfg.Precision, cfg.Model)
 	}
@@ -167,10 +160,7 @@ func autoJob(cfg ClicksJobConfig, memory string, names []string) []byte {
 	for i := range workload.Categories {
 		fmt.Fprintf(&b, "  - {column: c%d, hash: {}}\n", i+1)
 	}
-	every := cfg.Snapshots
-	if every == "" {
-		every = "10s"
-	}
+	every := cmp.Or(cfg.Snapshots, "10s")
 	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}", cfg.Staleness, every)
 	if cfg.Batch > 0 {
 		fmt.Fprintf(&b, ", batch: %d", cfg.Batch)

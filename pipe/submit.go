@@ -495,10 +495,7 @@ func (s *submission) fills(ctx context.Context, schema *arrow.Schema) error {
 	}
 	there, err := s.t.cfg.Source.Open(ctx, f.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		n := s.stmt.Partitions
-		if n == 0 {
-			n = s.info.Partitions
-		}
+		n := cmp.Or(s.stmt.Partitions, s.info.Partitions)
 		there, err = s.t.cfg.Source.Create(ctx, f.Topic, n, schema)
 	}
 	if err != nil {

@@ -64,9 +64,7 @@ func (j *job) capture(base core.Base, attempt int64) (*capture, error) {
 			if err != nil {
 				return nil, err
 			}
-			for name, data := range aux {
-				img.Aux[name] = data
-			}
+			maps.Copy(img.Aux, aux)
 			c.home = home
 		}
 		c.shards = append(c.shards, img)

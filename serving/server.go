@@ -1,6 +1,7 @@
 package serving
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -138,9 +139,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.MaxBodies <= 0 {
 		cfg.MaxBodies = 8 * cfg.MaxBody
 	}
-	if cfg.QueueTimeout == 0 {
-		cfg.QueueTimeout = time.Second
-	}
+	cfg.QueueTimeout = cmp.Or(cfg.QueueTimeout, time.Second)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

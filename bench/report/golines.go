@@ -3,6 +3,7 @@ package report
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,11 +12,7 @@ import (
 
 // units lists the units of a result: time first, then by name.
 func (x *Result) units() []string {
-	var out []string
-	for u := range x.Metrics {
-		out = append(out, u)
-	}
-	slices.SortFunc(out, func(a, b string) int {
+	return slices.SortedFunc(maps.Keys(x.Metrics), func(a, b string) int {
 		if (a == "ns/op") != (b == "ns/op") {
 			if a == "ns/op" {
 				return -1
@@ -24,7 +21,6 @@ func (x *Result) units() []string {
 		}
 		return strings.Compare(a, b)
 	})
-	return out
 }
 
 // GoLines writes reports in the Go benchmark format: configuration lines, then a line for each

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"io"
@@ -25,7 +26,7 @@ func HTML(w io.Writer, reports ...*Report) error {
 	b.WriteString("</style></head><body>\n<h1>Tidemill benchmarks</h1>\n")
 	if len(reports) > 0 {
 		r := reports[0]
-		fmt.Fprintf(&b, "<p>%s, %d cores, %s/%s, level %s, %s; %s</p>\n", html.EscapeString(or(r.Machine.CPU, "unknown processor")), r.Machine.Cores,
+		fmt.Fprintf(&b, "<p>%s, %d cores, %s/%s, level %s, %s; %s</p>\n", html.EscapeString(cmp.Or(r.Machine.CPU, "unknown processor")), r.Machine.Cores,
 			r.Machine.OS, r.Machine.Arch, r.Machine.Level, html.EscapeString(r.Machine.GoVersion), r.Began.UTC().Format(time.DateTime+" UTC"))
 	}
 	for _, r := range reports {
@@ -41,13 +42,6 @@ func HTML(w io.Writer, reports ...*Report) error {
 	b.WriteString("</body></html>\n")
 	_, err := io.WriteString(w, b.String())
 	return err
-}
-
-func or(s, other string) string {
-	if s == "" {
-		return other
-	}
-	return s
 }
 
 func writePlot(b *strings.Builder, p *Plot) {

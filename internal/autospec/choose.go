@@ -3,6 +3,7 @@ package autospec
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -399,10 +400,5 @@ func (f found) inputs() int {
 
 // byCount sorts values by how often they occur, the most frequent first.
 func byCount(counts map[string]int) []string {
-	var out []string
-	for v := range counts {
-		out = append(out, v)
-	}
-	slices.SortFunc(out, func(a, b string) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b)) })
-	return out
+	return slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b)) })
 }

@@ -308,8 +308,7 @@ func (b *Broker) Close() error {
 
 // pathless drops the path from a file error: texts reach clients.
 func pathless(err error) error {
-	var pe *os.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*os.PathError](err); ok {
 		return fmt.Errorf("%s %s: %w", pe.Op, filepath.Base(pe.Path), pe.Err)
 	}
 	return err

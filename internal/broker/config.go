@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/tls"
 	"log/slog"
 	"net"
@@ -55,15 +56,9 @@ func (c *Config) validate() (host string, port int, err error) {
 	if c.MaxMemory < 0 || c.MaxStore < 0 || c.StartTimeout < 0 {
 		return "", 0, tidemill.Invalid("a negative limit", "use 0 for the default")
 	}
-	if c.MaxMemory == 0 {
-		c.MaxMemory = DefaultMaxMemory
-	}
-	if c.MaxStore == 0 {
-		c.MaxStore = DefaultMaxStore
-	}
-	if c.StartTimeout == 0 {
-		c.StartTimeout = DefaultStartTimeout
-	}
+	c.MaxMemory = cmp.Or(c.MaxMemory, DefaultMaxMemory)
+	c.MaxStore = cmp.Or(c.MaxStore, DefaultMaxStore)
+	c.StartTimeout = cmp.Or(c.StartTimeout, DefaultStartTimeout)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -81,11 +76,7 @@ func (c *Config) validate() (host string, port int, err error) {
 	if perr != nil || port < 0 || port > 65535 {
 		return "", 0, tidemill.Invalid("port %q in listen address %q", "use 0 to 65535", p, c.Listen)
 	}
-	if h == "" {
-		h = "127.0.0.1"
-	}
-	if port == 0 {
-		port = -1 // what the server calls a free port
-	}
+	h = cmp.Or(h, "127.0.0.1")
+	port = cmp.Or(port, -1) // what the server calls a free port
 	return h, port, nil
 }

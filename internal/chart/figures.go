@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -274,10 +275,7 @@ func (f *figures) drift() *Figure {
 	}
 	fig := &Figure{ID: "drift", Title: "Drift", Says: "The newest rows differ from earlier ones.", Head: []string{"Column", "What has changed"}}
 	for _, d := range all {
-		name := d.Column
-		if name == "" {
-			name = "predictions"
-		}
+		name := cmp.Or(d.Column, "predictions")
 		fig.Rows = append(fig.Rows, []string{name, d.What})
 	}
 	return fig

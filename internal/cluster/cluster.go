@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -80,9 +81,7 @@ type lostMember struct {
 
 // New checks the configuration and opens the sockets. Call Run, or Close.
 func New(cfg Config) (*Cluster, error) {
-	if cfg.Label == "" {
-		cfg.Label = "tidemill"
-	}
+	cfg.Label = cmp.Or(cfg.Label, "tidemill")
 	if cfg.RejoinEvery <= 0 {
 		cfg.RejoinEvery = 10 * time.Second
 	}

@@ -7,6 +7,7 @@ package deadletter
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -117,12 +118,7 @@ func isOurs(name string) bool {
 	if !strings.HasPrefix(name, prefix) {
 		return false
 	}
-	for _, f := range fields {
-		if f.Name == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(fields, func(f arrow.Field) bool { return f.Name == name })
 }
 
 // columnFor names the topic's column for a row's column f.

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -186,10 +187,7 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 		return nil, err
 	}
 
-	scale := a.InitScale
-	if scale == 0 {
-		scale = defaultInitScale
-	}
+	scale := cmp.Or(a.InitScale, defaultInitScale)
 	if !(scale > 0 && scale <= 1e3) {
 		return nil, tidemill.Invalid("architecture.init_scale is %v", "give a positive number, such as 0.01", a.InitScale)
 	}
@@ -247,10 +245,7 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 
 // setLoss chooses the loss and the number of outputs.
 func (p *Plan) setLoss(s *tidemill.Spec) error {
-	label := s.Label.Type
-	if label == "" {
-		label = tidemill.Binary
-	}
+	label := cmp.Or(s.Label.Type, tidemill.Binary)
 	natural := map[string]string{
 		tidemill.Binary: LossLogistic, tidemill.Regression: LossSquared, tidemill.Multiclass: LossSoftmax,
 	}
@@ -258,10 +253,7 @@ func (p *Plan) setLoss(s *tidemill.Spec) error {
 	if !ok {
 		return unknown("label type", label, []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass})
 	}
-	p.Loss = s.Architecture.Loss
-	if p.Loss == "" {
-		p.Loss = byLabel
-	}
+	p.Loss = cmp.Or(s.Architecture.Loss, byLabel)
 	losses := []string{LossLogistic, LossSquared, LossHuber, LossSoftmax}
 	if !slices.Contains(losses, p.Loss) {
 		return unknown("loss", p.Loss, losses)
@@ -484,9 +476,7 @@ func (b *builder) dlrm(dim int, bottom, hidden []int) error {
 
 // cross adds DCN's cross layers on the deep part's input.
 func (b *builder) cross(layers, rank int) error {
-	if layers == 0 {
-		layers = defaultCrossLayers
-	}
+	layers = cmp.Or(layers, defaultCrossLayers)
 	in := b.Deep.In
 	switch {
 	case layers < 1 || layers > maxLayers:

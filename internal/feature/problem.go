@@ -135,8 +135,7 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 }
 
 func (c *checker) zone(path string, err error) {
-	var in *tidemill.InputError
-	if errors.As(err, &in) {
+	if in, ok := errors.AsType[*tidemill.InputError](err); ok {
 		c.add(path, in.Remedy, "%s", in.What)
 		return
 	}

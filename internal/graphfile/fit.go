@@ -1,6 +1,7 @@
 package graphfile
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -46,10 +47,7 @@ type Binding struct {
 // refused with tidemill.ErrInvalid.
 func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	m := &f.Manifest
-	label, classes := spec.Label.Type, 0
-	if label == "" {
-		label = tidemill.Binary
-	}
+	label, classes := cmp.Or(spec.Label.Type, tidemill.Binary), 0
 	if label == tidemill.Multiclass {
 		classes = len(spec.Label.Classes)
 	}

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,12 +58,8 @@ func NewSession(store Store, key string, value []byte, cfg SessionConfig) (*Sess
 	if ttl <= 0 {
 		return nil, tidemill.Invalid("the lease %s is in a store whose entries never expire", "open the store with a TTL", key)
 	}
-	if cfg.Renew == 0 {
-		cfg.Renew = ttl / 3
-	}
-	if cfg.Margin == 0 {
-		cfg.Margin = ttl / 6
-	}
+	cfg.Renew = cmp.Or(cfg.Renew, ttl/3)
+	cfg.Margin = cmp.Or(cfg.Margin, ttl/6)
 	if cfg.Renew <= 0 || cfg.Margin <= 0 || cfg.Renew+cfg.Margin >= ttl {
 		return nil, tidemill.Invalid("the lease %s cannot be renewed every %v with a margin of %v before it expires after %v",
 			"make renewal and margin together shorter than the TTL", key, cfg.Renew, cfg.Margin, ttl)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"strconv"
 	"time"
@@ -53,9 +54,7 @@ func (n *Node) authorize(s *serving.Server) func(context.Context, string) error 
 	}
 	verbs := map[string]serving.Verb{}
 	for _, p := range protocols(s) {
-		for method, verb := range p.Methods {
-			verbs[method] = verb
-		}
+		maps.Copy(verbs, p.Methods)
 	}
 	return func(ctx context.Context, method string) error {
 		if v, known := verbs[method]; known {

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"io"
 	"math"
 	"strings"
@@ -113,14 +114,8 @@ func (c *Config) prepare() error {
 	case c.BatchRows < 0 || c.BatchBytes < 0 || c.Flush < 0 || c.Timeout < 0:
 		return tidemill.Invalid("a negative limit", "use 0 for the default")
 	}
-	if c.BatchRows == 0 {
-		c.BatchRows = 4096
-	}
-	if c.BatchBytes == 0 {
-		c.BatchBytes = 512 << 10
-	}
-	if c.Flush == 0 {
-		c.Flush = 100 * time.Millisecond
-	}
+	c.BatchRows = cmp.Or(c.BatchRows, 4096)
+	c.BatchBytes = cmp.Or(c.BatchBytes, 512<<10)
+	c.Flush = cmp.Or(c.Flush, 100*time.Millisecond)
 	return nil
 }

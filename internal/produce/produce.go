@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -174,9 +176,7 @@ func typesOf(schema *arrow.Schema, given map[string]arrow.DataType) map[string]a
 	for _, f := range schema.Fields() {
 		types[f.Name] = f.Type
 	}
-	for n, t := range given {
-		types[n] = t
-	}
+	maps.Copy(types, given)
 	return types
 }
 
@@ -409,10 +409,7 @@ func patient[T any](ctx context.Context, r *runner, f func(context.Context) (T, 
 			if r.cfg.Timeout == 0 || ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) {
 				return got, err
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(200 * time.Millisecond):
-			}
+			retry.Sleep(ctx, 200*time.Millisecond)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/ps"
@@ -45,10 +47,7 @@ func replay(ctx context.Context, cfg *Config, p *path) (*snapshot.Manifest, erro
 	for range from {
 		a.Partitions = append(a.Partitions, tidemill.Owner{Member: self, Epoch: 1})
 	}
-	v := last.Spec.Shards
-	if v == 0 {
-		v = tidemill.DefaultShards
-	}
+	v := cmp.Or(last.Spec.Shards, tidemill.DefaultShards)
 	for range v {
 		a.Shards = append(a.Shards, tidemill.Owner{Member: self, Epoch: 1})
 	}
@@ -104,12 +103,10 @@ func capture(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*
 	for {
 		w, err := server.Snapshot(ctx, req, func() {})
 		if errors.Is(err, tidemill.ErrNotReady) { // nothing was to be trained, and it is still being restored
-			select {
-			case <-time.After(10 * time.Millisecond):
-				continue
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, 10*time.Millisecond) {
 				return nil, ctx.Err()
 			}
+			continue
 		}
 		if err != nil {
 			return nil, err

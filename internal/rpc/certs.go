@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -86,9 +87,7 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Life == 0 {
-		cfg.Life = year
-	}
+	cfg.Life = cmp.Or(cfg.Life, year)
 	if cfg.Life < 0 {
 		return nil, tidemill.Invalid("certificates valid for %v", "give a day or more", cfg.Life)
 	}

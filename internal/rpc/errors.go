@@ -177,12 +177,10 @@ func Failed(op string, err error) error {
 // clean is the message of err as others may read it.
 func clean(err error) string {
 	msg := err.Error()
-	var path *fs.PathError
-	if errors.As(err, &path) && filepath.IsAbs(path.Path) {
+	if path, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(path.Path) {
 		msg = strings.ReplaceAll(msg, path.Path, filepath.Base(path.Path))
 	}
-	var dns *net.DNSError
-	if errors.As(err, &dns) && dns.Name != "" {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.Name != "" {
 		msg = strings.ReplaceAll(msg, dns.Name, hidden)
 	}
 	// Far more than is kept, far less than an error may have.

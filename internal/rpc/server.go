@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,9 +65,7 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 	if cfg.MaxMessage <= 0 {
 		cfg.MaxMessage = DefaultMaxMessage
 	}
-	if cfg.MaxStreams == 0 {
-		cfg.MaxStreams = 1024
-	}
+	cfg.MaxStreams = cmp.Or(cfg.MaxStreams, 1024)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -1,6 +1,7 @@
 package scorer
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -55,9 +56,7 @@ func NewHost(cfg Config) *Host {
 	if cfg.Lanes <= 0 {
 		cfg.Lanes = runtime.GOMAXPROCS(0)
 	}
-	if cfg.Memory == 0 {
-		cfg.Memory = 4 << 30
-	}
+	cfg.Memory = cmp.Or(cfg.Memory, 4<<30)
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = 30 * time.Second
 	}

@@ -100,8 +100,7 @@ func AnswerTrial(in io.Reader, out io.Writer) error {
 	a := trialResult{Done: true}
 	if err := try(in); err != nil {
 		a.What = err.Error()
-		var input *tidemill.InputError
-		if errors.As(err, &input) {
+		if input, ok := errors.AsType[*tidemill.InputError](err); ok {
 			a.What, a.Remedy = input.What, input.Remedy
 		}
 	}

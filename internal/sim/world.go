@@ -3,6 +3,7 @@ package sim
 import (
 	"container/heap"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -479,12 +480,7 @@ func (w *World) delay() int64 {
 
 // sortedKeys returns a map's keys in order, so that nothing depends on the order of a map.
 func sortedKeys[K int | int64 | uint64 | string, V any](m map[K]V) []K {
-	keys := make([]K, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
+	return slices.Sorted(maps.Keys(m))
 }
 
 // Close frees what the world holds.

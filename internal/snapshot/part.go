@@ -2,8 +2,8 @@ package snapshot
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -223,12 +223,7 @@ func denseColumns(l Layout, shard int, blocks []Block) []arrow.Array {
 // bound an entry, and not the sum of all.
 func writeAux(out *arrowBlob, shards []ShardImage, digests []Digest) error {
 	for i, s := range shards {
-		names := make([]string, 0, len(s.Aux))
-		for name := range s.Aux {
-			names = append(names, name)
-		}
-		slices.SortFunc(names, strings.Compare)
-		for _, name := range names {
+		for _, name := range slices.Sorted(maps.Keys(s.Aux)) {
 			data := s.Aux[name]
 			if name == "" || len(name) > 256 || !utf8.ValidString(name) || int64(len(data)) > maxAux {
 				return tidemill.Invalid("aux %q of shard %d has %d bytes", "name it with 1 to 256 bytes of UTF-8 and keep it below 1 GiB", Clip(name), s.Shard, len(data))

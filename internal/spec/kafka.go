@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -24,10 +25,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 			c.add(fmt.Sprintf("%s.brokers[%d]", path, i), "write HOST:PORT", "%q is no broker's address", b)
 		}
 	}
-	format := k.Format
-	if format == "" {
-		format = tidemill.KafkaArrow
-	}
+	format := cmp.Or(k.Format, tidemill.KafkaArrow)
 	if !slices.Contains(formats, format) {
 		c.add(path+".format", suggest(format, formats), "unknown record format %q", format)
 		return

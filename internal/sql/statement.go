@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -766,11 +767,7 @@ func (r *reader) resolve(s *statement) {
 	for _, ref := range r.named {
 		w := s.windows[ref.name.text]
 		if w == nil {
-			var names []string
-			for n := range s.windows {
-				names = append(names, n)
-			}
-			slices.Sort(names)
+			names := slices.Sorted(maps.Keys(s.windows))
 			remedy := "add WINDOW " + expr.Quote(ref.name.text) + " AS (" + example + ")"
 			if near := tidemill.Nearest(ref.name.text, names); near != "" {
 				remedy = "did you mean " + near + "?"

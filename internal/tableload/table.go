@@ -192,9 +192,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		}
 	}
 	for _, more := range []map[string]arrow.DataType{types, t.cfg.Read.Types} {
-		for c, typ := range more {
-			opts.Types[c] = typ
-		}
+		maps.Copy(opts.Types, more)
 	}
 	opts.Widen = true
 	rs, err := file.OpenRows(name, in, opts)

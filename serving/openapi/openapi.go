@@ -3,6 +3,7 @@
 package openapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -27,10 +28,7 @@ type object = map[string]any
 const mostModels = 200
 
 func describe(ctx context.Context, s *serving.Server) object {
-	version := s.Version()
-	if version == "" {
-		version = "devel"
-	}
+	version := cmp.Or(s.Version(), "devel")
 	paths, schemas := object{
 		"/v1/models":       object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": list(object{"type": "string"})}})},
 		"/v2/health/ready": object{"get": operation("ready", "Whether the server answers", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},

@@ -1,6 +1,7 @@
 package enginetest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -42,15 +43,9 @@ func Run(t *testing.T, compile func(*tidemill.Spec, engine.Shape) (engine.Model,
 // Run runs the suite as subtests of t, named kind/loss/features/check.
 func (s Suite) Run(t *testing.T) {
 	tol := &s.Tolerance
-	if tol.Value == 0 {
-		tol.Value = 1e-5
-	}
-	if tol.Gradient == 0 {
-		tol.Gradient = 1e-5
-	}
-	if tol.Split == 0 {
-		tol.Split = 4e-6
-	}
+	tol.Value = cmp.Or(tol.Value, 1e-5)
+	tol.Gradient = cmp.Or(tol.Gradient, 1e-5)
+	tol.Split = cmp.Or(tol.Split, 4e-6)
 	t.Run("refusals", s.refusals)
 	for _, c := range cases() {
 		if s.Kinds != nil && !slices.Contains(s.Kinds, c.spec.Architecture.Kind) {

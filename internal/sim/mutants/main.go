@@ -15,6 +15,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -75,7 +76,7 @@ func prove(root, tmp string, m mutant, n int) (string, error) {
 		return "", err
 	}
 	replace := map[string]string{}
-	for i, file := range sortedFiles(sources) {
+	for i, file := range slices.Sorted(maps.Keys(sources)) {
 		path := filepath.Join(tmp, fmt.Sprintf("%d.go", i))
 		if err := os.WriteFile(path, []byte(sources[file]), 0o600); err != nil {
 			return "", err
@@ -139,15 +140,6 @@ func (m mutant) sources(root string) (map[string]string, error) {
 		out[e.file] = strings.Replace(text, e.old, e.new, 1)
 	}
 	return out, nil
-}
-
-func sortedFiles(m map[string]string) []string {
-	var out []string
-	for f := range m {
-		out = append(out, f)
-	}
-	slices.Sort(out)
-	return out
 }
 
 // moduleRoot returns the folder of the module's go.mod.

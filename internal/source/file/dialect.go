@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -347,12 +348,7 @@ func (f *fit) short() bool {
 }
 
 func anyBad(recs []record) bool {
-	for _, r := range recs {
-		if r.bad {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(recs, func(r record) bool { return r.bad })
 }
 
 // quoted reports that some field stands in quotes, and none has a quote at one end alone.

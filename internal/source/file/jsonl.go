@@ -523,8 +523,7 @@ func (p *jsonParser) str() ([]byte, *fault) {
 			}
 			var s string
 			if err := json.Unmarshal(p.b[from:p.i], &s); err != nil {
-				var syn *json.SyntaxError
-				if errors.As(err, &syn) {
+				if syn, ok := errors.AsType[*json.SyntaxError](err); ok {
 					return nil, &fault{at: from + int(syn.Offset) - 1, what: "bad escape in a string"}
 				}
 				return nil, &fault{at: from, what: "bad string"}

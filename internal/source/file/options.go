@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path"
@@ -183,15 +184,9 @@ func (o *Options) validate(name string) error {
 	case o.Dates != "" && o.Dates != DayFirst && o.Dates != MonthFirst:
 		return tidemill.Invalid("%q is no order of dates", "use dmy or mdy", o.Dates)
 	}
-	if o.InferRows == 0 {
-		o.InferRows = 1000
-	}
-	if o.MaxLine == 0 {
-		o.MaxLine = 1 << 20
-	}
-	if o.MaxMemory == 0 {
-		o.MaxMemory = 1 << 30
-	}
+	o.InferRows = cmp.Or(o.InferRows, 1000)
+	o.MaxLine = cmp.Or(o.MaxLine, 1<<20)
+	o.MaxMemory = cmp.Or(o.MaxMemory, 1<<30)
 	if o.Mem == nil {
 		o.Mem = memory.DefaultAllocator
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -54,15 +55,9 @@ func (c *Config) validate() error {
 	case c.PrefetchBytes < 0, c.AttemptTimeout < 0, c.TransactionTimeout < 0, c.Replicas < 0:
 		return tidemill.Invalid("a negative limit", "use 0 for the default")
 	}
-	if c.PrefetchBytes == 0 {
-		c.PrefetchBytes = 8 << 20
-	}
-	if c.AttemptTimeout == 0 {
-		c.AttemptTimeout = 10 * time.Second
-	}
-	if c.TransactionTimeout == 0 {
-		c.TransactionTimeout = 15 * time.Second
-	}
+	c.PrefetchBytes = cmp.Or(c.PrefetchBytes, 8<<20)
+	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, 10*time.Second)
+	c.TransactionTimeout = cmp.Or(c.TransactionTimeout, 15*time.Second)
 	if c.Rand == nil {
 		c.Rand = rand.Uint64
 	}

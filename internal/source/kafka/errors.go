@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,12 +23,7 @@ func kindOf(err error) error {
 		}
 	}
 	is := func(codes ...*kerr.Error) bool {
-		for _, c := range codes {
-			if errors.Is(err, c) {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(codes, func(c *kerr.Error) bool { return errors.Is(err, c) })
 	}
 	switch {
 	case errors.Is(err, context.Canceled):

@@ -1,6 +1,7 @@
 package nats
 
 import (
+	"cmp"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -53,12 +54,8 @@ func (c *Config) validate() error {
 	case c.PrefetchBytes > 0 && c.PrefetchBytes < 2*maxMessageBytes:
 		return tidemill.Invalid("a prefetch of %d bytes is less than two messages", "allow at least 4194304", c.PrefetchBytes)
 	}
-	if c.PrefetchBytes == 0 {
-		c.PrefetchBytes = 8 << 20
-	}
-	if c.AttemptTimeout == 0 {
-		c.AttemptTimeout = 5 * time.Second
-	}
+	c.PrefetchBytes = cmp.Or(c.PrefetchBytes, 8<<20)
+	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, 5*time.Second)
 	if c.Rand == nil {
 		c.Rand = rand.Uint64
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -42,9 +43,7 @@ func (t *topic) learn(byPrint map[uint64]*arrow.Schema, current *arrow.Schema) {
 		return
 	}
 	// Keep the pointers that readers and appenders compare.
-	for fp, s := range t.schemas {
-		byPrint[fp] = s
-	}
+	maps.Copy(byPrint, t.schemas)
 	t.schemas, t.current, t.print = byPrint, current, rows.Fingerprint(current)
 	t.fitter = rows.NewFitter(current, t.s.cfg.Mem)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -57,10 +58,7 @@ func (s *setup) buildShim(dir, lib string) (version string, err error) {
 			return "", err
 		}
 	}
-	cc := os.Getenv("CC")
-	if cc == "" {
-		cc = "cc"
-	}
+	cc := cmp.Or(os.Getenv("CC"), "cc")
 	_ = os.Remove(file("libtensorflow.a"))
 	for _, args := range [][]string{
 		{cc, "-O2", "-fPIC", "-c", "-o", file("shim.o"), file("shim.c")},

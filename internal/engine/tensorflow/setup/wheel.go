@@ -2,6 +2,7 @@ package main
 
 import (
 	"archive/zip"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -78,10 +79,7 @@ func complete(dir string) bool {
 // fetch downloads the wheel by pip, as it is configured, and checks its sum.
 func (s *setup) fetch(dir, platform, sum string) (string, error) {
 	began := time.Now()
-	python := os.Getenv("TIDEMILL_PYTHON")
-	if python == "" {
-		python = "python3"
-	}
+	python := cmp.Or(os.Getenv("TIDEMILL_PYTHON"), "python3")
 	// Of any Python's wheels: only the libraries are wanted, and they are the same.
 	if _, err := s.command(python, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps", "--only-binary=:all:",
 		"--implementation", "cp", "--python-version", "311", "--abi", "cp311", "--platform", platform,
