@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 func newBench(a *app) *cobra.Command {
@@ -39,7 +41,7 @@ func benchDir(dir, what string) (string, error) {
 	if dir == "" {
 		tmp, err := os.MkdirTemp("", "tidemill-"+what+"-")
 		if err != nil {
-			return "", fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", pathless(err))
+			return "", fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", patherr.Cause(err))
 		}
 		return tmp, nil
 	}
@@ -53,7 +55,7 @@ func benchDir(dir, what string) (string, error) {
 func self() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("the program does not find itself: %w", pathless(err))
+		return "", fmt.Errorf("the program does not find itself: %w", patherr.Cause(err))
 	}
 	return path, nil
 }
@@ -151,7 +153,7 @@ func (a *app) chaos(ctx context.Context, cfg bench.ChaosConfig, dir string, keep
 	if passed && !keep {
 		res.Dir = ""
 		if err := os.RemoveAll(cfg.Dir); err != nil {
-			return passed, fmt.Errorf("the directory of the run is left behind: %w", pathless(err))
+			return passed, fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(err))
 		}
 	}
 	return passed, a.result(res, func(w io.Writer) { printChaos(w, res) })
@@ -170,12 +172,7 @@ func printChaos(w io.Writer, r *bench.ChaosResult) {
 	fmt.Fprintf(w, "  faults    %s\n", strings.Join(faults, ", "))
 	fmt.Fprintf(w, "  requests  %s, %d answered by the second replica asked, %d failed; %d versions answered\n",
 		count(r.Requests), r.RequestsRetried, r.RequestsFailed, r.Versions)
-	var roles []string
-	for role := range r.RecoverySeconds {
-		roles = append(roles, role)
-	}
-	slices.Sort(roles)
-	for _, role := range roles {
+	for _, role := range slices.Sorted(maps.Keys(r.RecoverySeconds)) {
 		s := r.RecoverySeconds[role]
 		fmt.Fprintf(w, "  %s killed: trains again after %.2f s (median of %d, at most %.2f s)\n", role, s.Median, s.Count, s.Max)
 	}
@@ -231,7 +228,7 @@ processes. Clients request predictions throughout.`,
 			if dir == "" && len(res.Problems) == 0 {
 				res.Dir = ""
 				if err := os.RemoveAll(cfg.Dir); err != nil {
-					return fmt.Errorf("the directory of the run is left behind: %w", pathless(err))
+					return fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(err))
 				}
 			}
 			return a.result(res, func(w io.Writer) { printRecovery(w, res, cfg.Roles) })

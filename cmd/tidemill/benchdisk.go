@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 func newBenchDisk(a *app) *cobra.Command {
@@ -60,7 +61,7 @@ kept.`,
 			if res.Passed() && !keep {
 				res.Dir = ""
 				if err := os.RemoveAll(cfg.Dir); err != nil {
-					return fmt.Errorf("the directory of the run is left behind: %w", pathless(err))
+					return fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(err))
 				}
 			}
 			if err := a.result(res, func(w io.Writer) { printDisk(w, res) }); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 func newBenchIdle(a *app) *cobra.Command {
@@ -43,7 +44,7 @@ memory of the idle process.`,
 				}
 				f, err := os.Create(p.name)
 				if err != nil {
-					return pathless(err)
+					return patherr.Cause(err)
 				}
 				defer f.Close()
 				*p.to = f

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
@@ -73,7 +74,7 @@ FOLDER adds elec2.csv, nsl-kdd-train20.csv and ml-100k-events.csv from that fold
 				cfg.Venv = filepath.Join(cache, "tidemill", "peers")
 			}
 			if cfg.Dir, err = os.MkdirTemp("", "tidemill-quality"); err != nil {
-				return pathless(err)
+				return patherr.Cause(err)
 			}
 			defer os.RemoveAll(cfg.Dir)
 			cfg.Read.Parquet = parquet.Open

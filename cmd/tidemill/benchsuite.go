@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	generators "github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
@@ -56,22 +57,22 @@ func (a *app) suites(f *suiteFlags, run func(dir string, done func(*report.Repor
 	if f.html != "" {
 		// Before minutes are spent.
 		if page, err = os.Create(f.html); err != nil {
-			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its rights", filepath.Base(f.html), pathless(err))
+			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its rights", filepath.Base(f.html), patherr.Cause(err))
 		}
 		defer page.Close()
 	}
 	if f.dir != "" {
 		if err := os.MkdirAll(f.dir, 0o755); err != nil {
-			return tidemill.Invalid("--dir: %v", "give a directory that can be written", pathless(err))
+			return tidemill.Invalid("--dir: %v", "give a directory that can be written", patherr.Cause(err))
 		}
 	}
 	dir, err := os.MkdirTemp(f.dir, "tidemill-bench-")
 	if err != nil {
-		return fmt.Errorf("no temporary directory can be made; free space or give --dir: %w", pathless(err))
+		return fmt.Errorf("no temporary directory can be made; free space or give --dir: %w", patherr.Cause(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("the directory of the run is left behind: %w", pathless(rerr))
+			err = fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(rerr))
 		}
 	}()
 	var all []*report.Report
@@ -95,7 +96,7 @@ func (a *app) suites(f *suiteFlags, run func(dir string, done func(*report.Repor
 	}
 	if page != nil {
 		if err := report.HTML(page, all...); err != nil {
-			return fmt.Errorf("the report: %w", pathless(err))
+			return fmt.Errorf("the report: %w", patherr.Cause(err))
 		}
 		return page.Close()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 // logisticLimit is the soft limit of memory, in MiB, of the logistic model over a few million rows.
@@ -46,7 +47,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 			}
 			if file != "" {
 				cfg.Job, err = os.ReadFile(file)
-				err = pathless(err)
+				err = patherr.Cause(err)
 			} else {
 				cfg.Job, err = bench.ClicksJob(job)
 			}
@@ -69,7 +70,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 					}
 					f, err := os.Create(name)
 					if err != nil {
-						return pathless(err)
+						return patherr.Cause(err)
 					}
 					defer f.Close()
 					*w = f

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -66,9 +67,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 		for _, c := range base.Fields() {
 			types[c.Name] = c.Type
 		}
-		for c, t := range cfg.Read.Types {
-			types[c] = t
-		}
+		maps.Copy(types, cfg.Read.Types)
 		opts.Types = types
 	}
 	if cfg.DeadLetter != nil {

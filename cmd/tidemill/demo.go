@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/demo"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 func newDemo(a *app) *cobra.Command {
@@ -77,11 +78,11 @@ example in a script, the demo exits after the last event unless you pass --exit=
 func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) {
 	dir, err := os.MkdirTemp("", "tidemill-demo-")
 	if err != nil {
-		return fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", pathless(err))
+		return fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", patherr.Cause(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("the temporary directory is left behind: %w", pathless(rerr))
+			err = fmt.Errorf("the temporary directory is left behind: %w", patherr.Cause(rerr))
 		}
 	}()
 	cfg.DataDir = dir
@@ -115,14 +116,6 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 			}
 		}
 		return nil
-	}
-	return err
-}
-
-func pathless(err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
-		return p.Err
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -96,7 +97,7 @@ func (l *learner) tell(ctx context.Context, c *cluster, st jobs.Status, speed fl
 	if !l.bare {
 		file = jobFileName(l.cfg.Files[0], st.Model)
 		if werr := os.WriteFile(file, []byte(jobFileHead+text), 0o644); werr != nil {
-			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", pathless(werr), st.Job))
+			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", patherr.Cause(werr), st.Job))
 			file = ""
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/graphfile"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
@@ -238,7 +239,7 @@ func readGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil:
-		return nil, bad(fmt.Sprintf("graph file %s: %v", name, pathless(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("graph file %s: %v", name, patherr.Cause(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
 	case info.IsDir():
 		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel is", name), "make a graph file with tidemill.keras.export")
 	case info.Size() > graphfile.MaxBytes:

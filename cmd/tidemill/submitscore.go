@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
@@ -34,7 +35,7 @@ func modelFiles(doc *spec.Document, specFile string) ([]modelFile, error) {
 		info, err := os.Stat(path)
 		switch {
 		case err != nil:
-			return nil, bad(fmt.Sprintf("model file %s: %v", path, pathless(err)), "give its path relative to the job's file")
+			return nil, bad(fmt.Sprintf("model file %s: %v", path, patherr.Cause(err)), "give its path relative to the job's file")
 		case !info.Mode().IsRegular() || info.Size() > foreign.MaxBytes:
 			return nil, bad(fmt.Sprintf("%s is no file of at most %d MiB", path, foreign.MaxBytes>>20), "")
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/access"
+	"github.com/tidemill/tidemill/internal/patherr"
 )
 
 func newToken(a *app) *cobra.Command {
@@ -51,7 +52,7 @@ to all clients. For example, this rule admits the health checks of load balancer
 				}
 			}
 			if err != nil {
-				return tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), pathless(err))
+				return tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), patherr.Cause(err))
 			}
 			return a.result(map[string]string{"name": rule.Name, "token": token}, func(w io.Writer) { fmt.Fprintln(w, token) })
 		},
