@@ -15,7 +15,7 @@ FILE = Path(__file__).parents[2] / "internal" / "foreign" / "testdata" / "lightg
 def payments(n: int, seed: int) -> pd.DataFrame:
     """Rows as the file's model was trained on, with labels that follow its largest effects."""
     rng = np.random.default_rng(seed)
-    frame = pd.DataFrame(
+    frame: pd.DataFrame = pd.DataFrame(
         {"amount": rng.lognormal(3, 1, n), "age": rng.integers(18, 80, n).astype(float), "score": rng.normal(size=n)}
     )
     frame["country"], frame["plan"] = rng.choice(["de", "fr", "it", "us"], n), rng.choice([1, 2, 5], n)
