@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -209,17 +208,11 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 
 // sizes calls f with every blob below prefix, in order.
 func sizes(ctx context.Context, b *blob.Bucket, prefix string, f func(name string, size int64)) error {
-	it := b.List(&blob.ListOptions{Prefix: prefix})
-	for {
-		o, err := it.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return snapshot.StoreError("list", prefix, err)
-		}
+	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
+	for o := range objects {
 		if !o.IsDir {
 			f(o.Key, o.Size)
 		}
 	}
+	return snapshot.StoreError("list", prefix, listErr())
 }
