@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import math
 import os
 import random
+import re
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -19,8 +22,9 @@ import tidemill
 
 duckdb = pytest.importorskip("duckdb") if not os.environ.get("TIDEMILL_REQUIRE") else __import__("duckdb")
 
-STATEMENTS = 300
+STATEMENTS = int(os.environ.get("TIDEMILL_TEST_STATEMENTS") or 300)
 PIPES = 100
+CHANGES = STATEMENTS // 30
 ROWS = 200
 
 ZONES = ["Europe/Berlin", "America/New_York", "Asia/Kolkata", "UTC"]
@@ -28,12 +32,12 @@ INT, FLOAT, BOOL, TEXT, TIME = "int", "float", "bool", "text", "time"
 
 
 def payments(r: random.Random) -> pa.Table:
-    """Rows in the order of their times, which lie on whole hours: there windows are exact, and no two rows tie."""
+    """Rows in the order of their times, which lie on whole hours: there windows are exact. Some rows have the same time."""
 
     def some(values: list[Any], missing: float = 0.15) -> list[Any]:
         return [None if r.random() < missing else v for v in values]
 
-    hours = sorted(r.sample(range(3 * ROWS), ROWS))
+    hours = sorted(r.choices(range(3 * ROWS), k=ROWS))
     start = datetime.datetime(2025, 12, 28)
     return pa.table(
         {
@@ -166,6 +170,15 @@ class Grammar:
             )
         )
 
+    def window(self) -> tuple[str, str]:
+        """Returns a window's PARTITION BY, and all of its definition."""
+        by = self.r.choice(["", "PARTITION BY card ", "PARTITION BY card, country ", "PARTITION BY merchant "])
+        span = self.r.choice(["'1' HOUR", "'6' HOUR", "'12' HOUR", "'1' DAY", "'720' MINUTE"])
+        return by, f"({by}ORDER BY ts RANGE BETWEEN INTERVAL {span} PRECEDING AND CURRENT ROW)"
+
+    def aggregate(self) -> str:
+        return self.r.choice(["COUNT(*)", "COUNT(amount)", "SUM(n)", "SUM(amount)", "AVG(rate)", "AVG(n)"] + [self.measure()] * 4)
+
     def query(self) -> str:
         r = self.r
         items = ["id"]
@@ -177,18 +190,26 @@ class Grammar:
             items.append(f"{text} AS c{i}")
         windows = []
         for i in range(r.choice([0, 0, 1, 2])):
-            by = r.choice(["", "PARTITION BY card ", "PARTITION BY card, country ", "PARTITION BY merchant "])
-            span = r.choice(["'1' HOUR", "'6' HOUR", "'12' HOUR", "'1' DAY", "'720' MINUTE"])
-            windows.append(f"w{i} AS ({by}ORDER BY ts RANGE BETWEEN INTERVAL {span} PRECEDING AND CURRENT ROW)")
-            what = r.choice(["COUNT(*)", "COUNT(amount)", "SUM(n)", "SUM(amount)", "AVG(rate)", "AVG(n)"] + [self.measure()] * 4)
-            items.append(f"{what} OVER w{i} AS m{i}")
+            by, window = self.window()
+            windows.append(f"w{i} AS {window}")
+            items.append(f"{self.aggregate()} OVER w{i} AS m{i}")
             if r.random() < 0.4:
                 windows.append(f"l{i} AS ({by}ORDER BY ts)")
                 items.append(f"LAG({r.choice(['n', 'amount', 'amount IGNORE NULLS', 'n + card'])}) OVER l{i} AS before{i}")
                 items.append(f"EXTRACT(EPOCH FROM ts - LAG(ts) OVER l{i}) AS gap{i}")
         where = f"\nWHERE {self.of(BOOL, r.randrange(1, 4))}" if r.random() < 0.6 else ""
-        window = "\nWINDOW " + ",\n       ".join(windows) if windows else ""
-        return f"SELECT {', '.join(items)}, fraud AS label\nFROM payments{where}{window}\n"
+        named = "\nWINDOW " + ",\n       ".join(windows) if windows else ""
+        return f"SELECT {', '.join(items)}, fraud AS label\nFROM payments{where}{named}\n"
+
+
+def in_log_order(query: str) -> str:
+    """Tells DuckDB what the guide says of rows with the same time: each sees only those before it."""
+    query = query.replace("ORDER BY ts)", "ORDER BY ts, id)")
+    return re.sub(
+        r"ORDER BY ts RANGE BETWEEN (INTERVAL \S+ \w+)",
+        r"ORDER BY ts + to_microseconds(id) RANGE BETWEEN (\1 + INTERVAL 1 SECOND)",
+        query,
+    )
 
 
 def same(a: Any, b: Any) -> bool:
@@ -224,7 +245,7 @@ class Both:
 
     def compare(self, query: str, table: pa.Table) -> int:
         """Compares the columns of the query, by its column id, and returns how many values there were."""
-        answer = self.db.execute(query)
+        answer = self.db.execute(in_log_order(query))
         names = ["fraud" if d[0] == "label" else d[0] for d in answer.description]
         want = sorted((dict(zip(names, row, strict=True)) for row in answer.fetchall()), key=lambda row: int(row["id"]))
         got = table.select(names).to_pylist()
@@ -266,6 +287,56 @@ def test_pipes_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Pat
         assert job.wait(timeout=60).examples == ROWS
         filled += both.compare(q, client.read(f"{topic}-{i}").rename_columns({"label": "fraud"}))
     assert filled > 30 * PIPES
+
+
+def test_changed_jobs_and_duckdb_agree(client: tidemill.Client, topic: str) -> None:
+    """Each job goes on from the one before with some windows changed under their names, and is paused while rows arrive."""
+    seed = int(os.environ.get("TIDEMILL_TEST_SEED") or random.randrange(1 << 32))
+    print(f"TIDEMILL_TEST_SEED={seed}")
+    r = random.Random(seed)
+    grammar, db, steps = Grammar(r), duckdb.connect(), 5
+    db.execute("SET TimeZone = 'UTC'")
+    for change in range(CHANGES):
+        if change % steps == 0:
+            name, rows, start_from, produced = f"{topic}-{change}", payments(r), "", 0
+            cuts = iter(sorted(r.sample(range(20, ROWS), 2 * steps)))
+            columns: dict[str, str] = {}
+        for column in r.sample(["m0", "m1", "m2"], r.randrange(1, 3)):
+            columns[column] = f"{grammar.aggregate()} OVER {grammar.window()[1]} AS {column}"
+        query = f"SELECT id, {', '.join(columns.values())}, fraud AS label FROM payments"
+        model, before, after = f"{name}-{change % steps}", next(cuts), next(cuts)
+
+        client.append(name, rows.slice(produced, before - produced))
+        options = "architecture.kind = 'logistic', gate.mode = 'off', train.linger = '10ms'"
+        sql = f'CREATE MODEL "{model}" WITH ({options}) AS ' + query.replace("FROM payments", f'FROM "{name}"')
+        job = client.submit(sql=sql, start_from=start_from, yes=True)
+        job.pause()
+        client.append(name, rows.slice(before, after - before))
+        job.resume()
+        job.wait(examples=after, timeout=60)
+        job.finish()
+        job.wait(timeout=60)
+        job.savepoint("end")
+        start_from, produced = f"{model}/end", after
+
+        db.register("payments", rows.slice(0, after + 1))
+        want = dict(zip(columns, db.execute(in_log_order(query) + " ORDER BY id").fetchall()[-1][1:-1], strict=True))
+        got = served_columns(client, model, rows.slice(after, 1), want)
+        assert all(same(got[c], want[c]) for c in want), f"row {after} has {got}, in DuckDB {want}\n{sql}"
+
+
+def served_columns(client: tidemill.Client, model: str, row: pa.Table, want: dict[str, Any]) -> dict[str, Any]:
+    """Returns the columns that serving makes of a row, once they are as wanted or serving has had time to catch up."""
+    deadline = time.monotonic() + 30
+    while True:
+        late = time.monotonic() > deadline
+        with contextlib.suppress(*(() if late else (tidemill.NotFoundError, tidemill.NotReadyError))):
+            made = client.predict(model, row, explain=True).made
+            assert made is not None
+            got: dict[str, Any] = made.to_pylist()[0]
+            if late or all(same(got[c], want[c]) for c in want):
+                return got
+        time.sleep(0.05)
 
 
 def test_a_whole_job_runs_unchanged_in_duckdb(binary: Path, tmp_path: Path) -> None:
