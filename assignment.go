@@ -28,6 +28,8 @@ type Assignment struct {
 	// Proofs are further such sums, ascending. The last is that of the rows which were there when the job was submitted: the
 	// versions made there tell how well the line of them does.
 	Proofs []int64 `json:"proofs,omitempty"`
+	// RivalOf names a model that this job competes with: its versions also serve under that name while they are proven better.
+	RivalOf string `json:"rival_of,omitempty"`
 	// Profile is the numeric profile that all owners compute with, at staleness 0: it changes
 	// only with a generation, at its cut. "": each computes with the fastest it has.
 	Profile string `json:"profile,omitempty"`
@@ -44,6 +46,11 @@ type Assignment struct {
 	Members map[string]Member `json:"members"` // the owners named above
 	// Program is what the program that wrote the record last calls itself; 0: one that leaves out what it does not know.
 	Program int `json:"program,omitempty"`
+}
+
+// Competes reports whether the job is a rival of a model. A finished one still is, with its last version.
+func (a *Assignment) Competes() bool {
+	return a.RivalOf != "" && a.State != JobCancelled && a.State != JobFailed
 }
 
 // Origin is the log that one of a job's partitions reads: a partition of the spec's topic, or

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"reflect"
 	"strings"
 	"time"
 )
@@ -69,6 +70,14 @@ func (s *Spec) Remembers() bool {
 		}
 	}
 	return false
+}
+
+// SameTask reports whether two specs predict the same label on the same rows with the same weights, so that their losses can be compared.
+func (s *Spec) SameTask(o *Spec) bool {
+	label := o.Label
+	label.Missing = s.Label.Missing
+	return s.Stream.Topic == o.Stream.Topic && reflect.DeepEqual(s.Stream.Kafka, o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
+		s.Weight == o.Weight && s.Where == o.Where
 }
 
 // Stored returns the SHA-256 of each file in the object store that s needs.

@@ -36,10 +36,18 @@ type Version struct {
 	Created  time.Time `json:"created"`
 	Digest   string    `json:"digest"` // of the snapshot, PROTOCOL's 128-bit sum
 	Profile  string    `json:"profile"`
+	// CopyOf is set where a rival serves in the model's place: the number of the same version in the rival's own model, which Job names.
+	CopyOf int64 `json:"copy_of,omitempty"`
 }
+
+// ImportLineage is the lineage of versions that no job made.
+const ImportLineage = "import"
 
 // Imported reports whether the version was made of a file that another library wrote, and by no job.
 func (v *Version) Imported() bool { return v.Job == "" }
+
+// Outside reports whether the version was not made by the model's own job: it is an import, or a copy of a rival's version.
+func (v *Version) Outside() bool { return v.Imported() || v.CopyOf != 0 }
 
 // Decision is the gate's word on one version, with its evidence.
 type Decision struct {

@@ -202,6 +202,9 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 		return d, err
 	}
 	err = registry.DeleteModel(ctx, b, model, by, time.Now())
+	if svc.cfg.Judge != nil {
+		svc.cfg.Judge.Offered(model) // it may still follow versions of it
+	}
 	d.Deleted = err == nil
 	return d, err
 }

@@ -19,11 +19,16 @@ type Submission struct {
 	Graph    string // SHA-256 of the graph file that was sent before
 	// Files are those that columns compute with, sent before too: the SHA-256 of each by its name in the job.
 	Files map[string]string
+	// RivalOf names the model that the job competes with; "": none.
+	RivalOf string
 }
 
 // Accept checks a submission whole, against its topic, and starts the job; see SubmitFrom.
 func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, error) {
 	if sql.Fills(s.YAML) {
+		if s.RivalOf != "" {
+			return SubmitStatus{}, tidemill.Invalid("a statement that fills a topic cannot be a rival", "leave --rival-of out")
+		}
 		return svc.submitPipe(ctx, s)
 	}
 	doc, rows, located, err := written(s.YAML, s.File)
@@ -41,7 +46,7 @@ func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, er
 			return SubmitStatus{}, err
 		}
 	}
-	st, err := svc.SubmitFrom(ctx, doc, s.From)
+	st, err := svc.submit(ctx, doc, s.From, s.RivalOf)
 	st.Notes = append(notes, st.Notes...)
 	return st, located(err)
 }

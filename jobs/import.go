@@ -47,15 +47,12 @@ type Imported struct {
 	Version int64  `json:"version"`
 	// Joins says which column goes into which input.
 	Joins []expr.Join `json:"joins"`
-	// Answers are what the version says of some of the topic's first rows; none where the topic has none.
+	// Answers are the version's predictions for three of the topic's first rows, a number for each row and class; none where the topic has none.
 	Answers []float32 `json:"answers"`
 	// Against is the version that it is compared with; 0: none serves.
 	Against int64    `json:"against,omitempty"`
 	Notes   []string `json:"notes,omitempty"`
 }
-
-// importLineage is that of versions that no job made.
-const importLineage = "import"
 
 // scoreColumn is the column of an imported version that says what its file does.
 const scoreColumn = "score"
@@ -77,9 +74,6 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	if err := checkPositive(foreign.Held(o.Sum), o, &s.Label); err != nil {
-		return out, err
-	}
 	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
 	if err != nil {
 		return out, err
@@ -89,20 +83,31 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	score := expr.Score(o.File, o.Positive, o.Columns)
 	s.Files = map[string]string{o.File: o.Sum}
-	name := scoreColumn
-	for info.Schema.HasField(name) {
-		name += "_"
+	scores, note, err := scoresOf(foreign.Held(o.Sum), o, &s.Label)
+	if err != nil {
+		return out, err
 	}
-	s.Columns = []tidemill.MemorySpec{{Name: name, Expr: score}}
-	s.Features = []tidemill.FeatureSpec{{Name: name, Column: name, Raw: true}}
+	if note != "" {
+		out.Notes = append(out.Notes, note)
+	}
+	for k, score := range scores {
+		name := scoreColumn
+		if len(scores) > 1 {
+			name += strconv.Itoa(k)
+		}
+		for info.Schema.HasField(name) {
+			name += "_"
+		}
+		s.Columns = append(s.Columns, tidemill.MemorySpec{Name: name, Expr: score})
+		s.Features = append(s.Features, tidemill.FeatureSpec{Name: name, Column: name, Raw: true})
+	}
 	m, err := model.CompileIn(ctx, svc.cfg.Bucket, s, info.Schema, engine.Options{})
 	if err != nil {
 		return out, readable(err, o.File)
 	}
 	defer m.Close()
-	if out.Joins, err = expr.Joins(s, info.Schema, score); err != nil {
+	if out.Joins, err = expr.Joins(s, info.Schema, expr.Score(o.File, "", o.Columns)); err != nil {
 		return out, err
 	}
 	v, err := svc.importVersion(ctx, o, m, topic, info)
@@ -116,14 +121,17 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if rec != nil && rec.Constant == nil {
 		out.Against = rec.Version
 	}
-	if err := svc.addVersion(ctx, v, rec); err != nil {
+	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
 		return out, err
 	}
 	// Once more, now that a version says that it is needed (snapshot.CollectGraphs).
 	if _, err := snapshot.WriteGraph(ctx, svc.cfg.Bucket, data); err != nil {
 		return out, err
 	}
-	out.Version, out.Answers = v.Version.Number, v.Probes.Expected[:min(3, len(v.Probes.Expected))]
+	out.Version, out.Answers = v.Version.Number, v.Probes.Expected[:min(3*len(scores), len(v.Probes.Expected))]
+	for i := range out.Answers {
+		out.Answers[i] += float32(s.Label.Offset)
+	}
 	if _, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model); err == nil {
 		svc.happened(ctx, o.Model, "imported", fmt.Sprintf("version %d, from %s, by %s", out.Version, o.File, o.By))
 	}
@@ -162,34 +170,14 @@ func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, 
 	case tidemill.Regression:
 		s.Architecture.Kind = tidemill.Linear
 	case tidemill.Multiclass:
-		return nil, nil, tidemill.Invalid("model %q predicts one of several classes", "use the file in a column for each class: columns: [{name: base, score: FILE, class: CLASS}]", o.Model)
+		s.Architecture.Kind = tidemill.Softmax
 	default:
 		s.Architecture.Kind = tidemill.Logistic
 	}
 	return s, notes, nil
 }
 
-// checkPositive asks which of a file's two classes is the label's positive one, where their names do not say so.
-func checkPositive(m *foreign.Model, o *Import, l *tidemill.LabelSpec) error {
-	if m == nil || m.Predicts != foreign.Binary || o.Positive != "" || l.Type == tidemill.Regression {
-		return nil
-	}
-	known := len(m.Classes) == 0 // the second of two numbers
-	for _, c := range m.Classes {
-		_, err := strconv.ParseFloat(c, 64)
-		_, isBool := strconv.ParseBool(strings.ToLower(c))
-		known = known || err == nil || isBool == nil || slices.Contains(l.Positive, c) || slices.Contains(l.Negative, c)
-	}
-	if known {
-		return nil
-	}
-	return &tidemill.InputError{
-		Place: tidemill.Place{File: o.File}, What: fmt.Sprintf("its classes are %s, and no label of column %s is called so", strings.Join(m.Classes, " and "), l.Column),
-		Remedy: "say which one is the positive label: --positive " + m.Classes[0],
-	}
-}
-
-// newestTrained returns the spec of the model's newest version, of one that a job made if there is any; nil: there is none.
+// newestTrained returns the spec of the model's newest version, of one that its own job made if there is any; nil: there is none.
 func (svc *Service) newestTrained(ctx context.Context, name string) (*tidemill.Spec, error) {
 	numbers, err := registry.ListVersions(ctx, svc.cfg.Bucket, name)
 	if err != nil {
@@ -202,7 +190,7 @@ func (svc *Service) newestTrained(ctx context.Context, name string) (*tidemill.S
 		case errors.Is(err, tidemill.ErrNotFound), errors.Is(err, tidemill.ErrCorrupt):
 		case err != nil:
 			return nil, err
-		case !m.Version.Imported():
+		case !m.Version.Outside():
 			return &m.Spec, nil
 		case imported == nil:
 			imported = &m.Spec
@@ -244,7 +232,7 @@ func names(schema *arrow.Schema) []string {
 	return all
 }
 
-// importVersion makes the version: a linear model of one column, whose weight is 1.
+// importVersion makes the version: a linear model with a column for each output, whose weight there is 1.
 func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, topic source.Topic, info source.Info) (*snapshot.VersionFiles, error) {
 	s := m.Spec
 	unseen := tidemill.StreamSpec{From: "latest"}
@@ -266,12 +254,14 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 	for _, t := range m.Layout.Tensors {
 		values := make([]float32, t.Len())
 		if t.Name != engine.BiasTensor {
-			values[0] = 1
+			for k := range s.Features {
+				values[k*len(s.Features)+k] = 1
+			}
 		}
 		v.Tensors = append(v.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
 	v.Version = tidemill.Version{
-		Model: o.Model, Lineage: importLineage, Cut: cut, Ready: info.Next, SpecHash: s.Hash(), Created: time.Now().UTC(), Profile: m.Engine.Profile(),
+		Model: o.Model, Lineage: tidemill.ImportLineage, Cut: cut, Ready: cut, SpecHash: s.Hash(), Created: time.Now().UTC(), Profile: m.Engine.Profile(),
 		Digest: snapshot.SumParts(nil).String(),
 	}
 	if v.Probes.Rows, err = predict.FirstRows(ctx, svc.cfg.Source, m, info.First, info.Next); err != nil || v.Probes.Rows == nil {
@@ -289,32 +279,6 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 	defer rows.Release()
 	v.Probes.Expected, err = loaded.NewScorer().Predict(nil, rows)
 	return v, err
-}
-
-// addVersion stores v as the model's next version.
-func (svc *Service) addVersion(ctx context.Context, v *snapshot.VersionFiles, serves *tidemill.Champion) error {
-	b, name := svc.cfg.Bucket, v.Version.Model
-	numbers, err := registry.ListVersions(ctx, b, name)
-	if err != nil {
-		return err
-	}
-	next, err := registry.Head(ctx, b, name) // of those that are gone
-	if err != nil {
-		return err
-	}
-	if len(numbers) > 0 {
-		next = max(next, numbers[len(numbers)-1])
-	}
-	if serves != nil {
-		next = max(next, serves.Version)
-	}
-	for {
-		next++
-		v.Version.Number = next
-		if err := snapshot.WriteVersion(ctx, b, v); !errors.Is(err, tidemill.ErrExists) { // else the model's job was quicker
-			return err
-		}
-	}
 }
 
 // readable names the file in an error that has no better place.

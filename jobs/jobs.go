@@ -61,7 +61,7 @@ type Config struct {
 	// Pipes are the jobs without a model; nil: there are none here.
 	Pipes Pipes
 	// TryGraph computes something with a job's graph in a process of its own, before this one does;
-	// schema is the topic's. Nil: graphs are not tried.
+	// schema is the topic's. Without a spec, graph is a model file of another library. Nil: nothing is tried.
 	TryGraph func(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
 	// Replayed is told how many rows of a job's dead letters are trained again; nil: nobody is.
 	Replayed func(job string, rows int)
@@ -80,7 +80,11 @@ type Service struct {
 // New returns a service that begins nothing by itself.
 func New(cfg Config) *Service {
 	svc := &Service{cfg: cfg, log: cfg.Logger}
-	svc.uploads = upload.New(upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.graphs})
+	uploads := upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.graphs}
+	if cfg.TryGraph != nil {
+		uploads.TryModel = func(ctx context.Context, file []byte) error { return cfg.TryGraph(ctx, nil, nil, file) }
+	}
+	svc.uploads = upload.New(uploads)
 	return svc
 }
 

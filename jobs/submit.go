@@ -32,10 +32,18 @@ func (svc *Service) SubmitSpec(ctx context.Context, doc *spec.Document) (Status,
 // carried over, or would be lost without an agreement, is listed in an error that wraps
 // tidemill.ErrInvalid; then nothing is changed.
 func (svc *Service) SubmitFrom(ctx context.Context, doc *spec.Document, from From) (SubmitStatus, error) {
+	return svc.submit(ctx, doc, from, "")
+}
+
+// submit is SubmitFrom for a job that competes with the model rivalOf, unless that is "".
+func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, rivalOf string) (SubmitStatus, error) {
+	if rivalOf != "" && doc.Spec.Model == rivalOf { // the model's own file, changed
+		doc.Change(func(s *tidemill.Spec) { s.Model = rivalOf + rivalSuffix })
+	}
 	svc.awaitCleanup(ctx, doc.Spec.Model)
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
-	j := &newJob{svc: svc, doc: doc, from: from, out: SubmitStatus{Notes: doc.Outdated()}}
+	j := &newJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.Outdated()}}
 	defer func() {
 		if j.topic != nil {
 			j.topic.Close()
@@ -45,10 +53,12 @@ func (svc *Service) SubmitFrom(ctx context.Context, doc *spec.Document, from Fro
 		j.openTopic,
 		j.readFiles,
 		j.readOrigin,
+		j.findHost,
 		j.completeLabel,
 		j.chooseFeatures,
 		j.followEvents,
 		j.check,
+		j.checkRival,
 		j.findBegin,
 		j.readOrigin, // again: features may have taken long to choose, and only savepoints stay as long
 		j.planCarrying,
@@ -73,6 +83,10 @@ type newJob struct {
 	doc  *spec.Document
 	from From
 	out  SubmitStatus
+
+	rivalOf   string         // the model that it competes with; "": none
+	host      *tidemill.Spec // of that model
+	hostLabel bool           // the job takes that model's label
 
 	topic source.Topic
 	info  source.Info
@@ -215,7 +229,7 @@ func (j *newJob) writeRecord(context.Context) error {
 	_, _ = rand.Read(lineage[:])
 	j.a = tidemill.Assignment{
 		Job: s.Model, Spec: *s, Schema: schema, Cut: tidemill.Cut(s.Stream.Offsets).Clone(),
-		Identity: j.info.Identity, Lineage: hex.EncodeToString(lineage[:]), Proof: proofAt(s, j.info.Next),
+		Identity: j.info.Identity, Lineage: hex.EncodeToString(lineage[:]), Proof: proofAt(s, j.info.Next), RivalOf: j.rivalOf,
 	}
 	if s.Gate.Lined() {
 		j.a.Proofs = tenths(s, j.info.Next)

@@ -11,7 +11,7 @@ import (
 
 // Verbs of Command, with the arguments they take.
 const (
-	VerbSubmit    = "submit"    // yaml, file, until_end, from, yes, graph
+	VerbSubmit    = "submit"    // yaml, file, until_end, from, yes, graph, rival_of
 	VerbNeeds     = "needs"     // yaml, file: which files a spec needs beside itself
 	VerbUpload    = "upload"    // graph, then part, parts, data, file: a graph file, in parts
 	VerbJobs      = "jobs"      //
@@ -25,6 +25,7 @@ const (
 	VerbSavepoint = "savepoint" // label, why: a snapshot now, kept by name
 	VerbVersions  = "versions"  // model, evidence
 	VerbExplain   = "explain"   // model, version ("" or "champion": what serves)
+	VerbRivals    = "rivals"    // model
 	VerbPromote   = "promote"   // model, version, why
 	VerbRollback  = "rollback"  // model, version ("": the one before), why
 
@@ -40,7 +41,7 @@ const (
 // Reads reports whether a verb only looks.
 func Reads(verb string) bool {
 	switch verb {
-	case VerbJobs, VerbJob, VerbSpec, VerbMembers, VerbVersions, VerbExplain, VerbEvents, VerbSavepoints, history.VerbJudged, history.VerbMatters, history.VerbLearned:
+	case VerbJobs, VerbJob, VerbSpec, VerbMembers, VerbVersions, VerbExplain, VerbRivals, VerbEvents, VerbSavepoints, history.VerbJudged, history.VerbMatters, history.VerbLearned:
 		return true
 	}
 	return false
@@ -61,7 +62,7 @@ func (svc *Service) command(ctx context.Context, job, verb string, args map[stri
 	case VerbSubmit:
 		return svc.Accept(ctx, &Submission{
 			YAML: []byte(args["yaml"]), File: args["file"], UntilEnd: args["until_end"] == "true", Graph: args["graph"],
-			From: From{Name: args["from"], Yes: args["yes"] == "true"},
+			From: From{Name: args["from"], Yes: args["yes"] == "true"}, RivalOf: args["rival_of"],
 		})
 	case VerbNeeds:
 		return NeedsOf([]byte(args["yaml"]), args["file"])
@@ -95,7 +96,7 @@ func (svc *Service) command(ctx context.Context, job, verb string, args map[stri
 		return svc.DeleteSavepoint(ctx, job, args["label"])
 	case history.VerbLearned:
 		return svc.learned(ctx, job)
-	case VerbVersions, VerbExplain, VerbPromote, VerbRollback, history.VerbJudged, history.VerbMatters:
+	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, history.VerbJudged, history.VerbMatters:
 		return svc.judge(ctx, verb, args)
 	}
 	return nil, tidemill.Invalid("unknown command %q", "", verb)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/judgepb"
 )
@@ -129,6 +130,10 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 		},
 		Decision: m.GetDecision(), Provisional: m.GetProvisional(), Withdrawn: m.GetWithdrawn(), Waits: m.GetWaits(), Constant: m.GetConstant(),
 		Reason: m.GetReason(), By: m.GetBy(), Evidence: decodeChecks(m.GetEvidence()), Serves: m.GetServes(), Labels: m.GetLabels(),
+	}
+	v.CopyOf = m.GetCopyOf()
+	if q := m.GetRecent(); q != nil {
+		v.Recent = &wire.Quality{Rows: q.GetRows(), Loss: q.GetLoss(), Baseline: q.GetBaselineLoss(), Accuracy: q.Accuracy, AUC: q.Auc}
 	}
 	for _, o := range m.GetOrigins() {
 		v.Origins = append(v.Origins, tidemill.Origin{Topic: o.GetTopic(), Partition: int(o.GetPartition()), First: o.GetFirst(), Round: o.GetRound(), End: o.GetEnd(), Identity: o.GetIdentity()})

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
 	"github.com/tidemill/tidemill/internal/predict"
@@ -321,18 +319,17 @@ func (d *desk) reads(partition int, next int64) {
 	d.read[partition] = max(d.read[partition], next)
 }
 
-// losses returns those of the newest state that answered the rows from an offset on, if it knows more than a version with this cut; nil:
-// there is none.
-func (d *desk) losses(partition int, offset int64, cut tidemill.Cut, rows arrow.RecordBatch) ([]float32, error) {
+// score calls f with the newest state that answered the rows from an offset on, if one knows more than a version with this cut.
+func (d *desk) score(partition int, offset int64, cut tidemill.Cut, f func(*predict.Scorer) error) error {
 	d.work.Lock()
 	defer d.work.Unlock()
 	for _, a := range slices.Backward(d.answered) {
 		v, topic := a.scorer.Model().Version(), a.scorer.Model().Spec().Stream.Topic
 		if lower(a.from, partition) <= offset && lower(v.Cut.OfTopic(topic, topic, v.Origins), partition) >= lower(cut, partition) {
-			return a.scorer.Losses(nil, rows)
+			return f(a.scorer)
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // load loads the version that serves and lays all deltas over it; without an error it may leave state nil: there is a gap between the
@@ -341,6 +338,9 @@ func (d *desk) load(what *delta.Delta) error {
 	files, err := snapshot.ReadVersion(context.Background(), d.j.cfg.Bucket, d.model, d.newest.version)
 	if err != nil {
 		return err
+	}
+	if files.Version.Outside() { // the job's deltas do not apply to it
+		return nil
 	}
 	state, err := predict.LoadIn(files, d.j.cfg.Isolator)
 	if err != nil {

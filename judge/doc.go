@@ -13,6 +13,8 @@
 //	run.go      the loop for one model, from versions to decisions
 //	recover.go  restores a run's state from the store
 //	score.go    scores the rows after the cuts
+//	rival.go    scores rival jobs and copies their versions; rivalrows.go has their windowed columns
+//	quality.go  measures imports, labelled versions and rivals on the newest rows
 //	standin.go  chooses a replacement for a withdrawn version
 //	hand.go     promote and rollback
 //	label.go    version labels
@@ -20,5 +22,6 @@
 //
 // Judging does not require a running job. While a job runs, its champion is monitored on incoming
 // rows. After the job has ended, its last candidates are judged on the available rows, and again
-// whenever substantially more have arrived.
+// whenever substantially more have arrived. A model with imports, labelled versions or rivals is
+// monitored on all rows, with or without a job.
 package judge

@@ -49,14 +49,8 @@ func (r *run) drifts(b tidemill.Batch, losses []float32) {
 
 // Drifting returns, by model that is judged here, what its newest rows have that those before had not.
 func (j *Judge) Drifting() map[string][]wire.Notice {
-	j.mu.Lock()
-	runs := make([]*run, 0, len(j.runs))
-	for _, r := range j.runs {
-		runs = append(runs, r)
-	}
-	j.mu.Unlock()
 	out := map[string][]wire.Notice{}
-	for _, r := range runs {
+	for _, r := range j.running() {
 		r.mu.Lock()
 		if len(r.drift.told) > 0 {
 			out[r.model] = r.drift.told

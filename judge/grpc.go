@@ -169,6 +169,10 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 		Decision: v.Decision, Provisional: v.Provisional, Withdrawn: v.Withdrawn, Waits: v.Waits, Constant: v.Constant,
 		Reason: v.Reason, By: v.By, Evidence: encodeChecks(v.Evidence), Serves: v.Serves, Labels: v.Labels,
 	}
+	m.CopyOf = v.CopyOf
+	if q := v.Recent; q != nil {
+		m.Recent = &judgepb.Quality{Rows: q.Rows, Loss: q.Loss, BaselineLoss: q.Baseline, Accuracy: q.Accuracy, Auc: q.AUC}
+	}
 	for _, o := range v.Origins {
 		m.Origins = append(m.Origins, &judgepb.Origin{Topic: o.Topic, Partition: int32(o.Partition), First: o.First, Round: o.Round, End: o.End, Identity: o.Identity})
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -87,12 +88,13 @@ type task struct {
 type job struct {
 	name, lineage string
 	over          bool
-	backlog       int64 // sum of the offsets up to which rows were there before it
+	rivalOf       string // the model that it competes with; "": none, or it was cancelled or has failed
+	backlog       int64  // sum of the offsets up to which rows were there before it
 }
 
 // may reports whether a version is a candidate: it is of this job, and not of an earlier one of its name, or comes from elsewhere.
 func (t job) may(v *tidemill.Version) bool {
-	return v.Imported() || v.Job != t.name || v.Lineage == t.lineage
+	return v.Outside() || v.Job != t.name || v.Lineage == t.lineage
 }
 
 // rest is where a model was left whose job is over.
@@ -227,13 +229,16 @@ func (j *Judge) Run(ctx context.Context) error {
 // job takes the news of a job's record.
 func (j *Judge) job(e lease.Entry) {
 	if e.Deleted {
+		var rivalOf string
 		j.mu.Lock()
 		for model, was := range j.jobs {
 			if wire.JobPrefix+was.name == e.Key {
 				delete(j.jobs, model)
+				rivalOf = was.rivalOf
 			}
 		}
 		j.mu.Unlock()
+		j.pass(ask{model: rivalOf})
 		return
 	}
 	var a tidemill.Assignment
@@ -241,13 +246,23 @@ func (j *Judge) job(e lease.Entry) {
 		return // the trainer says so
 	}
 	over := tidemill.JobOver(a.State)
+	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: backlog(&a)}
+	if a.Competes() {
+		now.rivalOf = a.RivalOf
+	}
 	j.mu.Lock()
 	was := j.jobs[a.Spec.Model]
-	j.jobs[a.Spec.Model] = job{a.Job, a.Lineage, over, backlog(&a)}
+	j.jobs[a.Spec.Model] = now
 	r := j.runs[a.Spec.Model]
 	j.mu.Unlock()
 	if r != nil && was.over != over {
 		r.wake()
+	}
+	if was.rivalOf != now.rivalOf {
+		j.pass(ask{model: was.rivalOf})
+		if now.rivalOf != "" {
+			j.Offered(now.rivalOf)
+		}
 	}
 }
 
@@ -288,6 +303,13 @@ func (j *Judge) coming(model string) (cut tidemill.Cut, more bool) {
 	cut, more = j.leader.Offers[model]
 	trains, known := j.jobs[model]
 	return cut, more || known && !trains.over
+}
+
+// running returns the runs of the models that are judged here.
+func (j *Judge) running() []*run {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Collect(maps.Values(j.runs))
 }
 
 // trains returns the job that trains a model, if there is one.
@@ -464,7 +486,8 @@ func (j *Judge) waits(ctx context.Context, model string) bool {
 	if err != nil {
 		return false
 	}
-	now := more || open > left.seen // what serves is watched while a job trains the model
+	// What serves is watched while a job trains the model. Contenders are too: a run finds out whether there are any.
+	now := more || open > left.seen || left.seen == 0 && j.mayHaveContenders(ctx, model, numbers[len(numbers)-1])
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.waiting[model] = now

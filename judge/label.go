@@ -37,6 +37,7 @@ func (j *Judge) Label(ctx context.Context, l Label) (map[string]int64, error) {
 		return nil, err
 	}
 	j.log.Info("a label was set", "model", l.Model, "label", l.Name, "version", l.Version, "by", l.By, "why", l.Why)
+	j.Offered(l.Model) // labelled versions are followed
 	if j.cfg.Events.Labelled != nil {
 		j.cfg.Events.Labelled(l.Model)
 	}

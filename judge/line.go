@@ -33,6 +33,13 @@ type line struct {
 	joins   int64    // the version that is being put to the line
 	goesOn  bool     // a line that was judged before
 
+	rivals     []*rival            // by name
+	windows    map[string]*windows // of rivals, by the hash of their spec
+	imports    []int64             // the newest imported versions, ascending
+	followed   []followed          // by ascending version
+	unmeasured bool                // the contenders or their rows have changed since they were measured
+	measureAt  time.Time           // the earliest time to measure them again
+
 	held  *tidemill.Batch // rows that wait for the next version
 	since time.Time       // from when on some have; zero: none has since the newest version
 }
@@ -49,6 +56,9 @@ type scored struct {
 	labels  []float32
 	weights []float32
 	events  int // rows whose label is not the usual one
+
+	at      tidemill.Batch          // where the rows are in the topic; its Rows are rows
+	answers map[contender][]float32 // predictions for the rows, or for the last of them; nil for a contender that has none
 }
 
 const (
@@ -78,8 +88,11 @@ func (r *run) newLine(ctx context.Context, cfg gate.Config, newest *tidemill.Ver
 	if err != nil {
 		return err
 	}
-	r.line = &line{Line: l, lineage: newest.Lineage, goesOn: l.Caught()}
+	r.line = &line{Line: l, lineage: newest.Lineage, goesOn: l.Caught(), windows: map[string]*windows{}, unmeasured: true}
 	r.rule = r.line
+	if r.line.imports, err = registry.Imports(ctx, r.j.cfg.Bucket, r.model); err != nil {
+		return err
+	}
 	if state != nil && state.Newest != 0 {
 		r.line.heads = []head{{version: state.Newest, from: l.Counted().Clone()}}
 		answering := l.Answering()
@@ -122,7 +135,7 @@ func (r *run) lineState(ctx context.Context, lineage string, also ...int64) (*ga
 		if err != nil && !retry.Lost(err) {
 			return nil, err
 		}
-		if err != nil || v.Lineage != lineage {
+		if err != nil || v.Lineage != lineage && !v.Outside() {
 			continue
 		}
 		d, err := registry.ReadDecision(ctx, r.j.cfg.Bucket, r.model, n)
@@ -133,7 +146,17 @@ func (r *run) lineState(ctx context.Context, lineage string, also ...int64) (*ga
 		if err != nil || len(d.Line) == 0 || json.Unmarshal(d.Line, &s) != nil {
 			continue
 		}
-		if newest == nil || s.Newer(newest) {
+		if newest != nil && !s.Newer(newest) {
+			continue
+		}
+		if v.Lineage != lineage { // a version from outside may have been compared with an earlier job
+			if v, err = registry.ReadVersionRecord(ctx, r.j.cfg.Bucket, r.model, s.Newest); retry.Lost(err) || errors.Is(err, tidemill.ErrInvalid) {
+				continue
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		if v.Lineage == lineage {
 			newest = &s
 		}
 	}
@@ -151,7 +174,10 @@ func (r *run) join(ctx context.Context, files *snapshot.VersionFiles, cut tidemi
 	}
 	e := gate.Offer{Version: v.Number, Cut: cut, Mechanics: mech, Ready: r.pad(v.Ready).Max(cut), Last: last}
 	switch {
+	case v.CopyOf != 0:
+		e.Elsewhere, e.Rival = true, v.Job
 	case v.Imported():
+		l.noteImport(v.Number)
 		newest := l.Newest().Version
 		e.Elsewhere = newest != 0 && newest != v.Number // else the model begins with it
 	case r.job.name != "" && !r.job.over:
@@ -171,12 +197,12 @@ func (r *run) join(ctx context.Context, files *snapshot.VersionFiles, cut tidemi
 			return err
 		}
 	}
-	if r.readers == nil || !l.Caught() || left { // the constant has not learned the rows up to here one by one
+	if r.readers == nil && v.CopyOf == 0 || !l.Caught() && !e.Elsewhere || left { // the constant has not learned the rows up to here one by one
 		if err := r.constantOf(ctx, files); err != nil {
 			return err
 		}
 	}
-	if err := r.apply(ctx, e); err != nil {
+	if err := r.apply(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
 	l.since = time.Time{}
@@ -299,7 +325,7 @@ func (r *run) rekeep(b tidemill.Batch) error {
 	}
 	labels, weights, err := s.Truth(b.Rows)
 	if err == nil {
-		r.keepNewest(b.Rows, labels, weights, r.constant.Losses(labels, weights, len(labels)))
+		r.keepNewest(b, labels, weights, r.constant.Losses(labels, weights, len(labels)), map[contender][]float32{})
 	}
 	return err
 }
@@ -307,23 +333,39 @@ func (r *run) rekeep(b tidemill.Batch) error {
 // usable leaves the rows of a piece that can be scored. It takes the rows over, and says whether any are left.
 func (r *run) usable(b tidemill.Batch) (tidemill.Batch, bool) {
 	if bad := r.plan.Check(b.Rows, true); len(bad) > 0 {
-		good := feature.Drop(b.Rows, bad)
-		b.Rows.Release()
-		b.Rows, b.Offsets = good, nil
+		b = without(b, bad)
 	}
 	return b, b.Rows.NumRows() > 0
 }
 
+// without returns b less some rows, given in their order. It takes the rows of b over.
+func without(b tidemill.Batch, bad []feature.BadRow) tidemill.Batch {
+	defer b.Rows.Release()
+	out := b
+	out.Rows, out.Offsets = feature.Drop(b.Rows, bad), nil
+	for i := range int(b.Rows.NumRows()) {
+		if len(bad) > 0 && bad[0].Row == i {
+			bad = bad[1:]
+		} else {
+			out.Offsets = append(out.Offsets, b.Offset(i))
+		}
+	}
+	return out
+}
+
 // count scores rows, puts them to the line and releases them.
 func (r *run) count(ctx context.Context, b tidemill.Batch, by int64, live bool) error {
-	b, some := r.usable(b)
-	defer func() { b.Rows.Release() }()
+	p, err := r.arrive(ctx, b, live)
+	defer p.release()
+	if err != nil {
+		return err
+	}
+	b = p.Batch
 	e := gate.Answered{Partition: b.Partition, Range: b.Range, By: by, Live: live}
 	s := r.scorers[by]
-	if s == nil || !some {
+	if s == nil || b.Rows.NumRows() == 0 {
 		return r.apply(ctx, e) // nothing to count, and not to be looked at again
 	}
-	var err error
 	if e.Labels, e.Weights, err = s.Truth(b.Rows); err != nil {
 		return err
 	}
@@ -336,40 +378,37 @@ func (r *run) count(ctx context.Context, b tidemill.Batch, by int64, live bool) 
 		r.learned[b.Partition] = max(r.learned[b.Partition], b.Range.Next)
 	}
 	e.Prior = r.constant.Losses(e.Labels, e.Weights, known)
+	answers := map[contender][]float32{}
+	score := func(s *predict.Scorer) (err error) {
+		if live && r.line.contested() {
+			answers[contender{job: r.trained}] = p.predict(s)
+		}
+		e.Newest, err = s.Losses(nil, b.Rows)
+		return err
+	}
 	if live && by == r.line.Newest().Version { // what has been learned since that version answers too
-		if e.Newest, err = r.j.desk(r.model).losses(b.Partition, b.Range.First, r.line.Newest().Cut, b.Rows); err != nil {
+		if err := r.j.desk(r.model).score(b.Partition, b.Range.First, r.line.Newest().Cut, score); err != nil {
 			return err
 		}
 	}
 	online := e.Newest != nil
 	if !online {
-		if e.Newest, err = s.Losses(nil, b.Rows); err != nil {
+		if err := score(s); err != nil {
 			return err
 		}
 	}
 	if kept := r.line.Anchor(); kept.Version == by && !online {
 		e.Kept = e.Newest
 	} else if k := r.scorers[kept.Version]; kept.Version != 0 && k != nil && b.Range.First >= lower(kept.Cut, b.Partition) {
-		if e.Kept, err = k.Losses(nil, b.Rows); err != nil {
+		if e.Kept, err = p.losses(k); err != nil {
 			return err
 		}
 	}
-	for _, c := range r.line.Challengers() {
-		s := r.scorers[c.Version]
-		if s == nil || !live || b.Range.First < lower(c.Cut, b.Partition) {
-			continue
-		}
-		losses, err := s.Losses(nil, b.Rows)
-		if err != nil {
-			return err
-		}
-		if e.Challengers == nil {
-			e.Challengers = map[int64][]float32{}
-		}
-		e.Challengers[c.Version] = losses
-	}
-	r.keepNewest(b.Rows, e.Labels, e.Weights, e.Prior)
+	r.keepNewest(b, e.Labels, e.Weights, e.Prior, answers)
 	if live {
+		if err := r.scoreChallengers(p, &e, answers); err != nil {
+			return err
+		}
 		r.drifts(b, e.Newest)
 	}
 	newest := r.line.Newest().Version
@@ -386,10 +425,32 @@ func (r *run) count(ctx context.Context, b tidemill.Batch, by int64, live bool) 
 	return nil
 }
 
-// keepNewest keeps rows to compare the next version on.
-func (r *run) keepNewest(rec arrow.RecordBatch, labels, weights, prior []float32) {
+// scoreChallengers fills in the losses of single challengers and of rivals, and notes the rivals' answers.
+func (r *run) scoreChallengers(p *arrived, e *gate.Answered, answers map[contender][]float32) (err error) {
+	e.Challengers, e.Rivals = map[int64][]float32{}, map[string][]float32{}
+	for _, c := range r.line.Challengers() {
+		if s := r.scorers[c.Version]; s != nil && p.Range.First >= lower(c.Cut, p.Partition) {
+			if e.Challengers[c.Version], err = p.losses(s); err != nil {
+				return err
+			}
+		}
+	}
+	for _, rv := range r.line.rivals {
+		if rv.scorer != nil {
+			if e.Rivals[rv.name], err = p.losses(rv.scorer); err != nil {
+				return err
+			}
+			answers[contender{job: rv.name}] = p.predict(rv.scorer)
+		}
+	}
+	return nil
+}
+
+// keepNewest keeps rows to compare the next version on, and to measure contenders.
+func (r *run) keepNewest(b tidemill.Batch, labels, weights, prior []float32, answers map[contender][]float32) {
+	rec := b.Rows
 	rec.Retain()
-	s := scored{rows: rec, labels: labels, weights: weights}
+	s := scored{rows: rec, labels: labels, weights: weights, at: b, answers: answers}
 	for i, y := range labels {
 		if r.spec.Label.Type == tidemill.Regression && y != 0 || r.spec.Label.Type != tidemill.Regression && prior[i] > ln2 {
 			s.events++
@@ -398,6 +459,7 @@ func (r *run) keepNewest(rec arrow.RecordBatch, labels, weights, prior []float32
 	l := r.line
 	l.newest, l.rows, l.bytes = append(l.newest, s), l.rows+len(labels), l.bytes+rows.Size(rec)
 	l.dropNewest(mostCompared)
+	l.unmeasured = l.unmeasured || r.stays()
 }
 
 // ln2 is the loss of a constant on a label that is as usual as not.
@@ -431,13 +493,13 @@ func (r *run) lineFrom() tidemill.Cut {
 	return from.Max(r.first)
 }
 
-// lineWants reports whether rows are to be read: while versions come, and after that for as long as the newest waits.
+// lineWants reports whether rows are to be read: while versions come or there are contenders, and after that for as long as the newest waits.
 func (r *run) lineWants() bool {
 	counted := r.line.Counted()
 	if r.plan == nil || counted == nil || len(r.line.heads) == 0 {
 		return false
 	}
-	return r.end == nil || (r.fresh || len(r.line.Standings()) > 0) && !slices.Equal(r.pad(counted).Max(r.end), r.pad(counted))
+	return r.end == nil || r.stays() || (r.fresh || len(r.line.Standings()) > 0) && !slices.Equal(r.pad(counted).Max(r.end), r.pad(counted))
 }
 
 // lower returns the offset of c in partition p, 0 beyond its length.

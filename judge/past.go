@@ -20,8 +20,13 @@ func (r *run) windowsAt(ctx context.Context, from, first tidemill.Cut) (tidemill
 	if r.memory == nil {
 		return from, nil, nil
 	}
+	return r.windowsOf(ctx, r.trained, r.memory, from, first)
+}
+
+// windowsOf is windowsAt for the columns of any job.
+func (r *run) windowsOf(ctx context.Context, job string, memory *windowed.Plan, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	start := from.Clone()
-	past, err := model.ReadPast(ctx, r.j.cfg.Bucket, r.trained, r.memory, from)
+	past, err := model.ReadPast(ctx, r.j.cfg.Bucket, job, memory, from)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -30,7 +35,7 @@ func (r *run) windowsAt(ctx context.Context, from, first tidemill.Cut) (tidemill
 		if past != nil && p < len(past.Pages) {
 			start[p], pages[p] = past.Cut[p], past.Pages[p]
 		} else {
-			start[p], pages[p] = max(0, from[p]-wholeRows), r.memory.Pages(1<<26)
+			start[p], pages[p] = max(0, from[p]-wholeRows), memory.Pages(1<<26)
 		}
 		if start[p] < first[p] {
 			r.log.Warn("rows that columns remember have been dropped", "partition", p, "from", start[p], "to", first[p])

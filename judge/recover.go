@@ -72,7 +72,7 @@ func (r *run) recover(ctx context.Context) error {
 	}
 	cfg.From = r.learned.Clone()
 	r.asked = false
-	r.book, r.line = nil, nil
+	r.book, r.line, r.ended = nil, nil, false
 	if cfg.Gate.Lined() {
 		err = r.newLine(ctx, cfg, &newest.Version)
 	} else if r.book, err = gate.NewBook(cfg); err == nil {
@@ -151,7 +151,7 @@ func (r *run) again(ctx context.Context, n int64) error {
 	return r.present(ctx, files)
 }
 
-// newest returns the numbers of the model's versions and the record of the newest that can be read: of one that a job made, if there is any.
+// newest returns the numbers of the model's versions and the record of the newest that can be read: of one that its own job made, if there is any.
 func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, error) {
 	numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
 	if err != nil {
@@ -164,7 +164,7 @@ func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, e
 		case err != nil && !retry.Lost(err):
 			return nil, nil, err
 		case err != nil:
-		case !m.Version.Imported():
+		case !m.Version.Outside():
 			return numbers, m, nil
 		case imported == nil:
 			imported = m

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,6 +54,7 @@ type run struct {
 	seen    int64 // the newest version that the Book knows, or need not
 	last    int64 // number of the last champion record that is known: ours, or our fence
 	looks   int   // for versions
+	ended   bool  // the gate was told that no more versions will come, and the run stays for its contenders
 
 	constant *predict.Constant // what every version has to beat
 	learned  tidemill.Cut      // the constant knows the rows before it
@@ -69,7 +71,8 @@ type run struct {
 	broken  chan error // a reader that cannot go on
 	kept    int
 
-	drift drifting // told is guarded by mu
+	drift      drifting         // told is guarded by mu
+	contenders []wire.Contender // as last measured; written under mu
 
 	told   map[int64]int64 // rows of a version under test when it was last logged how it stands
 	says   wire.Judging    // as last written into the lease
@@ -118,7 +121,7 @@ func (r *run) pause() time.Duration {
 	switch {
 	case r.unsaid:
 		return sayEvery
-	case time.Since(r.lastActive) < idleAfter, r.line != nil && r.line.held != nil:
+	case time.Since(r.lastActive) < idleAfter, r.line != nil && (r.line.held != nil || r.line.unmeasured):
 		return lookEvery
 	}
 	return idleEvery
@@ -129,6 +132,7 @@ var (
 	errGrown = errors.New("the topic has more partitions")
 	errOther = errors.New("a version of another job has come")
 	errMore  = errors.New("versions come again")
+	errGone  = errors.New("the model's versions are gone")
 )
 
 // errNone: the model has no version.
@@ -157,6 +161,15 @@ func (r *run) wake() {
 	r.news = true
 	r.mu.Unlock()
 	r.wakeUp()
+}
+
+// takeNews reports whether wake was called since the last time.
+func (r *run) takeNews() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	news := r.news
+	r.news = false
+	return news
 }
 
 func (r *run) wakeUp() {
@@ -227,7 +240,7 @@ func (r *run) judge(ctx context.Context) {
 		switch {
 		case err == nil || errors.Is(err, errNone):
 			continue
-		case errors.Is(err, errGrown), errors.Is(err, errOther), errors.Is(err, errMore):
+		case errors.Is(err, errGrown), errors.Is(err, errOther), errors.Is(err, errMore), errors.Is(err, errGone):
 			r.log.Info("judging begins again", "why", err)
 			continue
 		case errors.Is(err, errDropped):
@@ -257,9 +270,11 @@ func (r *run) main(ctx context.Context) error {
 	defer readers.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	r.takeNews() // a model without versions is left, unless one comes from now on
 	if err := retry.Do(ctx, r.log, "read the model's versions", func() error { return r.recover(ctx) }); err != nil {
 		return err
 	}
+	r.wake()
 	r.lastActive = time.Now()
 	timer := time.NewTimer(lookEvery)
 	defer timer.Stop()
@@ -299,12 +314,19 @@ func (r *run) main(ctx context.Context) error {
 		if err := r.resume(ctx); err != nil {
 			return err
 		}
+		if err := r.advanceRivals(ctx); err != nil {
+			return err
+		}
+		r.measure()
 		r.stand()
-		if r.over() {
+		if r.over() && (!r.ended || !r.stays()) {
 			if r.pending() {
 				continue
 			}
-			return r.apply(ctx, gate.End{})
+			if err := r.apply(ctx, gate.End{}); err != nil || !r.stays() {
+				return err
+			}
+			r.ended = true
 		}
 		pieces := r.pieces
 		if r.end == nil && r.kept >= int(max(minKept, 2*r.spec.Gate.MaxExamples)) || r.line != nil && r.line.held != nil {
@@ -320,7 +342,7 @@ func (r *run) main(ctx context.Context) error {
 			return err
 		case b := <-pieces:
 			r.lastActive = time.Now()
-			if r.end != nil && r.readTo(b.Partition) {
+			if r.line == nil && r.end != nil && r.readTo(b.Partition) {
 				b.Rows.Release()
 				continue
 			}
@@ -347,10 +369,7 @@ func (r *run) main(ctx context.Context) error {
 
 // look puts the versions that have come to the Book, and finds out whether more will.
 func (r *run) look(ctx context.Context) error {
-	r.mu.Lock()
-	news := r.news
-	r.news = false
-	r.mu.Unlock()
+	news := r.takeNews()
 	if !news && time.Since(r.looked) < lookEvery {
 		return nil
 	}
@@ -370,14 +389,17 @@ func (r *run) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range numbers {
-		if n <= r.seen {
-			continue
-		}
-		if err := r.offered(ctx, n); err != nil {
+	if r.ended && !slices.Contains(numbers, r.line.Newest().Version) && !more {
+		return errGone
+	}
+	seen := r.seen
+	if err := r.offerAll(ctx, numbers); err != nil {
+		return err
+	}
+	if r.line != nil && r.plan != nil {
+		if err := r.lookForContenders(ctx, news || r.seen != seen || r.looks%restEvery == 0); err != nil {
 			return err
 		}
-		r.seen = n
 	}
 	switch {
 	case more && r.end != nil && r.readers != nil:
@@ -396,6 +418,34 @@ func (r *run) look(ctx context.Context) error {
 	}
 	r.prune()
 	return nil
+}
+
+// offerAll puts those of the versions to the gate that it has not seen.
+func (r *run) offerAll(ctx context.Context, numbers []int64) error {
+	for _, n := range numbers {
+		if n <= r.seen {
+			continue
+		}
+		if err := r.offered(ctx, n); err != nil {
+			return err
+		}
+		if r.seen = n; r.end != nil && r.stays() { // imports and copies come while no job runs
+			r.retire(ctx)
+		}
+	}
+	return nil
+}
+
+// retire removes the files of old versions, as the model's job does while it runs.
+func (r *run) retire(ctx context.Context) {
+	b := r.j.cfg.Bucket
+	gone, err := registry.Retirable(ctx, b, r.model, tidemill.KeepVersions, max(2, r.spec.Serve.Keep))
+	for _, n := range gone {
+		err = errors.Join(err, registry.RetireVersion(ctx, b, r.model, n, r.j.cfg.Member.ID, time.Now()))
+	}
+	if err = errors.Join(err, registry.Compact(ctx, b, r.model, r.j.cfg.Member.ID, time.Now())); err != nil && ctx.Err() == nil {
+		r.log.Warn("old versions could not be retired", "err", err)
+	}
 }
 
 // wants reports whether rows are to be read. While versions come, what serves is watched on all rows; after that the last
@@ -436,6 +486,10 @@ func (r *run) offered(ctx context.Context, n int64) error {
 	if !r.job.may(&files.Version) {
 		return nil
 	}
+	if files.Version.CopyOf != 0 { // its spec is the rival's
+		return r.present(ctx, files)
+	}
+	r.ended = false
 	if !reflect.DeepEqual(files.Spec.Stream, r.spec.Stream) || !reflect.DeepEqual(files.Spec.Gate, r.spec.Gate) || !reflect.DeepEqual(files.Spec.Label, r.spec.Label) {
 		return errOther
 	}
@@ -504,6 +558,7 @@ func (r *run) scoreWith(version int64, m *predict.Model) {
 func (r *run) close() {
 	if r.line != nil {
 		r.line.dropNewest(0)
+		r.line.closeRivals()
 		if b := r.line.held; b != nil {
 			b.Rows.Release()
 			r.line.held = nil
@@ -513,6 +568,9 @@ func (r *run) close() {
 		s.Model().Close()
 	}
 	clear(r.scorers)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.contenders = nil
 }
 
 // apply steps the Book, where the event itself is not expected to be refused.
@@ -597,6 +655,7 @@ func (r *run) crown(ctx context.Context, rec *tidemill.Champion) error {
 		if f := r.j.cfg.Events.Champion; f != nil {
 			f(*rec)
 		}
+		r.j.pass(ask{model: r.job.rivalOf})
 	}
 	return err
 }
@@ -611,6 +670,9 @@ func (r *run) forgetModels() {
 		}
 		for _, h := range r.line.heads {
 			need[h.version] = true
+		}
+		for _, f := range r.line.followed {
+			need[f.version] = true
 		}
 	}
 	for _, s := range r.rule.Standings() {
@@ -630,7 +692,7 @@ func (r *run) stand() {
 	if live, ok := r.rule.Live(); ok {
 		s.Live = &live
 	}
-	s.Drift = r.drift.told
+	s.Drift, s.Contenders = r.drift.told, r.contenders
 	scored := false
 	for _, c := range r.rule.Standings() {
 		s.Waits[c.Version] = c.Reason

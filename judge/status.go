@@ -35,6 +35,8 @@ type VersionStatus struct {
 	Evidence []tidemill.Check `json:"evidence,omitempty"`
 	Serves   bool             `json:"serves"`
 	Labels   []string         `json:"labels,omitempty"` // that people have given it, in alphabetical order
+	// Recent is how an imported or labelled version does on the newest rows, whether it serves or not.
+	Recent *wire.Quality `json:"recent,omitempty"`
 }
 
 // Explanation says why a version is, or is not, live.
@@ -127,9 +129,24 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 		case stands != nil:
 			s.Waits = stands.Waits[n]
 		}
+		if stands != nil {
+			s.follow(stands)
+		}
 		out = append(out, s)
 	}
 	return out, nil
+}
+
+// follow adds what the judge says of a followed version.
+func (s *VersionStatus) follow(stands *wire.Judging) {
+	for _, c := range stands.Contenders {
+		if c.Followed() && c.Version == s.Number {
+			s.Recent = c.Recent
+		}
+	}
+	if waits := stands.Waits[s.Number]; waits != "" && s.Imported() && s.Decision == tidemill.Held { // newer than the decision
+		s.Reason, s.Waits = "under test", waits
+	}
 }
 
 // Explain tells all that is known of a version; 0: of the one that serves.
@@ -210,6 +227,7 @@ func (j *Judge) record(ctx context.Context, job string) (tidemill.Assignment, er
 const (
 	VerbVersions = "versions" // model, evidence, newest: how many
 	VerbExplain  = "explain"  // model, version ("" or "champion": what serves)
+	VerbRivals   = "rivals"   // model ("": all)
 	VerbPromote  = "promote"  // model, version, why
 	VerbRollback = "rollback" // model, version ("": the one before), why
 	VerbLabel    = "label"    // model, name, version ("": take it away), why
@@ -218,7 +236,7 @@ const (
 // Answers reports whether a verb is the judge's.
 func Answers(verb string) bool {
 	switch verb {
-	case VerbVersions, VerbExplain, VerbPromote, VerbRollback, VerbLabel, history.VerbJudged, history.VerbMatters:
+	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, VerbLabel, history.VerbJudged, history.VerbMatters:
 		return true
 	}
 	return false
@@ -237,6 +255,8 @@ func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string)
 		return j.Newest(ctx, model, n, args["evidence"] == "true")
 	case VerbExplain:
 		return j.Explain(ctx, model, version)
+	case VerbRivals:
+		return j.Contenders(ctx, model)
 	case history.VerbJudged:
 		return j.history(ctx, model, args)
 	case history.VerbMatters:

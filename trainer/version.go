@@ -272,7 +272,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	err = retry.Do(ctx, o.log, "write a version", func() error { return snapshot.WriteVersion(ctx, b, files) })
 	for errors.Is(err, tidemill.ErrExists) {
 		was, rerr := registry.ReadVersionRecord(ctx, b, o.model, files.Version.Number)
-		if rerr == nil && was.Imported() {
+		if rerr == nil && was.Outside() {
 			o.next++
 			files.Version.Number = o.next
 			err = retry.Do(ctx, o.log, "write a version", func() error { return snapshot.WriteVersion(ctx, b, files) })

@@ -87,7 +87,7 @@ func tellImport(w io.Writer, file string, out *jobs.Imported) {
 		fmt.Fprint(w, "\nto the topic's first rows it answers")
 		for i, x := range out.Answers {
 			sep := ","
-			if i == 0 {
+			if i == 0 || len(out.Answers) > 3 && i%(len(out.Answers)/3) != 0 { // a row has one for each class
 				sep = ""
 			}
 			fmt.Fprintf(w, "%s %.4g", sep, x)

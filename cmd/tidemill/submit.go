@@ -23,7 +23,7 @@ func newSubmit(a *app) *cobra.Command {
 	var (
 		p               peer
 		watch, untilEnd bool
-		from            string
+		from, rivalOf   string
 		yes             bool
 		j               wanted
 	)
@@ -57,6 +57,7 @@ stream.from must say where to begin.`,
   tidemill submit large-payments.sql
   tidemill submit --topic clicks --label clicked
   tidemill submit job.yaml --until-end && tidemill job clicks wait
+  tidemill submit deeper.yaml --rival-of clicks
   tidemill submit wider.yaml --from clicks/before-holidays --yes`,
 		Args: args(0, 1, "JOB.yaml"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
@@ -65,6 +66,9 @@ stream.from must say where to begin.`,
 				return err
 			}
 			if sql.Is(file, data) && sql.Fills(data) {
+				if rivalOf != "" {
+					return tidemill.Invalid("--rival-of with a statement that fills a topic", "leave it out: a pipe has no model")
+				}
 				return a.submitPipe(cmd.Context(), &p, data, file, untilEnd, from, watch)
 			}
 			said := data
@@ -91,7 +95,7 @@ stream.from must say where to begin.`,
 				return err
 			}
 			defer c.close()
-			job := &jobs.Submission{YAML: data, File: filepath.Base(file), UntilEnd: untilEnd, From: jobs.From{Name: from, Yes: yes}}
+			job := &jobs.Submission{YAML: data, File: filepath.Base(file), UntilEnd: untilEnd, From: jobs.From{Name: from, Yes: yes}, RivalOf: rivalOf}
 			if sql.Is(file, said) && sql.LabelsLater(said, file) { // the pipe that it needs is made of the statement
 				job.YAML, located = said, func(err error) error { return err }
 			}
@@ -142,6 +146,7 @@ stream.from must say where to begin.`,
 	cmd.Flags().StringVar(&j.topic, "topic", "", "topic to train on; use with --label instead of a file")
 	cmd.Flags().BoolVar(&watch, "watch", false, "follow the job until it ends")
 	cmd.Flags().StringVar(&from, "from", "", "start from a savepoint (LABEL, JOB/LABEL), a snapshot (JOB/NUMBER) or a version (MODEL@V)")
+	cmd.Flags().StringVar(&rivalOf, "rival-of", "", "compete with this model: the job serves under its name while it is proven better (see tidemill rivals)")
 	cmd.Flags().BoolVar(&yes, "yes", false, "with --from: confirm dropping the listed state or rows")
 	cmd.Flags().BoolVar(&untilEnd, "until-end", false, "finish the job at the current end of the stream")
 	cmd.ValidArgsFunction = cobra.FixedCompletions([]string{"yaml", "yml", "sql"}, cobra.ShellCompDirectiveFilterFileExt)

@@ -91,11 +91,12 @@ For versions retired long ago, only a summary line without evidence is kept.`,
 				}
 				return nil
 			}
-			if more := len(all) - shownVersions; more > 0 {
+			more := max(0, len(all)-shownVersions)
+			if more > 0 {
 				a.say("the newest %d; all with: tidemill versions %s --json", shownVersions, model)
-				all = all[more:]
 			}
-			listVersions(a.text(), all)
+			listVersions(a.text(), all[more:])
+			listFollowed(a.text(), all)
 			return nil
 		},
 	}
@@ -173,6 +174,20 @@ func listVersions(w io.Writer, all []judge.VersionStatus) {
 		rows = append(rows, []string{version(v.Number) + serves, decision, version(v.Parent), count(v.Examples), stamp(v.Created), reason})
 	}
 	table(w, "VERSION DECISION PARENT EXAMPLES CREATED WHY", rows)
+}
+
+// listFollowed prints how imported and labelled versions do on the newest rows.
+func listFollowed(w io.Writer, all []judge.VersionStatus) {
+	var rows [][]string
+	for _, v := range all {
+		if v.Recent != nil {
+			rows = append(rows, append([]string{version(v.Number)}, qualityCells(v.Recent)...))
+		}
+	}
+	if len(rows) > 0 {
+		fmt.Fprint(w, "\nOn the newest labelled rows\n")
+		table(w, "VERSION "+qualityHead, rows)
+	}
 }
 
 // constant writes what answers where no version does better.

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -8,106 +9,348 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
 )
 
-// Files of five libraries become versions, which serve once labelled rows have proven them: of new models without a job, and beside one that
-// has learned less. The rows are drawn as those that the files were trained on (internal/foreign/testdata/make.py).
+// customers draws rows as those that the model files were trained on (internal/foreign/testdata/make.py). With inverted, labels are the opposite.
+func customers(rng *rand.Rand, n int, inverted bool) string {
+	var b strings.Builder
+	b.WriteString("amount,age,score,country,plan,y\n")
+	for range n {
+		amount, age, score := math.Exp(3+rng.NormFloat64()), float64(18+rng.IntN(62)), rng.NormFloat64()
+		country, plan := []string{"de", "fr", "it", "us"}[rng.IntN(4)], []int{1, 2, 5}[rng.IntN(3)]
+		z := math.Log(amount) - 3 + score + rng.NormFloat64()/3
+		for _, is := range []struct {
+			so bool
+			z  float64
+		}{{country == "it", 2}, {age > 60, -1}, {plan == 5, 1}} {
+			if is.so {
+				z += is.z
+			}
+		}
+		y := 0
+		if z > 0.5 != inverted {
+			y = 1
+		}
+		fmt.Fprintf(&b, "%.2f,%.0f,%.3f,%s,%d,%d\n", amount, age, score, country, plan, y)
+	}
+	return b.String()
+}
+
+// add appends rows in CSV to a topic.
+func (s *system) add(topic, text string) {
+	s.t.Helper()
+	_, err := produce.Run(s.ctx, s.Stream(), produce.Config{Topic: topic, ID: sumOf([]byte(text)), Read: file.Options{Format: file.CSV}, Stdin: strings.NewReader(text)})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func sumOf(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:])
+}
+
+func foreignFile(t *testing.T, name string) []byte {
+	t.Helper()
+	data, err := os.ReadFile("../foreign/testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
+
+// upload sends a model file and returns its SHA-256.
+func (s *system) upload(name string, data []byte) string {
+	s.t.Helper()
+	sum := sumOf(data)
+	err := s.jobs().Uploads().Take(s.ctx, sum, name, int64(len(data)), func() ([]byte, error) {
+		if len(data) == 0 {
+			return nil, io.EOF
+		}
+		sent := data[:min(len(data), 1<<20)]
+		data = data[len(sent):]
+		return sent, nil
+	})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return sum
+}
+
+func (s *system) tryImport(model, name string, o jobs.Import) (jobs.Imported, error) {
+	s.t.Helper()
+	o.Model, o.File, o.By, o.Sum = model, name, "tester", s.upload(name, foreignFile(s.t, name))
+	return s.jobs().Import(s.ctx, &o)
+}
+
+func (s *system) imports(model, name string, o jobs.Import) jobs.Imported {
+	s.t.Helper()
+	out, err := s.tryImport(model, name, o)
+	if err != nil {
+		s.t.Fatalf("%s: %v", name, err)
+	}
+	if len(out.Joins) < 3 || out.Joins[0].Column != "amount" || len(out.Answers) < 3 {
+		s.t.Errorf("%s: %+v", name, out)
+	}
+	return out
+}
+
+// recent waits until a version is measured on so many rows.
+func (s *system) recent(model string, version, rows int64) (q *wire.Quality) {
+	s.t.Helper()
+	s.until(fmt.Sprintf("version %d of %s is measured on %d rows", version, model, rows), func() bool {
+		for _, v := range s.versions(model) {
+			if v.Number == version {
+				q = v.Recent
+			}
+		}
+		return q != nil && q.Rows == rows
+	})
+	return q
+}
+
+// Files of five libraries become versions, which serve once 1,000 labelled rows have proven them: of new models without a job, and beside a job
+// that has learned less and takes a snapshot each second. Without a job they are withdrawn when they fall behind the baseline.
 func TestImport(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
-	rows := func(n int) string {
-		var b strings.Builder
-		b.WriteString("amount,age,score,country,plan,y\n")
-		for range n {
-			amount, age, score := math.Exp(3+rng.NormFloat64()), float64(18+rng.IntN(62)), rng.NormFloat64()
-			country, plan := []string{"de", "fr", "it", "us"}[rng.IntN(4)], []int{1, 2, 5}[rng.IntN(3)]
-			z := math.Log(amount) - 3 + score + rng.NormFloat64()/3
-			for _, is := range []struct {
-				so bool
-				z  float64
-			}{{country == "it", 2}, {age > 60, -1}, {plan == 5, 1}} {
-				if is.so {
-					z += is.z
-				}
-			}
-			y := 0
-			if z > 0.5 {
-				y = 1
-			}
-			fmt.Fprintf(&b, "%.2f,%.0f,%.3f,%s,%d,%d\n", amount, age, score, country, plan, y)
-		}
-		return b.String()
-	}
 	s := start(t, t.TempDir(), node.Config{})
-	produced := 0
-	add := func(text string) {
-		t.Helper()
-		produced++
-		if _, err := produce.Run(s.ctx, s.Stream(), produce.Config{Topic: "rows", ID: fmt.Sprint(produced), Read: file.Options{Format: file.CSV}, Stdin: strings.NewReader(text)}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	add(rows(2000))
-	s.submit(parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}}`), nil))
+	s.add("rows", customers(rng, 2000, false))
+	s.submit(parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}, train: {snapshot: {every: 1s}}}`), endless))
 	s.until("the job's model serves", func() bool { return s.status("trained").Champion > 0 })
 	numbers := []string{"amount", "age", "score"}
 	imports := map[string]jobs.Import{
 		"lightgbm_binary.txt": {}, "xgboost_binary.json": {}, "sklearn_forest.onnx": {Columns: numbers, Positive: "attack"}, "catboost_binary.onnx": {Columns: numbers}, "torch_network.onnx": {Columns: numbers},
 	}
-	into := func(model, name string, o jobs.Import) jobs.Imported {
-		t.Helper()
-		data, err := os.ReadFile("../foreign/testdata/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		o.Model, o.File, o.By = model, name, "tester"
-		sum := sha256.Sum256(data)
-		o.Sum = hex.EncodeToString(sum[:])
-		part := data
-		err = s.jobs().Uploads().Take(s.ctx, o.Sum, name, int64(len(data)), func() ([]byte, error) {
-			if len(part) == 0 {
-				return nil, io.EOF
-			}
-			sent := part[:min(len(part), 1<<20)]
-			part = part[len(sent):]
-			return sent, nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		out, err := s.jobs().Import(s.ctx, &o)
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		if len(out.Joins) < 3 || out.Joins[0].Column != "amount" || len(out.Answers) != 3 {
-			t.Errorf("%s: %+v", name, out)
-		}
-		return out
-	}
 	for name, o := range imports {
 		o.Topic, o.Label = "rows", "y"
-		into(strings.Split(name, "_")[0], name, o)
+		s.imports(strings.Split(name, "_")[0], name, o)
 	}
-	beside := into("trained", "lightgbm_binary.txt", jobs.Import{})
-	if beside.Against == 0 {
-		t.Error("nothing serves beside the job's import")
+	beside := s.imports("trained", "lightgbm_binary.txt", jobs.Import{})
+	if beside.Against == 0 || len(beside.Notes) != 1 || !strings.Contains(beside.Notes[0], "class 1 is taken for y = 1") {
+		t.Errorf("beside the job: %+v", beside)
 	}
-	add(rows(1000))
+	s.until("the file is under test", func() bool { return len(s.contenders("trained")) == 2 })
+	s.add("rows", customers(rng, 1000, false))
 	s.until("the file takes over from the job's versions", func() bool { return s.status("trained").Champion == beside.Version })
+	t.Log(s.champion("trained").Reason)
 	for name := range imports {
 		model := strings.Split(name, "_")[0]
 		s.until(model+" serves", func() bool { return s.Serving().Live(model) == 1 })
 	}
+	s.add("rows", customers(rng, 200, true))
+	s.until("an import without a job is withdrawn", func() bool { v := s.versions("lightgbm")[0]; return v.Withdrawn && len(v.Constant) == 1 })
+	s.recent("lightgbm", 1, 1200)
+
 	if _, err := s.jobs().Import(s.ctx, &jobs.Import{Model: "nothing", File: "x.txt", Sum: strings.Repeat("0", 64)}); err == nil || !strings.Contains(err.Error(), "--topic") {
 		t.Errorf("a model without a version: %v", err)
 	}
 	if _, err := s.jobs().SubmitFrom(s.ctx, parse(t, []byte(`{model: other, stream: {topic: rows}, label: {column: y}}`), nil), jobs.From{Name: fmt.Sprintf("trained@%d", beside.Version)}); err == nil || !strings.Contains(err.Error(), "imported") {
 		t.Errorf("a job that starts from a file: %v", err)
+	}
+	if _, err := s.jobs().Delete(s.ctx, jobs.DeletesModel, "lightgbm", false, "tester"); err != nil {
+		t.Fatal(err)
+	}
+	s.until("a deleted model is not followed any more", func() bool {
+		return !slices.ContainsFunc(s.contenders(""), func(c wire.Contender) bool { return c.Model == "lightgbm" })
+	})
+}
+
+// saidBy returns the probabilities that a library gave for the rows of rows.csv, by row and class.
+func saidBy(t *testing.T, name string) (said [][]float64) {
+	t.Helper()
+	for line := range strings.FieldsSeq(string(foreignFile(t, name))) {
+		var row []float64
+		for cell := range strings.SplitSeq(line, ",") {
+			p, err := strconv.ParseFloat(cell, 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			row = append(row, p)
+		}
+		said = append(said, row)
+	}
+	return said
+}
+
+// drawnFrom returns n of the rows of rows.csv in CSV, with labels y drawn from what a library said of them, and the place and the class of each.
+func drawnFrom(t *testing.T, rng *rand.Rand, said [][]float64, classes []string, n int) (text string, places, labels []int) {
+	t.Helper()
+	lines := strings.Fields(string(foreignFile(t, "rows.csv")))
+	var b strings.Builder
+	b.WriteString(lines[0] + ",y\n")
+	for range n {
+		at, class := rng.IntN(len(said)), 0
+		for u := rng.Float64() - said[at][0]; u > 0 && class < len(classes)-1; u -= said[at][class] {
+			class++
+		}
+		places, labels = append(places, at), append(labels, class)
+		b.WriteString(lines[1+at] + "," + classes[class] + "\n")
+	}
+	return b.String(), places, labels
+}
+
+// An import that does not serve and a labelled version are measured on new rows with no job running, also after a restart. The figures are
+// those of the library's own predictions.
+func TestFollowed(t *testing.T) {
+	rng, dir, two := rand.New(rand.NewPCG(41, 3)), t.TempDir(), []string{"0", "1"}
+	s := start(t, dir, node.Config{})
+	truth, said := saidBy(t, "xgboost_binary.csv"), saidBy(t, "lightgbm_binary.csv")
+	text, _, _ := drawnFrom(t, rng, truth, two, 2000)
+	s.add("rows", text)
+	s.submit(parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}}`), nil))
+	own := s.finish("m").Champion
+	s.command("", "promote", map[string]string{"model": "m", "version": fmt.Sprint(own), "by": "tester", "why": "no import is to serve"})
+	made := s.imports("m", "lightgbm_binary.txt", jobs.Import{})
+	s.until("the file is followed", func() bool { return len(s.contenders("m")) == 2 })
+	text, places, labels := drawnFrom(t, rng, truth, two, 1500)
+	s.add("rows", text)
+
+	var loss, right, pairs, ordered float64
+	for i, at := range places {
+		loss -= math.Log(said[at][labels[i]]) / float64(len(places))
+		if said[at][labels[i]] > 0.5 {
+			right += 1 / float64(len(places))
+		}
+		for k, other := range places {
+			if labels[i] > labels[k] {
+				pairs++
+				ordered += float64(1+cmp.Compare(said[at][1], said[other][1])) / 2
+			}
+		}
+	}
+	agrees := func() {
+		t.Helper()
+		q := s.recent("m", made.Version, 1500)
+		t.Logf("loss %.6f, accuracy %.4f, AUC %.6f; by LightGBM's predictions %.6f, %.4f, %.6f", q.Loss, *q.Accuracy, *q.AUC, loss, right, ordered/pairs)
+		if math.Abs(q.Loss-loss) > 1e-5 || math.Abs(*q.Accuracy-right) > 1e-5 || math.Abs(*q.AUC-ordered/pairs) > 1e-5 || s.champion("m").Number != own {
+			t.Error("they differ, or the import serves")
+		}
+	}
+	agrees()
+	s.stop()
+	s = start(t, dir, node.Config{HTTP: "127.0.0.1:0"})
+	s.until("the file is followed again", func() bool { return len(s.contenders("m")) == 2 })
+	agrees()
+	if _, err := s.Judge().Label(s.ctx, judge.Label{Model: "m", Name: "steady", Version: own, By: "tester"}); err != nil {
+		t.Fatal(err)
+	}
+	if q := s.recent("m", own, 1500); !(q.Loss > loss && q.Loss < q.Baseline) {
+		t.Errorf("the labelled version: %+v", q)
+	}
+	metrics, err := process.Scrape(s.ctx, "http://"+s.Info().HTTP+"/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]float64{"tidemill_judge_loss": loss, "tidemill_judge_accuracy": right, "tidemill_judge_auc": ordered / pairs} {
+		if !slices.ContainsFunc(metrics, func(m process.Sample) bool {
+			return m.Name == name && m.Label("version") == fmt.Sprint(made.Version) && math.Abs(m.Value-want) < 1e-5
+		}) {
+			t.Errorf("no metric %s of %v", name, want)
+		}
+	}
+}
+
+// A file of several classes predicts what its library does, whether it names its classes or numbers them.
+func TestImportClasses(t *testing.T) {
+	rng, classes := rand.New(rand.NewPCG(41, 4)), []string{"no", "perhaps", "yes"}
+	s := start(t, t.TempDir(), node.Config{})
+	for _, name := range []string{"lightgbm_classes.txt", "sklearn_pipeline.onnx"} {
+		model, _, _ := strings.Cut(name, ".")
+		said := saidBy(t, model+".csv")
+		text, _, _ := drawnFrom(t, rng, said, classes, 300)
+		s.add(model, text)
+		s.imports(model, name, jobs.Import{Topic: model, Label: "y"})
+		text, places, labels := drawnFrom(t, rng, said, classes, 1000)
+		s.add(model, text)
+		loss := 0.0
+		for i, at := range places {
+			loss -= math.Log(said[at][labels[i]]) / float64(len(places))
+		}
+		if q := s.recent(model, 1, 1000); math.Abs(q.Loss-loss) > 1e-5 {
+			t.Errorf("%s: loss %v, by the library's predictions %v", name, q.Loss, loss)
+		}
+		s.until(model+" serves", func() bool { return s.Serving().Live(model) == 1 })
+	}
+	if _, err := s.tryImport("lightgbm_classes", "lightgbm_binary.txt", jobs.Import{}); err == nil || !strings.Contains(err.Error(), "has 3 classes") {
+		t.Errorf("a file of two classes: %v", err)
+	}
+}
+
+// An imported regressor predicts the label itself, also where the model's job learns differences from an offset.
+func TestImportRegression(t *testing.T) {
+	s := start(t, t.TempDir(), node.Config{})
+	lines := strings.Fields(string(foreignFile(t, "rows.csv")))
+	rows := func(off float64) string {
+		text := lines[0] + ",y\n"
+		for i, said := range saidBy(t, "xgboost_dart.csv") {
+			text += fmt.Sprintf("%s,%v\n", lines[1+i], said[0]+off)
+		}
+		return text
+	}
+	s.add("rows", rows(0))
+	s.submit(parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y, type: regression, offset: -7.5}, features: [{column: score}], architecture: {kind: linear}}`), nil))
+	s.finish("m")
+	made := s.imports("m", "xgboost_dart.json", jobs.Import{})
+	if want := saidBy(t, "xgboost_dart.csv")[0][0]; math.Abs(float64(made.Answers[0])-want) > 1e-4 {
+		t.Errorf("it answers %v, XGBoost %v", made.Answers[0], want)
+	}
+	s.add("rows", rows(0.25))
+	if q := s.recent("m", made.Version, 40); math.Abs(q.Loss-0.25) > 1e-4 || q.AUC != nil {
+		t.Errorf("labels are 0.25 above its predictions: %+v", q)
+	}
+	if _, err := s.tryImport("m", "lightgbm_binary.txt", jobs.Import{}); err == nil || !strings.Contains(err.Error(), "import a regressor") {
+		t.Errorf("a classifier: %v", err)
+	}
+}
+
+// Five nightly files follow each other in a column while rows keep coming, and each row is learned once.
+func TestNightlyFiles(t *testing.T) {
+	const job = `{model: m, stream: {topic: rows}, label: {column: y}, columns: [{name: base, score: model.txt}], features: [{column: base}], architecture: {kind: logistic}, train: {linger: 10ms}}`
+	rng := rand.New(rand.NewPCG(41, 5))
+	s := start(t, t.TempDir(), node.Config{})
+	rows := 0
+	add := func(n int) {
+		s.add("rows", customers(rng, n, false))
+		rows += n
+	}
+	add(300)
+	var from jobs.From
+	for night := range 5 {
+		data := strings.Replace(string(foreignFile(t, "lightgbm_binary.txt")), "sigmoid:1", fmt.Sprintf("sigmoid:1.%d", night), 1)
+		sum := s.upload("model.txt", []byte(data))
+		if _, err := s.jobs().Accept(s.ctx, &jobs.Submission{YAML: []byte(job), File: "job.yaml", From: from, Files: map[string]string{"model.txt": sum}}); err != nil {
+			t.Fatal(err)
+		}
+		s.until("the job has learned all rows", func() bool { return s.status("m").Examples >= int64(rows) })
+		add(300)
+		from.Name = fmt.Sprint("night", night)
+		s.command("m", jobs.VerbSavepoint, map[string]string{"label": from.Name, "by": "tester"})
+		if got := s.manifest("m").Spec.Files["model.txt"]; got != sum {
+			t.Errorf("night %d: the snapshot names file %s, want %s", night, got, sum)
+		}
+		add(100) // this job may learn them after its savepoint
+		if night < 4 {
+			s.command("m", jobs.VerbCancel, nil)
+			add(50)
+		}
+	}
+	s.until("the job has learned all rows", func() bool { return s.status("m").Examples >= int64(rows) })
+	s.command("m", jobs.VerbFinish, nil)
+	s.reach("m", tidemill.JobFinished)
+	if m := s.manifest("m"); m.Examples != int64(rows) || m.Cut.Rows() != int64(rows) {
+		t.Errorf("of %d rows, %d are learned up to %v", rows, m.Examples, m.Cut)
 	}
 }

@@ -69,7 +69,7 @@ func Complete(ctx context.Context, records lease.Store, b *blob.Bucket, a *tidem
 	}
 	switch {
 	case w != nil:
-		a.Spec, a.Schema, a.Proof, a.Proofs = w.Spec, w.Schema, w.Proof, w.Proofs
+		a.Spec, a.Schema, a.Proof, a.Proofs, a.RivalOf = w.Spec, w.Schema, w.Proof, w.Proofs, w.RivalOf
 	case failed && unknownTo(a.Reason):
 		chain, err := snapshot.Snapshots(b, a.Job)
 		if err != nil {

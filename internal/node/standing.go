@@ -2,10 +2,12 @@ package node
 
 import (
 	"math"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // standingCollector reads when asked what those on call want to be woken for.
@@ -15,14 +17,23 @@ var (
 	jobState   = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Told by the trainer that leads.", []string{"job", "state"}, nil)
 	certExpiry = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf: it shows none.", nil, nil)
 	drift      = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values are unlike those before; without a column: predictions have become worse.", []string{"model", "column"}, nil)
+	loss       = prometheus.NewDesc("tidemill_judge_loss", "Log loss, of a regression the RMSE, on the newest rows: of imported and labelled versions, of rivals and of the job beside them.", contenderLabels, nil)
+	accuracy   = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
+	auc        = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	unreached  = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
+
+// contenderLabels tell the contenders of a model apart: a single version by its number, the newest versions of a job by its name.
+var contenderLabels = []string{"model", "version", "trained_by"}
 
 // Describe implements prometheus.Collector.
 func (standingCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- jobState
 	c <- certExpiry
 	c <- drift
+	c <- loss
+	c <- accuracy
+	c <- auc
 	c <- unreached
 }
 
@@ -45,6 +56,9 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 				c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 1, model, n.Column)
 			}
 		}
+		for _, of := range j.Measured() {
+			collectQuality(c, &of)
+		}
 	}
 	ids, _ := k.n.reach.unreached()
 	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
@@ -55,4 +69,20 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 		}
 	}
 	c <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, expires)
+}
+
+func collectQuality(c chan<- prometheus.Metric, of *wire.Contender) {
+	q := of.Recent
+	if q == nil {
+		return
+	}
+	version, job := "", of.Name
+	if of.Followed() {
+		version, job = strconv.FormatInt(of.Version, 10), ""
+	}
+	for desc, value := range map[*prometheus.Desc]*float64{loss: &q.Loss, accuracy: q.Accuracy, auc: q.AUC} {
+		if value != nil {
+			c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, *value, of.Model, version, job)
+		}
+	}
 }

@@ -169,17 +169,14 @@ func appendHistory(ctx context.Context, c *snapshot.Chain, n int64, rec historyR
 
 // past returns what is to stay of a version. A damaged record loses what it said.
 func past(ctx context.Context, b *blob.Bucket, model string, n int64) (Past, error) {
-	damaged := func(err error) bool {
-		return errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt)
-	}
 	p := Past{}
 	var err error
-	if p.Version, err = ReadVersionRecord(ctx, b, model, n); err != nil && !damaged(err) {
+	if p.Version, err = ReadVersionRecord(ctx, b, model, n); err != nil && !lost(err) {
 		return p, err
 	}
 	p.Model, p.Number, p.Origins = model, n, nil
 	d, err := ReadDecision(ctx, b, model, n)
-	if err != nil && !damaged(err) {
+	if err != nil && !lost(err) {
 		return p, err
 	}
 	p.Decision, p.Withdrawn, p.Reason, p.By = d.Decision, d.Withdrawn, d.Reason, d.By

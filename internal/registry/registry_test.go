@@ -111,6 +111,30 @@ func TestChampions(t *testing.T) {
 	}
 }
 
+// Imports that are followed or under test keep their files, and so does the job's newest version while a rival's copies serve.
+func TestRetirableKeepsWhatIsScored(t *testing.T) {
+	b := memblob.OpenBucket(nil)
+	defer b.Close()
+	for n := int64(1); n <= 11; n++ { // six imports, two versions of the job, three copies
+		v := version(0)
+		v.Version.Job = ""
+		if n > 6 {
+			v.Version.Job, v.Version.CopyOf = "job", max(0, n-8)
+		}
+		must(t, AddVersion(ctx, b, v))
+		if n > 1 {
+			_, err := WriteDecision(ctx, b, tidemill.Decision{Model: "model", Version: n, Decision: tidemill.Rejected})
+			must(t, err)
+		}
+	}
+	champions, err := Champions(b, "model")
+	must(t, err)
+	must(t, AppendChampion(ctx, champions, tidemill.Champion{Model: "model", Seq: 1, Version: 11, Anchor: 11, Kind: "takeover"}))
+	if got, err := Retirable(ctx, b, "model", 1, 0); err != nil || !slices.Equal(got, []int64{2, 7, 9, 10}) {
+		t.Errorf("%v may go: %v", got, err)
+	}
+}
+
 // A damaged decision keeps its own version's files, and a damaged champion record those of all as
 // long as it matters which one it names.
 func TestRetirableWhenDamaged(t *testing.T) {

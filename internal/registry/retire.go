@@ -154,7 +154,15 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 		}
 		v.Over = err == nil && (d.Decision == tidemill.Rejected || d.Decision == tidemill.Superseded)
 	}
-	return RetireVersions(versions, champions, anchor, keep, older), nil
+	gone := RetireVersions(versions, champions, anchor, keep, older)
+	if len(gone) == 0 {
+		return nil, nil
+	}
+	scored, err := stillScored(ctx, b, model, versions, gone)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(gone, func(n int64) bool { return scored[n] }), nil
 }
 
 // lastChampions returns the version that serves, last, and as many others as older asks for that

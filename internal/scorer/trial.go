@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/graphfile"
 	"github.com/tidemill/tidemill/internal/model"
 	proc "github.com/tidemill/tidemill/internal/process"
@@ -28,8 +29,8 @@ const maxChildOutput = 64 << 10
 
 // trialRequest is what a child is asked; the graph file follows it.
 type trialRequest struct {
-	Spec   tidemill.Spec `json:"spec"`
-	Schema []byte        `json:"schema"` // Arrow IPC stream without batches
+	Spec   *tidemill.Spec `json:"spec"`   // nil: the file is another library's model
+	Schema []byte         `json:"schema"` // Arrow IPC stream without batches
 }
 
 // trialResult is what a child found.
@@ -45,7 +46,7 @@ type trialResult struct {
 func TryGraph(ctx context.Context, program string, args []string, spec *tidemill.Spec, schema, graph []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	head, err := json.Marshal(trialRequest{*spec, schema})
+	head, err := json.Marshal(trialRequest{spec, schema})
 	if err != nil {
 		return err
 	}
@@ -67,6 +68,9 @@ func TryGraph(ctx context.Context, program string, args []string, spec *tidemill
 			return nil
 		}
 		return &tidemill.InputError{What: a.What, Remedy: a.Remedy}
+	}
+	if spec == nil {
+		return tidemill.Invalid("the model file ended the process that tried it (%v): %s", "export it again, or a smaller model", failed, problems.why())
 	}
 	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again with tidemill.keras.export; if that does not help, leave the layer out that it names",
 		failed, problems.why())
@@ -128,11 +132,14 @@ func try(in io.Reader) error {
 	if err != nil {
 		return err
 	}
+	if q.Spec == nil {
+		return tryModel(graph)
+	}
 	schema, err := model.DecodeSchema(q.Schema)
 	if err != nil {
 		return err
 	}
-	m, err := model.CompileFor(&q.Spec, schema, engine.Options{Graph: graph})
+	m, err := model.CompileFor(q.Spec, schema, engine.Options{Graph: graph})
 	if err != nil {
 		return err
 	}
@@ -163,6 +170,21 @@ func try(in io.Reader) error {
 			Remedy: "mend the loss or the initializers and export the model again: training would not begin",
 		}
 	}
+	return nil
+}
+
+// tryModel reads another library's model and has it predict a row. Made-up values may not be ones that it takes, so only a file that
+// cannot be read, or that ends the process, is refused.
+func tryModel(file []byte) error {
+	m, err := foreign.Read(file)
+	if err != nil {
+		return err
+	}
+	in := make([]foreign.Values, len(m.Inputs))
+	for i := range in {
+		in[i] = foreign.Values{Numbers: []float64{0}, Texts: []string{""}}
+	}
+	_ = m.Predict(make([]float64, m.Outputs), in, 1)
 	return nil
 }
 

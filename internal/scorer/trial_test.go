@@ -69,6 +69,25 @@ func TestTryGraphOutlivesItsChild(t *testing.T) {
 	}
 }
 
+func TestTryModelFile(t *testing.T) {
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := os.ReadFile("../foreign/testdata/lightgbm_binary.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := TryGraph(t.Context(), program, []string{"child", "try"}, nil, nil, file); err != nil {
+		t.Error(err)
+	}
+	for how, want := range map[string]string{"try": "no trees", "deaf": "the model file ended the process"} {
+		if err := TryGraph(t.Context(), program, []string{"child", how}, nil, nil, []byte("tree\nversion=v4\n")); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", how, err, want)
+		}
+	}
+}
+
 func TestRunEnds(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()

@@ -38,6 +38,8 @@ type Config struct {
 	Member string // who collects files that nobody needs
 	// Named returns the graphs that jobs name.
 	Named func(ctx context.Context) (map[string]bool, error)
+	// TryModel reads a model file of another library in a child process, before this one does; nil: files are not tried.
+	TryModel func(ctx context.Context, file []byte) error
 }
 
 // Desk takes files in. Make one with New; it is safe for concurrent use.
@@ -107,7 +109,7 @@ func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) erro
 	if sum := sha256.Sum256(whole); hex.EncodeToString(sum[:]) != graph {
 		return tidemill.Invalid("the parts of graph %s have SHA-256 %x together", "send the file again", graph, sum)
 	}
-	if err := check(whole, graph, file); err != nil {
+	if err := d.check(ctx, whole, graph, file); err != nil {
 		return err
 	}
 	if _, err := snapshot.WriteGraph(ctx, d.cfg.Bucket, whole); err != nil {
@@ -118,9 +120,14 @@ func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) erro
 }
 
 // check reads a graph file, or the model of another library, which this process then holds.
-func check(whole []byte, sum, file string) error {
+func (d *Desk) check(ctx context.Context, whole []byte, sum, file string) error {
 	if !graphfile.Known(whole) && foreign.Known(whole) {
-		_, err := foreign.Hold(sum, func() ([]byte, error) { return whole, nil })
+		_, err := foreign.Hold(sum, func() ([]byte, error) {
+			if d.cfg.TryModel == nil {
+				return whole, nil
+			}
+			return whole, d.cfg.TryModel(ctx, whole)
+		})
 		return err
 	}
 	_, err := graphfile.Decode(whole, file)

@@ -36,4 +36,40 @@ type Judging struct {
 	Watch string      `json:"watch,omitempty"`
 	// Drift says what the newest rows have that those before had not.
 	Drift []Notice `json:"drift,omitempty"`
+	// Contenders are the model's followed versions, its rivals and, beside these, its own job.
+	Contenders []Contender `json:"contenders,omitempty"`
+}
+
+// Kinds of Contender.
+const (
+	ContenderJob      = "job"      // the newest versions of the model's own job
+	ContenderRival    = "rival"    // the newest versions of a rival job
+	ContenderImport   = "import"   // a version that was made of a file
+	ContenderLabelled = "labelled" // any other version that has a label
+)
+
+// Contender is a version, or the newest versions of a job, whose quality on a model's newest rows is measured.
+type Contender struct {
+	Model string `json:"model"`
+	Kind  string `json:"kind"`
+	Name  string `json:"name"` // of the job, the file or the label
+	// Version is the one that is scored at present, of a rival in its own model; 0: none yet.
+	Version int64    `json:"version"`
+	Serves  bool     `json:"serves"`
+	State   string   `json:"state,omitempty"`  // how its comparison with the champion stands
+	Recent  *Quality `json:"recent,omitempty"` // nil: no rows have come that it had not learned
+}
+
+// Followed reports whether c is one version.
+func (c *Contender) Followed() bool { return c.Kind == ContenderImport || c.Kind == ContenderLabelled }
+
+// Quality is how good predictions were on labelled rows.
+type Quality struct {
+	Rows int64 `json:"rows"`
+	// Loss is the log loss, of a regression the RMSE. Baseline is that of the best constant prediction for the same rows.
+	Loss     float64 `json:"loss"`
+	Baseline float64 `json:"baseline_loss"`
+	// A regression has neither accuracy nor AUC, and rows of one class have no AUC.
+	Accuracy *float64 `json:"accuracy,omitempty"`
+	AUC      *float64 `json:"auc,omitempty"`
 }

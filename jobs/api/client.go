@@ -82,11 +82,12 @@ func (c *Client) command(ctx context.Context, o command) error {
 
 // Submit checks a job's file whole, against its topic, and starts the job, which is named as its model.
 func (c *Client) Submit(ctx context.Context, s *jobs.Submission) (st jobs.SubmitStatus, err error) {
-	m := &trainerpb.SubmitRequest{Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, From: s.From.Name, Yes: s.From.Yes, Graph: s.Graph, Files: s.Files, By: c.by}
+	m := &trainerpb.SubmitRequest{Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, From: s.From.Name, Yes: s.From.Yes, Graph: s.Graph, Files: s.Files, RivalOf: s.RivalOf, By: c.by}
 	err = call(ctx, c, c.jobs.Submit, m, func(a *trainerpb.Submitted) error {
 		return errors.Join(read(a, &st, "job"), read(a.GetJob(), &st.Status))
 	}, command{"", jobs.VerbSubmit, map[string]string{
 		"yaml": string(s.YAML), "file": s.File, "until_end": strconv.FormatBool(s.UntilEnd), "from": s.From.Name, "yes": strconv.FormatBool(s.From.Yes), "graph": s.Graph,
+		"rival_of": s.RivalOf,
 	}, &st})
 	return st, err
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is about versions from outside a Line: files that another library wrote, and models of other jobs. Each is compared with whoever
+// This file is about challengers of a Line: files that another library wrote, and rival jobs (rival.go). Each is compared with whoever
 // serves, on the rows after its cut, until one of the two has proven better. It never becomes the newest of the line.
 
-// Challenger is such a version while it is compared. Line states are stored with it.
+// Challenger is a single version or a rival, while it is compared. Line states are stored with it.
 type Challenger struct {
-	Version int64        `json:"version"`
+	Rival   string       `json:"rival,omitempty"` // the job's name; "": a single version
+	Version int64        `json:"version"`         // of a rival: the last copy that served; 0: none has
 	Cut     tidemill.Cut `json:"cut"`
 	Rows    int64        `json:"rows,omitempty"`
 	// By how much it lost less than who served, and than the constant.
@@ -59,38 +60,51 @@ func (a *Margin) Proven(limit float64) int {
 	return 0
 }
 
-// mostChallengers is how many may be compared at a time. Beyond that the oldest makes room.
+// mostChallengers is how many single versions may be compared at a time. Beyond that the oldest is superseded.
 const mostChallengers = 4
+
+// single returns the challengers that are one version each, oldest first.
+func (s *LineState) single() []Challenger {
+	return slices.DeleteFunc(slices.Clone(s.Challengers), func(c Challenger) bool { return c.Rival != "" })
+}
+
+// dropChallenger ends the comparison of a single version.
+func (l *Line) dropChallenger(version int64) {
+	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == "" && c.Version == version })
+}
 
 // challenge has a version from outside the line be compared with whoever serves.
 func (l *Line) challenge(e *Offer) {
-	s := &l.s
-	if slices.ContainsFunc(s.Challengers, func(c Challenger) bool { return c.Version == e.Version }) {
+	single := l.s.single()
+	if slices.ContainsFunc(single, func(c Challenger) bool { return c.Version == e.Version }) {
 		return // it goes on
 	}
-	if len(s.Challengers) == mostChallengers {
-		oldest := s.Challengers[0]
-		s.Challengers = slices.Clone(s.Challengers[1:])
+	if len(single) == mostChallengers {
+		oldest := single[0]
+		l.dropChallenger(oldest.Version)
 		l.decide(oldest.Version, tidemill.Superseded, "version "+number(e.Version)+" replaced it as a challenger; "+l.compared(&oldest), nil)
 	}
-	s.Challengers = append(slices.Clone(s.Challengers), Challenger{Version: e.Version, Cut: e.Cut})
+	l.s.Challengers = append(l.s.Challengers, Challenger{Version: e.Version, Cut: e.Cut})
 }
 
-// Challengers lists the versions from outside the line that are compared, oldest first.
+// Challengers lists the single versions from outside the line that are compared, oldest first.
 func (l *Line) Challengers() []Serving {
 	var out []Serving
-	for _, c := range l.s.Challengers {
+	for _, c := range l.s.single() {
 		out = append(out, Serving{Version: c.Version, Cut: c.Cut})
 	}
 	return out
 }
 
-// compete takes a row's losses of the challengers, by version, beside those of who serves and of the constant, all in nats.
+// compete takes a row's losses of the challengers beside those of who serves and of the constant, all in nats.
 func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nats func(float32) float64) {
 	for i := range l.s.Challengers {
 		c := &l.s.Challengers[i]
 		losses := e.Challengers[c.Version]
-		if row >= len(losses) {
+		if c.Rival != "" {
+			losses = e.Rivals[c.Rival]
+		}
+		if row >= len(losses) || l.leads(c) {
 			continue
 		}
 		own := nats(losses[row])
@@ -106,35 +120,50 @@ func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nat
 	}
 }
 
-// compare decides on the challengers by the rows so far. The first that has proven better serves, until the newest versions are better than it.
-func (l *Line) compare() {
-	s := &l.s
+// wins reports whether a challenger is proven better than who serves and than the constant, and may take over.
+func (l *Line) wins(c *Challenger) bool {
 	limit := l.limit()
-	for i := 0; i < len(s.Challengers); i++ {
-		c := s.Challengers[i]
-		lead, prior := c.Lead.Proven(limit), c.Prior.Proven(limit)
-		wins := lead > 0 && (prior > 0 || s.Serves == byConstant) && c.Rows >= l.least()
-		if !wins && lead >= 0 && prior >= 0 || wins && s.ByHand {
-			continue
+	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.least() && !l.s.ByHand
+}
+
+// loses reports whether a challenger is proven worse than who serves, or than the constant.
+func (l *Line) loses(c *Challenger) bool {
+	return c.Lead.Proven(l.limit()) < 0 || c.Prior.Proven(l.limit()) < 0
+}
+
+// compare decides on the challengers by the rows so far.
+func (l *Line) compare() {
+	for i := range l.s.Challengers {
+		if c := &l.s.Challengers[i]; c.Rival != "" && l.loses(c) {
+			// A rival goes on learning. Its accounts begin anew, so that it need not make up for its first rows.
+			*c = Challenger{Rival: c.Rival, Version: c.Version}
 		}
-		s.Challengers = slices.Delete(slices.Clone(s.Challengers), i, i+1)
-		i--
-		if !wins {
+	}
+	for _, c := range l.s.single() {
+		switch {
+		case l.wins(&c):
+			l.dropChallenger(c.Version)
+			l.takeOver(&c, l.compared(&c), nil)
+			return // the others are compared with this one from now on
+		case l.loses(&c):
+			l.dropChallenger(c.Version)
 			l.decide(c.Version, tidemill.Rejected, l.compared(&c), []tidemill.Check{c.check(Failed)})
-			continue
 		}
-		why := l.compared(&c)
-		s.Kept, s.Saved = c.Version, Account{}
-		l.cuts[c.Version] = c.Cut
-		l.serve(byKept)
-		for k := range s.Challengers { // who serves is another one now
-			o := &s.Challengers[k]
-			o.Lead, o.Means, o.Rows = Margin{}, duel{}, 0
-		}
-		l.decide(c.Version, tidemill.Published, why, []tidemill.Check{c.check(Passed)})
-		l.crown(KindTakeover, c.Version, c.Version, why)
-		l.forget()
-		return
+	}
+}
+
+// takeOver has a challenger serve as the kept version, until the newest versions or the constant are better.
+func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
+	s := &l.s
+	s.Kept, s.Saved = c.Version, Account{}
+	l.cuts[c.Version] = c.Cut
+	l.serve(byKept)
+	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed)))
+	l.crown(KindTakeover, c.Version, c.Version, why)
+	l.forget()
+	for k := range s.Challengers { // who serves is another one now
+		o := &s.Challengers[k]
+		o.Lead, o.Means, o.Rows = Margin{}, duel{}, 0
 	}
 }
 

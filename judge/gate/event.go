@@ -34,6 +34,8 @@ type Offer struct {
 	Last  bool
 	// Elsewhere: it comes from outside the job that trains the model, and is compared with what serves (challenger.go).
 	Elsewhere bool
+	// Rival, with Elsewhere, names the rival of whose newest version this one is a copy (rival.go).
+	Rival string
 	// Worse is by how much its loss is above that of the newest version before it, in nats, on each of the newest rows; Loss and
 	// Before are the means of the two.
 	Worse        []float64
@@ -91,9 +93,14 @@ type Answered struct {
 	Prior, Newest, Kept []float32
 	// Challengers has the losses of versions from outside the line, as far as they have not learned the rows.
 	Challengers map[int64][]float32
-	Labels      []float32
-	Weights     []float32 // nil: all weigh 1
+	// Rivals has the losses of each rival's newest version that has not learned the rows, by the rival's name.
+	Rivals  map[string][]float32
+	Labels  []float32
+	Weights []float32 // nil: all weigh 1
 }
+
+// Rivals names the jobs that compete with a Line from now on.
+type Rivals struct{ Names []string }
 
 // Release has the newest version of a Line serve, and the gate decide again, after somebody had chosen another one.
 type Release struct{ By, Why string }
@@ -108,6 +115,7 @@ func (Fallback) event() {}
 func (End) event()      {}
 func (Answered) event() {}
 func (Release) event()  {}
+func (Rivals) event()   {}
 
 // byGate is who decided where no person did.
 const byGate = "gate"

@@ -56,7 +56,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version}
 	if s != nil {
 		l.s = *s
-		l.s.Counted = s.Counted.Clone()
+		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has grown
 			l.s.Counted = append(l.s.Counted, 0)
 		}
@@ -83,7 +83,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	return l, nil
 }
 
-// Step implements Rule. A Line takes Offer, Answered, ByHand, Fallback, Release and End.
+// Step implements Rule. A Line takes Offer, Answered, Rivals, ByHand, Fallback, Release and End.
 func (l *Line) Step(e Event) ([]Outcome, error) {
 	l.out = nil
 	var err error
@@ -94,6 +94,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		}
 	case Answered:
 		err = l.answered(&e)
+	case Rivals:
+		l.setRivals(e.Names)
 	case ByHand:
 		err = l.choose(e, e.Kind+" by hand: the gate's tests were skipped")
 	case Fallback:
@@ -109,7 +111,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	l.out = nil
 	for i := range out { // what a decision is stored with is true after the last of them
 		state := l.s
-		state.Counted = l.s.Counted.Clone()
+		state.Counted, state.Challengers = l.s.Counted.Clone(), slices.Clone(l.s.Challengers)
 		out[i].State = &state
 	}
 	return out, err
@@ -186,6 +188,9 @@ func (l *Line) offer(e *Offer) error {
 	switch {
 	case v.Decision != tidemill.Published:
 		l.decide(e.Version, v.Decision, reason, checks)
+		return nil
+	case e.Elsewhere && e.Rival != "":
+		l.copied(e, checks)
 		return nil
 	case e.Elsewhere:
 		l.challenge(e)
@@ -328,6 +333,7 @@ func (l *Line) choose(e ByHand, instead string) error {
 	}
 	l.out = append(l.out, o)
 	l.s.ByHand = e.By != byGate
+	l.dropChallenger(e.Version)
 	l.cuts[e.Version] = e.Cut.Clone()
 	l.s.Kept, l.s.Saved, l.last = e.Version, Account{}, e.Version
 	l.serve(byKept)
@@ -358,9 +364,8 @@ func (l *Line) end() {
 		l.publish(l.joins())
 	}
 	l.s.Caught = true
-	for i := range l.s.Challengers {
-		c := &l.s.Challengers[i]
-		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.compared(c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing)})
+	for _, c := range l.s.single() {
+		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.compared(&c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing)})
 	}
 	if l.open != nil {
 		l.decide(l.open.Version, tidemill.Held, l.missing()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
@@ -371,9 +376,8 @@ func (l *Line) end() {
 // Standings implements Rule: the newest version of the line may wait, and those from outside it.
 func (l *Line) Standings() []Standing {
 	var out []Standing
-	for i := range l.s.Challengers {
-		c := &l.s.Challengers[i]
-		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.compared(c), Checks: []tidemill.Check{c.check(Missing)}})
+	for _, c := range l.s.single() {
+		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.compared(&c), Checks: []tidemill.Check{c.check(Missing)}})
 	}
 	if l.open != nil {
 		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.missing(), Checks: []tidemill.Check{l.lineCheck(Missing)}})

@@ -57,14 +57,12 @@ func (l *Line) answered(e *Answered) error {
 				l.watch(weight, loss[l.s.Serves]/unit, prior)
 			}
 		}
-		if who := l.s.Serves; len(e.Challengers) > 0 && (who != byKept || e.Kept != nil) {
+		if who := l.s.Serves; len(l.s.Challengers) > 0 && (who != byKept || e.Kept != nil) {
 			l.compete(e, i, loss[who], loss[byConstant], unit, nats)
 		}
 		l.count(loss, e)
 	}
-	if len(e.Challengers) > 0 {
-		l.compare()
-	}
+	l.compare()
 	return nil
 }
 

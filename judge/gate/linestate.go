@@ -68,5 +68,8 @@ func (s *LineState) Newer(than *LineState) bool {
 	if a, b := s.Counted.Rows(), than.Counted.Rows(); a != b {
 		return a > b
 	}
-	return s.Newest > than.Newest
+	if s.Newest != than.Newest {
+		return s.Newest > than.Newest
+	}
+	return s.Kept > than.Kept
 }

@@ -145,7 +145,9 @@ type Version struct {
 	By            string                 `protobuf:"bytes,21,opt,name=by,proto3" json:"by,omitempty"`
 	Evidence      []*Check               `protobuf:"bytes,22,rep,name=evidence,proto3" json:"evidence,omitempty"`
 	Serves        bool                   `protobuf:"varint,23,opt,name=serves,proto3" json:"serves,omitempty"`
-	Labels        []string               `protobuf:"bytes,24,rep,name=labels,proto3" json:"labels,omitempty"` // that people have given it
+	Labels        []string               `protobuf:"bytes,24,rep,name=labels,proto3" json:"labels,omitempty"`                // that people have given it
+	CopyOf        int64                  `protobuf:"varint,25,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"` // the number of the same version in the model of the rival job that made it; 0: it is no copy
+	Recent        *Quality               `protobuf:"bytes,26,opt,name=recent,proto3" json:"recent,omitempty"`                // of an imported or labelled version, on the newest rows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -348,6 +350,97 @@ func (x *Version) GetLabels() []string {
 	return nil
 }
 
+func (x *Version) GetCopyOf() int64 {
+	if x != nil {
+		return x.CopyOf
+	}
+	return 0
+}
+
+func (x *Version) GetRecent() *Quality {
+	if x != nil {
+		return x.Recent
+	}
+	return nil
+}
+
+// How good predictions were on labelled rows.
+type Quality struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	Loss          float64                `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`                                     // log loss, of a regression the RMSE
+	BaselineLoss  float64                `protobuf:"fixed64,3,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"` // of the best constant prediction for the same rows
+	Accuracy      *float64               `protobuf:"fixed64,4,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"`
+	Auc           *float64               `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quality) Reset() {
+	*x = Quality{}
+	mi := &file_judge_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quality) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quality) ProtoMessage() {}
+
+func (x *Quality) ProtoReflect() protoreflect.Message {
+	mi := &file_judge_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quality.ProtoReflect.Descriptor instead.
+func (*Quality) Descriptor() ([]byte, []int) {
+	return file_judge_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Quality) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Quality) GetLoss() float64 {
+	if x != nil {
+		return x.Loss
+	}
+	return 0
+}
+
+func (x *Quality) GetBaselineLoss() float64 {
+	if x != nil {
+		return x.BaselineLoss
+	}
+	return 0
+}
+
+func (x *Quality) GetAccuracy() float64 {
+	if x != nil && x.Accuracy != nil {
+		return *x.Accuracy
+	}
+	return 0
+}
+
+func (x *Quality) GetAuc() float64 {
+	if x != nil && x.Auc != nil {
+		return *x.Auc
+	}
+	return 0
+}
+
 // The log that one of a job's partitions reads.
 type Origin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -363,7 +456,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_judge_proto_msgTypes[3]
+	mi := &file_judge_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +468,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[3]
+	mi := &file_judge_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +481,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{3}
+	return file_judge_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Origin) GetTopic() string {
@@ -445,7 +538,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_judge_proto_msgTypes[4]
+	mi := &file_judge_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +550,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[4]
+	mi := &file_judge_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +563,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{4}
+	return file_judge_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Check) GetName() string {
@@ -511,7 +604,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_judge_proto_msgTypes[5]
+	mi := &file_judge_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +616,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[5]
+	mi := &file_judge_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +629,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{5}
+	return file_judge_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExplainRequest) GetModel() string {
@@ -566,7 +659,7 @@ type Explanation struct {
 
 func (x *Explanation) Reset() {
 	*x = Explanation{}
-	mi := &file_judge_proto_msgTypes[6]
+	mi := &file_judge_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +671,7 @@ func (x *Explanation) String() string {
 func (*Explanation) ProtoMessage() {}
 
 func (x *Explanation) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[6]
+	mi := &file_judge_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +684,7 @@ func (x *Explanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Explanation.ProtoReflect.Descriptor instead.
 func (*Explanation) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{6}
+	return file_judge_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Explanation) GetVersion() *Version {
@@ -644,7 +737,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_judge_proto_msgTypes[7]
+	mi := &file_judge_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -656,7 +749,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[7]
+	mi := &file_judge_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -669,7 +762,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{7}
+	return file_judge_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Decision) GetDecision() string {
@@ -733,7 +826,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_judge_proto_msgTypes[8]
+	mi := &file_judge_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +838,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[8]
+	mi := &file_judge_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +851,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{8}
+	return file_judge_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Order) GetModel() string {
@@ -802,7 +895,7 @@ type LabelOrder struct {
 
 func (x *LabelOrder) Reset() {
 	*x = LabelOrder{}
-	mi := &file_judge_proto_msgTypes[9]
+	mi := &file_judge_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +907,7 @@ func (x *LabelOrder) String() string {
 func (*LabelOrder) ProtoMessage() {}
 
 func (x *LabelOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[9]
+	mi := &file_judge_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +920,7 @@ func (x *LabelOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelOrder.ProtoReflect.Descriptor instead.
 func (*LabelOrder) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{9}
+	return file_judge_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LabelOrder) GetModel() string {
@@ -874,7 +967,7 @@ type Labels struct {
 
 func (x *Labels) Reset() {
 	*x = Labels{}
-	mi := &file_judge_proto_msgTypes[10]
+	mi := &file_judge_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +979,7 @@ func (x *Labels) String() string {
 func (*Labels) ProtoMessage() {}
 
 func (x *Labels) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[10]
+	mi := &file_judge_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +992,7 @@ func (x *Labels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Labels.ProtoReflect.Descriptor instead.
 func (*Labels) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{10}
+	return file_judge_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Labels) GetVersions() map[string]int64 {
@@ -928,7 +1021,7 @@ type Champion struct {
 
 func (x *Champion) Reset() {
 	*x = Champion{}
-	mi := &file_judge_proto_msgTypes[11]
+	mi := &file_judge_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1033,7 @@ func (x *Champion) String() string {
 func (*Champion) ProtoMessage() {}
 
 func (x *Champion) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[11]
+	mi := &file_judge_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1046,7 @@ func (x *Champion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Champion.ProtoReflect.Descriptor instead.
 func (*Champion) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{11}
+	return file_judge_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Champion) GetModel() string {
@@ -1035,7 +1128,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_judge_proto_msgTypes[12]
+	mi := &file_judge_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1140,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[12]
+	mi := &file_judge_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1153,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{12}
+	return file_judge_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchRequest) GetModel() string {
@@ -1082,7 +1175,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_judge_proto_msgTypes[13]
+	mi := &file_judge_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1187,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[13]
+	mi := &file_judge_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1200,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{13}
+	return file_judge_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Standing) GetServes() *Champion {
@@ -1148,7 +1241,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_judge_proto_msgTypes[14]
+	mi := &file_judge_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1253,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[14]
+	mi := &file_judge_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1266,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{14}
+	return file_judge_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Candidate) GetVersion() int64 {
@@ -1203,7 +1296,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_judge_proto_msgTypes[15]
+	mi := &file_judge_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1308,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[15]
+	mi := &file_judge_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1321,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{15}
+	return file_judge_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Live) GetVersion() int64 {
@@ -1268,7 +1361,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_judge_proto_msgTypes[16]
+	mi := &file_judge_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1373,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[16]
+	mi := &file_judge_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1386,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{16}
+	return file_judge_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FollowRequest) GetModel() string {
@@ -1314,7 +1407,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_judge_proto_msgTypes[17]
+	mi := &file_judge_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1419,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[17]
+	mi := &file_judge_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1432,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{17}
+	return file_judge_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Delta) GetOf() []byte {
@@ -1365,7 +1458,7 @@ const file_judge_proto_rawDesc = "" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
 	"\bevidence\x18\x02 \x01(\bR\bevidence\"G\n" +
 	"\rVersionsReply\x126\n" +
-	"\bversions\x18\x01 \x03(\v2\x1a.tidemill.judge.v1.VersionR\bversions\"\xbe\x05\n" +
+	"\bversions\x18\x01 \x03(\v2\x1a.tidemill.judge.v1.VersionR\bversions\"\x8b\x06\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x10\n" +
@@ -1391,7 +1484,17 @@ const file_judge_proto_rawDesc = "" +
 	"\x02by\x18\x15 \x01(\tR\x02by\x124\n" +
 	"\bevidence\x18\x16 \x03(\v2\x18.tidemill.judge.v1.CheckR\bevidence\x12\x16\n" +
 	"\x06serves\x18\x17 \x01(\bR\x06serves\x12\x16\n" +
-	"\x06labels\x18\x18 \x03(\tR\x06labels\"\x96\x01\n" +
+	"\x06labels\x18\x18 \x03(\tR\x06labels\x12\x17\n" +
+	"\acopy_of\x18\x19 \x01(\x03R\x06copyOf\x122\n" +
+	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\"\xa3\x01\n" +
+	"\aQuality\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
+	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
+	"\rbaseline_loss\x18\x03 \x01(\x01R\fbaselineLoss\x12\x1f\n" +
+	"\baccuracy\x18\x04 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
+	"\x03auc\x18\x05 \x01(\x01H\x01R\x03auc\x88\x01\x01B\v\n" +
+	"\t_accuracyB\x06\n" +
+	"\x04_auc\"\x96\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x14\n" +
@@ -1496,65 +1599,67 @@ func file_judge_proto_rawDescGZIP() []byte {
 	return file_judge_proto_rawDescData
 }
 
-var file_judge_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_judge_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_judge_proto_goTypes = []any{
 	(*VersionsRequest)(nil),       // 0: tidemill.judge.v1.VersionsRequest
 	(*VersionsReply)(nil),         // 1: tidemill.judge.v1.VersionsReply
 	(*Version)(nil),               // 2: tidemill.judge.v1.Version
-	(*Origin)(nil),                // 3: tidemill.judge.v1.Origin
-	(*Check)(nil),                 // 4: tidemill.judge.v1.Check
-	(*ExplainRequest)(nil),        // 5: tidemill.judge.v1.ExplainRequest
-	(*Explanation)(nil),           // 6: tidemill.judge.v1.Explanation
-	(*Decision)(nil),              // 7: tidemill.judge.v1.Decision
-	(*Order)(nil),                 // 8: tidemill.judge.v1.Order
-	(*LabelOrder)(nil),            // 9: tidemill.judge.v1.LabelOrder
-	(*Labels)(nil),                // 10: tidemill.judge.v1.Labels
-	(*Champion)(nil),              // 11: tidemill.judge.v1.Champion
-	(*WatchRequest)(nil),          // 12: tidemill.judge.v1.WatchRequest
-	(*Standing)(nil),              // 13: tidemill.judge.v1.Standing
-	(*Candidate)(nil),             // 14: tidemill.judge.v1.Candidate
-	(*Live)(nil),                  // 15: tidemill.judge.v1.Live
-	(*FollowRequest)(nil),         // 16: tidemill.judge.v1.FollowRequest
-	(*Delta)(nil),                 // 17: tidemill.judge.v1.Delta
-	nil,                           // 18: tidemill.judge.v1.Check.ValuesEntry
-	nil,                           // 19: tidemill.judge.v1.Labels.VersionsEntry
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*Quality)(nil),               // 3: tidemill.judge.v1.Quality
+	(*Origin)(nil),                // 4: tidemill.judge.v1.Origin
+	(*Check)(nil),                 // 5: tidemill.judge.v1.Check
+	(*ExplainRequest)(nil),        // 6: tidemill.judge.v1.ExplainRequest
+	(*Explanation)(nil),           // 7: tidemill.judge.v1.Explanation
+	(*Decision)(nil),              // 8: tidemill.judge.v1.Decision
+	(*Order)(nil),                 // 9: tidemill.judge.v1.Order
+	(*LabelOrder)(nil),            // 10: tidemill.judge.v1.LabelOrder
+	(*Labels)(nil),                // 11: tidemill.judge.v1.Labels
+	(*Champion)(nil),              // 12: tidemill.judge.v1.Champion
+	(*WatchRequest)(nil),          // 13: tidemill.judge.v1.WatchRequest
+	(*Standing)(nil),              // 14: tidemill.judge.v1.Standing
+	(*Candidate)(nil),             // 15: tidemill.judge.v1.Candidate
+	(*Live)(nil),                  // 16: tidemill.judge.v1.Live
+	(*FollowRequest)(nil),         // 17: tidemill.judge.v1.FollowRequest
+	(*Delta)(nil),                 // 18: tidemill.judge.v1.Delta
+	nil,                           // 19: tidemill.judge.v1.Check.ValuesEntry
+	nil,                           // 20: tidemill.judge.v1.Labels.VersionsEntry
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
 }
 var file_judge_proto_depIdxs = []int32{
 	2,  // 0: tidemill.judge.v1.VersionsReply.versions:type_name -> tidemill.judge.v1.Version
-	3,  // 1: tidemill.judge.v1.Version.origins:type_name -> tidemill.judge.v1.Origin
-	20, // 2: tidemill.judge.v1.Version.created:type_name -> google.protobuf.Timestamp
-	4,  // 3: tidemill.judge.v1.Version.evidence:type_name -> tidemill.judge.v1.Check
-	18, // 4: tidemill.judge.v1.Check.values:type_name -> tidemill.judge.v1.Check.ValuesEntry
-	2,  // 5: tidemill.judge.v1.Explanation.version:type_name -> tidemill.judge.v1.Version
-	7,  // 6: tidemill.judge.v1.Explanation.decisions:type_name -> tidemill.judge.v1.Decision
-	11, // 7: tidemill.judge.v1.Explanation.champion:type_name -> tidemill.judge.v1.Champion
-	20, // 8: tidemill.judge.v1.Decision.at:type_name -> google.protobuf.Timestamp
-	4,  // 9: tidemill.judge.v1.Decision.evidence:type_name -> tidemill.judge.v1.Check
-	19, // 10: tidemill.judge.v1.Labels.versions:type_name -> tidemill.judge.v1.Labels.VersionsEntry
-	20, // 11: tidemill.judge.v1.Champion.at:type_name -> google.protobuf.Timestamp
-	11, // 12: tidemill.judge.v1.Standing.serves:type_name -> tidemill.judge.v1.Champion
-	14, // 13: tidemill.judge.v1.Standing.candidates:type_name -> tidemill.judge.v1.Candidate
-	15, // 14: tidemill.judge.v1.Standing.live:type_name -> tidemill.judge.v1.Live
-	0,  // 15: tidemill.judge.v1.Judge.Versions:input_type -> tidemill.judge.v1.VersionsRequest
-	5,  // 16: tidemill.judge.v1.Judge.Explain:input_type -> tidemill.judge.v1.ExplainRequest
-	8,  // 17: tidemill.judge.v1.Judge.Promote:input_type -> tidemill.judge.v1.Order
-	8,  // 18: tidemill.judge.v1.Judge.Rollback:input_type -> tidemill.judge.v1.Order
-	12, // 19: tidemill.judge.v1.Judge.Watch:input_type -> tidemill.judge.v1.WatchRequest
-	9,  // 20: tidemill.judge.v1.Judge.Label:input_type -> tidemill.judge.v1.LabelOrder
-	16, // 21: tidemill.judge.v1.Judge.Follow:input_type -> tidemill.judge.v1.FollowRequest
-	1,  // 22: tidemill.judge.v1.Judge.Versions:output_type -> tidemill.judge.v1.VersionsReply
-	6,  // 23: tidemill.judge.v1.Judge.Explain:output_type -> tidemill.judge.v1.Explanation
-	11, // 24: tidemill.judge.v1.Judge.Promote:output_type -> tidemill.judge.v1.Champion
-	11, // 25: tidemill.judge.v1.Judge.Rollback:output_type -> tidemill.judge.v1.Champion
-	13, // 26: tidemill.judge.v1.Judge.Watch:output_type -> tidemill.judge.v1.Standing
-	10, // 27: tidemill.judge.v1.Judge.Label:output_type -> tidemill.judge.v1.Labels
-	17, // 28: tidemill.judge.v1.Judge.Follow:output_type -> tidemill.judge.v1.Delta
-	22, // [22:29] is the sub-list for method output_type
-	15, // [15:22] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	4,  // 1: tidemill.judge.v1.Version.origins:type_name -> tidemill.judge.v1.Origin
+	21, // 2: tidemill.judge.v1.Version.created:type_name -> google.protobuf.Timestamp
+	5,  // 3: tidemill.judge.v1.Version.evidence:type_name -> tidemill.judge.v1.Check
+	3,  // 4: tidemill.judge.v1.Version.recent:type_name -> tidemill.judge.v1.Quality
+	19, // 5: tidemill.judge.v1.Check.values:type_name -> tidemill.judge.v1.Check.ValuesEntry
+	2,  // 6: tidemill.judge.v1.Explanation.version:type_name -> tidemill.judge.v1.Version
+	8,  // 7: tidemill.judge.v1.Explanation.decisions:type_name -> tidemill.judge.v1.Decision
+	12, // 8: tidemill.judge.v1.Explanation.champion:type_name -> tidemill.judge.v1.Champion
+	21, // 9: tidemill.judge.v1.Decision.at:type_name -> google.protobuf.Timestamp
+	5,  // 10: tidemill.judge.v1.Decision.evidence:type_name -> tidemill.judge.v1.Check
+	20, // 11: tidemill.judge.v1.Labels.versions:type_name -> tidemill.judge.v1.Labels.VersionsEntry
+	21, // 12: tidemill.judge.v1.Champion.at:type_name -> google.protobuf.Timestamp
+	12, // 13: tidemill.judge.v1.Standing.serves:type_name -> tidemill.judge.v1.Champion
+	15, // 14: tidemill.judge.v1.Standing.candidates:type_name -> tidemill.judge.v1.Candidate
+	16, // 15: tidemill.judge.v1.Standing.live:type_name -> tidemill.judge.v1.Live
+	0,  // 16: tidemill.judge.v1.Judge.Versions:input_type -> tidemill.judge.v1.VersionsRequest
+	6,  // 17: tidemill.judge.v1.Judge.Explain:input_type -> tidemill.judge.v1.ExplainRequest
+	9,  // 18: tidemill.judge.v1.Judge.Promote:input_type -> tidemill.judge.v1.Order
+	9,  // 19: tidemill.judge.v1.Judge.Rollback:input_type -> tidemill.judge.v1.Order
+	13, // 20: tidemill.judge.v1.Judge.Watch:input_type -> tidemill.judge.v1.WatchRequest
+	10, // 21: tidemill.judge.v1.Judge.Label:input_type -> tidemill.judge.v1.LabelOrder
+	17, // 22: tidemill.judge.v1.Judge.Follow:input_type -> tidemill.judge.v1.FollowRequest
+	1,  // 23: tidemill.judge.v1.Judge.Versions:output_type -> tidemill.judge.v1.VersionsReply
+	7,  // 24: tidemill.judge.v1.Judge.Explain:output_type -> tidemill.judge.v1.Explanation
+	12, // 25: tidemill.judge.v1.Judge.Promote:output_type -> tidemill.judge.v1.Champion
+	12, // 26: tidemill.judge.v1.Judge.Rollback:output_type -> tidemill.judge.v1.Champion
+	14, // 27: tidemill.judge.v1.Judge.Watch:output_type -> tidemill.judge.v1.Standing
+	11, // 28: tidemill.judge.v1.Judge.Label:output_type -> tidemill.judge.v1.Labels
+	18, // 29: tidemill.judge.v1.Judge.Follow:output_type -> tidemill.judge.v1.Delta
+	23, // [23:30] is the sub-list for method output_type
+	16, // [16:23] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_judge_proto_init() }
@@ -1562,13 +1667,14 @@ func file_judge_proto_init() {
 	if File_judge_proto != nil {
 		return
 	}
+	file_judge_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_judge_proto_rawDesc), len(file_judge_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,6 +1,10 @@
 """Models that other libraries trained."""
 
+import re
+import subprocess
+import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -23,7 +27,7 @@ def payments(n: int, seed: int) -> pd.DataFrame:
     return frame
 
 
-def test_a_file_becomes_a_version_that_serves(client: tidemill.Client) -> None:
+def test_a_file_becomes_a_version_that_serves(client: tidemill.Client, command: Callable[..., str]) -> None:
     client.append("imported", payments(500, 1))
     made = client.import_model("trees", FILE, topic="imported", label="y")
     assert (made.model, made.version, made.against) == ("trees", 1, 0)
@@ -35,7 +39,64 @@ def test_a_file_becomes_a_version_that_serves(client: tidemill.Client) -> None:
         assert time.monotonic() < end, client.versions("trees")
         time.sleep(0.1)
     assert client.versions("trees")[0].decision == "published"
+    while not ((recent := client.versions("trees")[0].recent) and recent.rows == 1500):
+        assert time.monotonic() < end, recent
+        time.sleep(0.1)
+    assert re.search(rf"AUC\n\S*1 +1,500 +{recent.loss:.4g} ", command("versions", "trees"))
     with pytest.raises(tidemill.InvalidError, match="has versions"):
         client.import_model("trees", FILE, topic="imported", label="y")
     with pytest.raises(tidemill.InvalidError, match="cannot be imported as it is"):
         client.import_model("trees", object())
+
+
+def test_a_rival_is_listed_beside_the_job(client: tidemill.Client, command: Callable[..., str]) -> None:
+    client.append("contested", payments(1000, 3))
+    job = {"model": "contested", "stream": {"topic": "contested"}, "label": {"column": "y"}, "architecture": {"kind": "logistic"}}
+    client.submit(job | {"features": [{"column": "score"}]}, until_end=True).wait(timeout=120)
+    rival = client.submit({k: v for k, v in job.items() if k != "architecture"}, until_end=True, rival_of="contested")
+    assert rival.name == "contested-rival"
+    rival.wait(timeout=120)
+    end = time.monotonic() + 120
+    while not any(c.kind == "rival" and c.version == rival.status().champion for c in client.rivals("contested")):
+        assert time.monotonic() < end, client.rivals("contested")
+        time.sleep(0.1)
+    client.append("contested", payments(2000, 4))
+    while not any(c.kind == "rival" and c.serves and c.recent for c in client.rivals("contested")):
+        assert time.monotonic() < end, client.rivals("contested")
+        time.sleep(0.1)
+    own, other = client.rivals("contested")
+    assert own.recent is not None
+    assert other.recent is not None
+    assert other.recent.loss < own.recent.loss
+    assert client.explain("contested").copy_of == other.version
+    assert re.search(r"contested-rival ← +rival .* serves as version", command("rivals", "contested"))
+
+
+def test_figures_of_a_booster_that_does_not_serve(client: tidemill.Client) -> None:
+    lightgbm, metrics = pytest.importorskip("lightgbm"), pytest.importorskip("sklearn.metrics")
+    old, new, columns = payments(2000, 5), payments(3000, 6), ["amount", "age"]
+    client.append("followed", old)
+    client.submit({"model": "followed", "stream": {"topic": "followed"}, "label": {"column": "y"}}, until_end=True).wait()
+    booster = lightgbm.LGBMClassifier(n_jobs=1, verbose=-1).fit(old[columns], old.y)
+    made = client.import_model("followed", booster)
+    client.append("followed", new)
+    began = time.monotonic()
+    while not ((v := client.explain("followed", made.version)).recent and v.recent.rows == len(new)):
+        assert time.monotonic() < began + 120, v
+        time.sleep(0.1)
+    print(f"after {time.monotonic() - began:.1f} s: {v.recent}")
+    p = booster.predict_proba(new[columns])[:, 1]
+    assert (v.serves, v.decision) == (False, "rejected")
+    assert v.recent.loss == pytest.approx(metrics.log_loss(new.y, p), rel=1e-5)
+    assert v.recent.auc == pytest.approx(metrics.roc_auc_score(new.y, p), rel=1e-5)
+
+
+def test_the_nightly_example(binary: Path) -> None:
+    pytest.importorskip("lightgbm")
+    pytest.importorskip("sklearn")
+    script = Path(__file__).parents[2] / "examples" / "nightly" / "run.py"
+    out = subprocess.run([sys.executable, str(script)], check=True, capture_output=True, text=True, timeout=600).stdout
+    print(out)
+    night, rows, _, corrected = out.splitlines()[-1].split()
+    assert (night, rows) == ("5", "30,208")
+    assert float(corrected) < 0.315

@@ -852,6 +852,7 @@ type SubmitRequest struct {
 	Graph         string                 `protobuf:"bytes,6,opt,name=graph,proto3" json:"graph,omitempty"`                                                                           // SHA-256 of the graph file that was sent by Upload
 	By            string                 `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`                                                                                 // who says so
 	Files         map[string]string      `protobuf:"bytes,8,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // SHA-256 of each model file that columns compute with, sent by Upload, by its name in the job
+	RivalOf       string                 `protobuf:"bytes,9,opt,name=rival_of,json=rivalOf,proto3" json:"rival_of,omitempty"`                                                        // the model that the job competes with; empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -940,6 +941,13 @@ func (x *SubmitRequest) GetFiles() map[string]string {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *SubmitRequest) GetRivalOf() string {
+	if x != nil {
+		return x.RivalOf
+	}
+	return ""
 }
 
 type ImportRequest struct {
@@ -4286,7 +4294,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\tR\x03job\"\r\n" +
 	"\vListRequest\"7\n" +
 	"\aJobList\x12,\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x18.tidemill.trainer.v1.JobR\x04jobs\"\x9f\x02\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x18.tidemill.trainer.v1.JobR\x04jobs\"\xba\x02\n" +
 	"\rSubmitRequest\x12\x12\n" +
 	"\x04yaml\x18\x01 \x01(\fR\x04yaml\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x1b\n" +
@@ -4295,7 +4303,8 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03yes\x18\x05 \x01(\bR\x03yes\x12\x14\n" +
 	"\x05graph\x18\x06 \x01(\tR\x05graph\x12\x0e\n" +
 	"\x02by\x18\a \x01(\tR\x02by\x12C\n" +
-	"\x05files\x18\b \x03(\v2-.tidemill.trainer.v1.SubmitRequest.FilesEntryR\x05files\x1a8\n" +
+	"\x05files\x18\b \x03(\v2-.tidemill.trainer.v1.SubmitRequest.FilesEntryR\x05files\x12\x19\n" +
+	"\brival_of\x18\t \x01(\tR\arivalOf\x1a8\n" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

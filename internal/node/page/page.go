@@ -57,9 +57,10 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect
 
 // Page answers the routes / and /page/. Make one with New.
 type Page struct {
-	cfg  Config
-	jobs memo[[]jobs.Status]
-	who  memo[[]wire.Session]
+	cfg        Config
+	jobs       memo[[]jobs.Status]
+	who        memo[[]wire.Session]
+	contenders memo[[]wire.Contender]
 
 	mu       sync.Mutex // guards the rest
 	versions map[string]*memo[[]judge.VersionStatus]

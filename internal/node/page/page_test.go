@@ -24,12 +24,13 @@ import (
 
 // cluster answers commands as a trainer does, and counts them.
 type cluster struct {
-	jobs     []jobs.Status
-	members  []wire.Session
-	versions []judge.VersionStatus
-	judged   history.Judged
-	err      error
-	asked    map[string]int
+	jobs       []jobs.Status
+	members    []wire.Session
+	versions   []judge.VersionStatus
+	contenders []wire.Contender
+	judged     history.Judged
+	err        error
+	asked      map[string]int
 }
 
 func (c *cluster) Command(_ context.Context, _, verb string, args map[string]string) ([]byte, error) {
@@ -44,6 +45,8 @@ func (c *cluster) Command(_ context.Context, _, verb string, args map[string]str
 		return json.Marshal(c.members)
 	case jobs.VerbVersions:
 		return json.Marshal(c.versions)
+	case jobs.VerbRivals:
+		return json.Marshal(c.contenders)
 	case history.VerbJudged:
 		return json.Marshal(c.judged)
 	case history.VerbMatters:
@@ -81,6 +84,20 @@ func get(t *testing.T, h http.Handler, path string, into any) (code int, body st
 		}
 	}
 	return w.Code, body
+}
+
+// Contenders are shown with their model, also where no job trains it.
+func TestStateTellsOfContenders(t *testing.T) {
+	c := newCluster()
+	c.contenders = []wire.Contender{
+		{Model: "clicks", Kind: wire.ContenderRival, Name: "wide", Recent: &wire.Quality{Rows: 500, Loss: 0.25}},
+		{Model: "churn", Kind: wire.ContenderImport, Name: "churn.json", Version: 1, Serves: true},
+	}
+	var st State
+	get(t, New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state", &st)
+	if len(st.Models) != 2 || len(st.Models[0].Contenders) != 1 || st.Models[0].Contenders[0].Recent.Loss != 0.25 || st.Models[1].Serves != "version 1" {
+		t.Errorf("%+v", st.Models)
+	}
 }
 
 func TestStateTellsOfJobsAndMembers(t *testing.T) {

@@ -50,6 +50,8 @@ type Model struct {
 	Knows   int64  `json:"knows,omitempty"`
 	Traffic *Rates `json:"traffic,omitempty"`
 	Try     *Form  `json:"try,omitempty"`
+	// Contenders are its rivals, imports and labelled versions, beside its own job.
+	Contenders []wire.Contender `json:"contenders,omitempty"`
 }
 
 // Losses are a loss beside that of a constant prediction on the same rows.
@@ -121,21 +123,42 @@ func (p *Page) state(ctx context.Context, rights Rights) *State {
 		st.Models = append(st.Models, m)
 		st.Wrong = append(st.Wrong, troubles(&all[i], &m)...)
 	}
+	if rights.Jobs {
+		p.addContenders(ctx, st)
+	}
 	s := p.cfg.Serving
 	if s == nil || !rights.Predictions {
 		return st
 	}
 	for _, name := range s.Models(ctx) {
-		at := slices.IndexFunc(st.Models, func(m Model) bool { return m.Name == name })
-		if at < 0 {
-			at = len(st.Models)
-			st.Models = append(st.Models, Model{Name: name, Serves: "no version yet"})
-		}
-		m := &st.Models[at]
+		m := st.model(name)
 		p.served(ctx, m, rights)
 		st.Wrong = append(st.Wrong, served(m, s.Trouble(name))...)
 	}
 	return st
+}
+
+// model returns the model of a name, which it adds if no job has.
+func (st *State) model(name string) *Model {
+	at := slices.IndexFunc(st.Models, func(m Model) bool { return m.Name == name })
+	if at < 0 {
+		at = len(st.Models)
+		st.Models = append(st.Models, Model{Name: name, Serves: "no version yet"})
+	}
+	return &st.Models[at]
+}
+
+// addContenders gives each model its contenders. A cluster that cannot be asked was reported with the jobs.
+func (p *Page) addContenders(ctx context.Context, st *State) {
+	all, _ := p.contenders.get("", freshJobs, func() ([]wire.Contender, error) {
+		return ask[[]wire.Contender](ctx, p.cfg.Command, jobs.VerbRivals, nil)
+	})
+	for _, c := range all {
+		m := st.model(c.Model)
+		if m.Contenders = append(m.Contenders, c); c.Serves && m.State == "" {
+			m.Serves = fmt.Sprintf("version %d", c.Version)
+		}
+	}
 }
 
 // served adds what this node's serving knows.

@@ -35,7 +35,7 @@ from .evaluated import ColumnImportance, Evaluation, Importance
 from .job import Job, JobStatus, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
-from .models import Champion, Check, Decision, Explanation, Version
+from .models import Champion, Check, Contender, Decision, Explanation, Quality, Version
 from .predict import Predictions
 from .snapshot import Snapshot, load_snapshot
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
@@ -47,6 +47,7 @@ __all__ = [
     "Client",
     "ColumnImportance",
     "ConflictError",
+    "Contender",
     "Contributions",
     "CorruptError",
     "Decision",
@@ -75,6 +76,7 @@ __all__ = [
     "Problem",
     "Produced",
     "Progress",
+    "Quality",
     "Report",
     "Serve",
     "Snapshot",

@@ -73,7 +73,9 @@ class Jobs:
                 self.old = True
         return self.command(verb, **args)
 
-    def submit(self, yaml: str, file: str, until_end: bool, graph: str, start_from: str, yes: bool, files: dict[str, str]) -> str:
+    def submit(
+        self, yaml: str, file: str, until_end: bool, graph: str, start_from: str, yes: bool, files: dict[str, str], rival_of: str
+    ) -> str:
         """Starts a job and returns its name."""
         request = pb.SubmitRequest(
             yaml=yaml.encode(),
@@ -81,12 +83,13 @@ class Jobs:
             until_end=until_end,
             graph=graph,
             files=files,
+            rival_of=rival_of,
             yes=yes,
             by=self.by(),
             **{"from": start_from},
         )
         flags = {"from": start_from, "until_end": str(until_end).lower(), "yes": str(yes).lower()}
-        name = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, **flags)["job"]
+        name = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, rival_of=rival_of, **flags)["job"]
         return str(name["job"] if isinstance(name, dict) else name)
 
     def needs(self, yaml: str, file: str) -> dict[str, Any]:

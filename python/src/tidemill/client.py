@@ -40,7 +40,7 @@ from .evaluated import Evaluation, Importance, evaluate, importance
 from .imported import Imported, import_model
 from .job import Job, JobStatus
 from .learned import Learned, learn
-from .models import Champion, Explanation, Version
+from .models import Champion, Contender, Explanation, Version
 from .plots import plot
 from .predict import Predictions, Predictor, Question
 from .remembered import plain, remembered
@@ -324,6 +324,7 @@ class Client:
         until_end: bool = False,
         start_from: str = "",
         yes: bool = False,
+        rival_of: str = "",
     ) -> Job:
         """Checks a spec whole, against its topic, and starts the job, which is named as its model.
 
@@ -333,7 +334,8 @@ class Client:
         Everything that is wrong with it is in one InvalidError, whose `problems` name field or line. `until_end` ends the
         job at the end of the topic as it is now. `start_from` is a savepoint (LABEL, JOB/LABEL), a
         snapshot (JOB/NUMBER) or a version (MODEL@V) to begin with; `yes` agrees to the loss of
-        what does not carry over."""
+        what does not carry over. `rival_of` names a model that the job competes with: it serves under
+        that name while it is proven better (see `rivals`)."""
         given = sql if spec is None else spec
         if given is None or (spec is not None and sql is not None):
             raise TypeError("submit takes a spec or sql=, one of them")
@@ -342,7 +344,7 @@ class Client:
         try:
             graph = graph_of(self._jobs, spec, doc, folder)
             models = models_of(self._jobs, doc, folder)
-            name = self._jobs.submit(doc.text, doc.file, until_end, graph, start_from, yes, models)
+            name = self._jobs.submit(doc.text, doc.file, until_end, graph, start_from, yes, models, rival_of)
         except InvalidError as e:
             raise e if e.problems else doc.explain(e) from None
         return self.job(name)
@@ -382,6 +384,10 @@ class Client:
     def versions(self, model: str, *, evidence: bool = False) -> list[Version]:
         """Returns a model's versions with the last decision on each, oldest first."""
         return [Version.of(o) for o in self.command("versions", model=model, evidence=str(evidence).lower())]
+
+    def rivals(self, model: str) -> list[Contender]:
+        """Returns a model's job, its rivals, its imports and its labelled versions, each with its quality on the newest rows."""
+        return [Contender.of(o) for o in self.command("rivals", model=model)]
 
     def explain(self, model: str, version: int | None = None) -> Explanation:
         """Says why a version, by default the one that serves, is or is not live."""

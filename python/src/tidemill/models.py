@@ -88,6 +88,42 @@ class Champion:
 
 
 @dataclass(frozen=True)
+class Quality:
+    """How good predictions were on the newest labelled rows."""
+
+    rows: int
+    loss: float
+    """The log loss; of a regression the RMSE."""
+    baseline_loss: float
+    """That of the best constant prediction for the same rows."""
+    accuracy: float | None = None
+    auc: float | None = None
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any] | None) -> Quality | None:
+        return cls(o["rows"], o["loss"], o["baseline_loss"], o.get("accuracy"), o.get("auc")) if o else None
+
+
+@dataclass(frozen=True)
+class Contender:
+    """A model's own job, or a rival, an import or a labelled version beside it."""
+
+    kind: str
+    """job, rival, import or labelled"""
+    name: str
+    version: int
+    """The one that is scored at present; of a rival, in its own model."""
+    serves: bool
+    state: str = ""
+    """How its comparison with the champion stands."""
+    recent: Quality | None = None
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any]) -> Contender:
+        return cls(o["kind"], o["name"], o["version"], o["serves"], o.get("state", ""), Quality.of(o.get("recent")))
+
+
+@dataclass(frozen=True)
 class Version:
     """An immutable, numbered artefact of a model, with the last decision on it."""
 
@@ -122,6 +158,10 @@ class Version:
     """What is answered in its place, by output, while no version does better."""
     labels: tuple[str, ...] = ()
     """Names that people have given it."""
+    recent: Quality | None = field(default=None, kw_only=True)
+    """How an imported or labelled version does on the newest rows, whether it serves or not."""
+    copy_of: int = field(default=0, kw_only=True)
+    """Of a rival's version that served here: its number in the rival's own model, which `job` names."""
 
     @classmethod
     def fields(cls, o: Mapping[str, Any]) -> dict[str, Any]:
@@ -149,6 +189,8 @@ class Version:
             "waits": o.get("waits", ""),
             "constant": tuple(o.get("constant") or ()),
             "labels": tuple(o.get("labels") or ()),
+            "recent": Quality.of(o.get("recent")),
+            "copy_of": o.get("copy_of", 0),
         }
 
     @classmethod

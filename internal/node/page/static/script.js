@@ -103,6 +103,7 @@ function showModel(el, m) {
     value(one(".latency"), t.median_ms ? `${short(t.median_ms)} ms` : "–", t.median_ms ? `99 % take less than ${short(t.p99_ms)} ms` : "no request in the last minute");
   }
   each(one(".waits"), m.waits ?? [], (s) => s, () => make("li"), (li, s) => text(li, s));
+  showContenders(one(".contenders"), m.contenders ?? []);
   if (m.key) showCharts(one(".drawn"), m);
   one(".matters").hidden = !m.key;
   const versions = one(".versions");
@@ -111,6 +112,19 @@ function showModel(el, m) {
   showVersions(versions, m.name);
   one(".try").hidden = !m.try;
   if (m.try) showForm(one(".try"), m);
+}
+
+// showContenders fills the table of a model's job, rivals, imports and labelled versions.
+function showContenders(table, all) {
+  table.hidden = all.length === 0;
+  const columns = [...table.tHead.rows[0].cells].slice(1).map((th) => th.textContent);
+  const create = () => make("tr", {}, make("th", { scope: "row" }), ...columns.map((of) => make("td", { "data-of": of })));
+  each(table.tBodies[0], all, (c, i) => i, create, (row, c) => {
+    const q = c.recent ?? {};
+    const figures = [q.loss, q.baseline_loss, q.accuracy, q.auc].map((x) => (x === undefined ? "–" : short(x)));
+    const name = c.name + (c.version ? `, version ${c.version}` : "") + (c.serves ? " (serves)" : "");
+    [name, c.kind, whole(q.rows ?? 0), ...figures].forEach((s, i) => text(row.children[i], s));
+  });
 }
 
 // showVersions asks for a model's versions while they are looked at, and again when they have changed.

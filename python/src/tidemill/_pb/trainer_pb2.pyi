@@ -146,7 +146,7 @@ class JobList(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("yaml", "file", "until_end", "yes", "graph", "by", "files")
+    __slots__ = ("yaml", "file", "until_end", "yes", "graph", "by", "files", "rival_of")
     class FilesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -162,6 +162,7 @@ class SubmitRequest(_message.Message):
     GRAPH_FIELD_NUMBER: _ClassVar[int]
     BY_FIELD_NUMBER: _ClassVar[int]
     FILES_FIELD_NUMBER: _ClassVar[int]
+    RIVAL_OF_FIELD_NUMBER: _ClassVar[int]
     yaml: bytes
     file: str
     until_end: bool
@@ -169,7 +170,8 @@ class SubmitRequest(_message.Message):
     graph: str
     by: str
     files: _containers.ScalarMap[str, str]
-    def __init__(self, yaml: _Optional[bytes] = ..., file: _Optional[str] = ..., until_end: bool = ..., yes: bool = ..., graph: _Optional[str] = ..., by: _Optional[str] = ..., files: _Optional[_Mapping[str, str]] = ..., **kwargs) -> None: ...
+    rival_of: str
+    def __init__(self, yaml: _Optional[bytes] = ..., file: _Optional[str] = ..., until_end: bool = ..., yes: bool = ..., graph: _Optional[str] = ..., by: _Optional[str] = ..., files: _Optional[_Mapping[str, str]] = ..., rival_of: _Optional[str] = ..., **kwargs) -> None: ...
 
 class ImportRequest(_message.Message):
     __slots__ = ("model", "file", "sum", "columns", "positive", "topic", "label", "unseen_from", "by")

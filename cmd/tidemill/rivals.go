@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge"
+)
+
+func newRivals(a *app) *cobra.Command {
+	var p peer
+	cmd := &cobra.Command{
+		Use:   "rivals MODEL",
+		Short: "Compare a model's job with its rivals, imports and labelled versions",
+		Long: `Compare everything that competes for a model in one table: its own job, rival jobs (submit --rival-of), imported
+files (tidemill import) and labelled versions. The figures are measured on the newest 5,000 labelled rows, or on those of
+them that a contender has not learned. LOSS is the log loss, of a regression the RMSE. BASELINE is the loss of the best
+constant prediction for the same rows. The arrow marks the champion.`,
+		Example: `  tidemill submit deeper.yaml --rival-of fraud
+  tidemill rivals fraud`,
+		Args: args(1, 1, "MODEL"),
+		RunE: func(cmd *cobra.Command, given []string) error {
+			model := given[0]
+			if err := snapshot.CheckName("model", model); err != nil {
+				return err
+			}
+			c, err := p.connect()
+			if err != nil {
+				return err
+			}
+			defer c.close()
+			var all []wire.Contender
+			if err := c.do(cmd.Context(), "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil {
+				return err
+			}
+			if !a.json {
+				listContenders(a.text(), model, all)
+				return nil
+			}
+			for _, c := range all {
+				if err := a.line(c); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	p.flags(cmd)
+	cmd.ValidArgsFunction = p.completeModel
+	return cmd
+}
+
+func listContenders(w io.Writer, model string, all []wire.Contender) {
+	if len(all) == 0 {
+		fmt.Fprintf(w, "model %s has no rivals; add one with: tidemill submit JOB.yaml --rival-of %[1]s, or tidemill import %[1]s FILE\n", model)
+		return
+	}
+	var rows [][]string
+	for _, c := range all {
+		if c.Serves {
+			c.Name += " ←"
+		}
+		rows = append(rows, append(append([]string{c.Name, c.Kind, version(c.Version)}, qualityCells(c.Recent)...), c.State))
+	}
+	table(w, "NAME KIND VERSION "+qualityHead+" STATE", rows)
+}
+
+const qualityHead = "ROWS LOSS BASELINE ACCURACY AUC"
+
+// qualityCells writes the columns of qualityHead.
+func qualityCells(q *wire.Quality) []string {
+	if q == nil {
+		return []string{"0", "–", "–", "–", "–"}
+	}
+	cells := []string{count(q.Rows)}
+	for _, x := range []*float64{&q.Loss, &q.Baseline, q.Accuracy, q.AUC} {
+		if x == nil {
+			cells = append(cells, "–")
+		} else {
+			cells = append(cells, strconv.FormatFloat(*x, 'g', 4, 64))
+		}
+	}
+	return cells
+}

@@ -1,0 +1,5 @@
+# An online model that corrects a LightGBM model. run.py writes model.txt anew each night.
+model: nightly
+stream: {topic: prices}
+label: {column: class, positive: 1}
+columns: [{name: base, score: model.txt}]

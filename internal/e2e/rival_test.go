@@ -1,0 +1,149 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// countingJob predicts fraud from the number of payments within an hour, by a key. Bursts show by card, and hardly by shop.
+const countingJob = `
+model: fraud
+stream: {topic: payments}
+label: {column: fraud}
+time: {column: ts, max_out_of_order: 1h}
+columns: [{name: often, count: "*", by: [%s], within: 1h}]
+features: [{column: often, bucketize: {edges: [2, 3, 4, 5, 10]}}]
+architecture: {kind: logistic}
+train: {batch: 16, linger: 20ms, snapshot: {every: 500 rows}}
+`
+
+func endless(s *tidemill.Spec) { s.Train.UntilEnd = false }
+
+func (s *system) contenders(model string) (all []wire.Contender) {
+	s.t.Helper()
+	s.decode(s.command("", jobs.VerbRivals, map[string]string{"model": model}), &all)
+	return all
+}
+
+func (s *system) versions(model string) (all []judge.VersionStatus) {
+	s.t.Helper()
+	s.decode(s.command("", jobs.VerbVersions, map[string]string{"model": model}), &all)
+	return all
+}
+
+// champion returns the version that serves; its number is 0 where none does.
+func (s *system) champion(model string) judge.VersionStatus {
+	s.t.Helper()
+	for _, v := range s.versions(model) {
+		if v.Serves {
+			return v
+		}
+	}
+	return judge.VersionStatus{}
+}
+
+// A rival with other windowed columns takes over by itself. Its next versions serve under the model's name too, after a restart and when the
+// model's own job is over.
+func TestRival(t *testing.T) {
+	const step, steps = 500, 60
+	rows := paid(rand.New(rand.NewPCG(41, 2)), 0, step*steps)
+	defer rows.Release()
+	dir, at := t.TempDir(), int64(0)
+	s := start(t, dir, node.Config{})
+	topic, err := s.Stream().Create(s.ctx, "payments", 1, payments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	topic.Close()
+	add := func() {
+		t.Helper()
+		if at == rows.NumRows() {
+			t.Fatalf("all rows are used up: %+v", s.contenders("fraud"))
+		}
+		part := rows.NewSlice(at, at+step)
+		defer part.Release()
+		topic, err := s.Stream().Open(s.ctx, "payments")
+		if err == nil {
+			defer topic.Close()
+			_, err = topic.Append(s.ctx, 0, part, "")
+		}
+		if at += step; err != nil {
+			t.Fatal(err)
+		}
+	}
+	// more adds rows, and waits until the rival has learned them.
+	more := func() {
+		t.Helper()
+		add()
+		s.until("the rival has a version of all rows", func() bool {
+			if s.status("fraud-rival").SnapshotExamples < at {
+				return false
+			}
+			all := s.versions("fraud-rival")
+			return all[len(all)-1].Examples == at && all[len(all)-1].By != ""
+		})
+	}
+	for range 4 {
+		add()
+	}
+	s.submit(parse(t, fmt.Appendf(nil, countingJob, "shop"), endless))
+	rival := func(yaml, of string) (jobs.SubmitStatus, error) {
+		return s.jobs().Accept(s.ctx, &jobs.Submission{YAML: []byte(yaml), File: "rival.yaml", RivalOf: of})
+	}
+	byCard := fmt.Sprintf(countingJob, "card")
+	if _, err := rival(byCard, "nothing"); !errors.Is(err, tidemill.ErrNotFound) {
+		t.Errorf("a rival of no model: %v", err)
+	}
+	if _, err := rival(byCard+"where: cents > 5\n", "fraud"); err == nil || !strings.Contains(err.Error(), "the same rows") {
+		t.Errorf("a rival on other rows: %v", err)
+	}
+	st, err := rival(byCard, "fraud")
+	if err != nil || st.Job != "fraud-rival" || !strings.Contains(strings.Join(st.Notes, "\n"), "columns that fraud does not: card") {
+		t.Fatalf("%+v: %v", st, err)
+	}
+	if _, err := rival(strings.Replace(byCard, "model: fraud", "model: third", 1), "fraud-rival"); err == nil || !strings.Contains(err.Error(), "--rival-of fraud") {
+		t.Errorf("a rival of a rival: %v", err)
+	}
+	s.until("the rival serves under its own name", func() bool { return s.status("fraud-rival").Champion > 0 })
+	s.until("the rival is scored", func() bool { all := s.contenders("fraud"); return len(all) == 2 && all[1].Version > 0 })
+	for s.champion("fraud").CopyOf == 0 {
+		more()
+	}
+	t.Logf("after %d rows: %s", at, s.champion("fraud").Reason)
+	follows := func() {
+		t.Helper()
+		more()
+		s.until("the rival's newest version answers requests for the model", func() bool {
+			v := s.champion("fraud")
+			return v.Job == "fraud-rival" && v.Examples == at && s.Serving().Live("fraud") == v.Number
+		})
+		s.until("the table has the rival ahead", func() bool {
+			all := s.contenders("fraud")
+			return len(all) == 2 && !all[0].Serves && all[1].Serves && all[0].Recent != nil && all[1].Recent != nil && all[1].Recent.Loss < all[0].Recent.Loss
+		})
+	}
+	follows()
+	s.command("fraud", jobs.VerbFinish, nil)
+	s.finish("fraud")
+	follows()
+	s.stop()
+	s = start(t, dir, node.Config{})
+	s.until("the rival is scored again", func() bool { all := s.contenders("fraud"); return len(all) == 2 && all[1].Version > 0 })
+	more()
+	follows()
+
+	s.command("fraud-rival", jobs.VerbCancel, nil)
+	s.until("a cancelled rival has left", func() bool { return len(s.contenders("fraud")) == 0 })
+	if v := s.champion("fraud"); v.CopyOf == 0 {
+		t.Errorf("its last version does not serve on: %+v", v)
+	}
+}

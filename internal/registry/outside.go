@@ -1,0 +1,111 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file is about versions from outside a model's job: imports, and copies of a rival's versions.
+
+// FollowedImports is how many of a model's newest imports keep their files and are scored on new rows.
+const FollowedImports = 4
+
+// AddVersion stores v under the next free number of its model, which it fills in.
+func AddVersion(ctx context.Context, b *blob.Bucket, v *snapshot.VersionFiles) error {
+	model := v.Version.Model
+	numbers, err := ListVersions(ctx, b, model)
+	if err != nil {
+		return err
+	}
+	last, err := Head(ctx, b, model) // of those that are gone
+	if err != nil {
+		return err
+	}
+	serves, err := Serving(ctx, b, model)
+	if err != nil {
+		return err
+	}
+	if serves != nil {
+		last = max(last, serves.Version)
+	}
+	for v.Version.Number = slices.Max(append(numbers, last)) + 1; ; v.Version.Number++ {
+		if err := snapshot.WriteVersion(ctx, b, v); !errors.Is(err, tidemill.ErrExists) { // else the model's job was quicker
+			return err
+		}
+	}
+}
+
+// Imports returns the newest imported versions of a model that have their files, at most FollowedImports, ascending.
+func Imports(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
+	versions, err := VersionFolders(ctx, b, model)
+	if err != nil {
+		return nil, err
+	}
+	return newestWhere(ctx, b, model, versions, FollowedImports, (*tidemill.Version).Imported)
+}
+
+// newestWhere returns at most n of the newest versions that have their files and for which f is true, ascending.
+func newestWhere(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord, n int, f func(*tidemill.Version) bool) ([]int64, error) {
+	var out []int64
+	for i := len(versions) - 1; i >= 0 && len(out) < n; i-- {
+		if versions[i].Gone {
+			continue
+		}
+		v, err := ReadVersionRecord(ctx, b, model, versions[i].Number)
+		if err != nil && !lost(err) {
+			return nil, err
+		}
+		if err == nil && f(&v) {
+			out = append(out, v.Number)
+		}
+	}
+	slices.Reverse(out)
+	return out, nil
+}
+
+// stillScored returns those of the old versions that the judge scores however many have come since: the newest imports, imports that
+// are under test, and the newest version of the model's own job.
+func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord, old []int64) (map[int64]bool, error) {
+	stay, err := newestWhere(ctx, b, model, versions, 1, func(v *tidemill.Version) bool { return !v.Outside() })
+	if err != nil {
+		return nil, err
+	}
+	var imports []int64
+	for _, n := range old {
+		v, err := ReadVersionRecord(ctx, b, model, n)
+		if err != nil && !lost(err) {
+			return nil, err
+		}
+		if err != nil || !v.Imported() {
+			continue
+		}
+		if imports == nil {
+			if imports, err = newestWhere(ctx, b, model, versions, FollowedImports, (*tidemill.Version).Imported); err != nil {
+				return nil, err
+			}
+		}
+		d, err := ReadDecision(ctx, b, model, n)
+		if err != nil && !lost(err) {
+			return nil, err
+		}
+		if errors.Is(err, tidemill.ErrNotFound) || d.Decision == tidemill.Held {
+			stay = append(stay, n)
+		}
+	}
+	out := map[int64]bool{}
+	for _, n := range append(stay, imports...) {
+		out[n] = true
+	}
+	return out, nil
+}
+
+// lost reports whether a record is missing or damaged.
+func lost(err error) bool {
+	return errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt)
+}

@@ -1,0 +1,73 @@
+package gate
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file is about rivals: challengers that are the newest versions of another job. Those versions belong to the rival's own model, so one
+// can serve here only as a copy. Due says when a copy is wanted, and the copy is offered like any version.
+
+// setRivals has exactly these rivals be compared. The last copy of one that leaves stays the kept version.
+func (l *Line) setRivals(names []string) {
+	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival != "" && !slices.Contains(names, c.Rival) })
+	for _, name := range names {
+		if l.rival(name) == nil {
+			l.s.Challengers = append(l.s.Challengers, Challenger{Rival: name})
+		}
+	}
+}
+
+// rival returns the challenger of a name, or nil.
+func (l *Line) rival(name string) *Challenger {
+	if at := slices.IndexFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == name }); at >= 0 {
+		return &l.s.Challengers[at]
+	}
+	return nil
+}
+
+// leads reports whether c is a rival whose last copy serves by the gate's decision.
+func (l *Line) leads(c *Challenger) bool {
+	return c.Rival != "" && c.Version != 0 && c.Version == l.version() && !l.s.ByHand
+}
+
+// Due reports whether a copy of a rival's newest version would serve: the rival is proven better, or serves already.
+func (l *Line) Due(rival string) bool {
+	c := l.rival(rival)
+	return c != nil && (l.leads(c) || l.wins(c))
+}
+
+// copied decides on a copy of a rival's newest version that has passed the mechanical checks.
+func (l *Line) copied(e *Offer, checks []tidemill.Check) {
+	if !l.Due(e.Rival) {
+		l.decide(e.Version, tidemill.Superseded, "rival "+e.Rival+" is not proven better than the champion any more", checks)
+		return
+	}
+	c := l.rival(e.Rival)
+	first := !l.leads(c)
+	c.Version, c.Cut = e.Version, e.Cut
+	if first {
+		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.compared(c), checks)
+		return
+	}
+	// The accounts of the line against the rival go on.
+	why := "rival " + e.Rival + " serves, and its own gate has published this version"
+	l.s.Kept, l.cuts[e.Version] = e.Version, e.Cut
+	l.decide(e.Version, tidemill.Published, why, checks)
+	l.crown(KindTakeover, e.Version, e.Version, why)
+	l.out[len(l.out)-1].Routine = true
+	l.forget()
+}
+
+// RivalStanding says whether a rival serves, and otherwise how its comparison stands.
+func (l *Line) RivalStanding(rival string) (serves bool, state string) {
+	switch c := l.rival(rival); {
+	case c == nil:
+		return false, ""
+	case l.leads(c):
+		return true, "serves as version " + number(c.Version)
+	default:
+		return false, l.compared(c)
+	}
+}
