@@ -21,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/worker"
@@ -41,6 +42,8 @@ type TrainConfig struct {
 	// Job is the job's YAML. Its model gets another name in each run, and its topic, its end
 	// and its gate are Train's own. ClicksJob makes one.
 	Job []byte
+	// Models are the files that the job's score columns read, by their names in the job.
+	Models map[string][]byte
 	// Snapshot is how often one is taken; 0: as the job says.
 	Snapshot time.Duration
 	// MemoryLimit, in bytes, is what the runtime tries to stay below while the job is trained, by
@@ -154,6 +157,17 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.record,
 	}, func(ctx context.Context, n *node.Node) error {
+		sums := map[string]string{}
+		for name, data := range cfg.Models {
+			sum, err := snapshot.WriteGraph(ctx, n.Bucket(), data)
+			if err != nil {
+				return err
+			}
+			sums[name] = sum
+		}
+		if len(sums) > 0 {
+			doc.Change(func(s *tidemill.Spec) { s.Files = sums })
+		}
 		return measure(ctx, &cfg, n, doc, over, res)
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // logisticLimit is the soft limit of memory, in MiB, of the logistic model over a few million rows.
@@ -46,8 +47,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 				return tidemill.Invalid("--remember with %d partitions", "add --partitions 1: rows of each key have to lie in one", cfg.Partitions)
 			}
 			if file != "" {
-				cfg.Job, err = os.ReadFile(file)
-				err = patherr.Cause(err)
+				err = readBenchJob(&cfg, file)
 			} else {
 				cfg.Job, err = bench.ClicksJob(job)
 			}
@@ -150,4 +150,21 @@ func printTrain(w io.Writer, r *bench.TrainResult) {
 	fmt.Fprintf(w, "  quality  AUC %.4f over the last tenth (best possible %.4f), loss %.4f\n", r.AUC, r.BestAUC, r.Loss)
 	fmt.Fprintf(w, "  memory   %.0f MB at most, %.0f allocations a batch, %.0f bytes a row\n", float64(r.PeakBytes)/1e6, r.AllocsPerBatch, r.AllocatedPerRow)
 	fmt.Fprintf(w, "  state    %d snapshots, digest %s\n", r.Snapshots, r.Digest)
+}
+
+// readBenchJob reads a job's file, and the model files of its score columns.
+func readBenchJob(cfg *bench.TrainConfig, file string) (err error) {
+	if cfg.Job, err = os.ReadFile(file); err != nil {
+		return patherr.Cause(err)
+	}
+	doc, err := spec.Parse(cfg.Job, file)
+	if err != nil {
+		return err
+	}
+	files, err := modelFiles(doc, file)
+	cfg.Models = map[string][]byte{}
+	for _, f := range files {
+		cfg.Models[f.name] = f.data
+	}
+	return err
 }

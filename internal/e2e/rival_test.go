@@ -4,11 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -132,6 +137,19 @@ func TestRival(t *testing.T) {
 		})
 	}
 	follows()
+	conn, err := grpc.NewClient(s.Info().GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	next := rows.NewSlice(at, at+100)
+	defer next.Release()
+	s.until("requests get the rival's predictions, made with its windows", func() bool {
+		c, columns := oipclient.New(conn), []string{"card", "ts"}
+		got, err := c.Predict(s.ctx, "fraud", "", columns, next)
+		want, werr := c.Predict(s.ctx, "fraud-rival", "", columns, next)
+		return err == nil && werr == nil && slices.Equal(got.Predictions, want.Predictions) && slices.Min(got.Predictions) < slices.Max(got.Predictions)
+	})
 	s.command("fraud", jobs.VerbFinish, nil)
 	s.finish("fraud")
 	follows()

@@ -100,3 +100,30 @@ def test_the_nightly_example(binary: Path) -> None:
     night, rows, _, corrected = out.splitlines()[-1].split()
     assert (night, rows) == ("5", "30,208")
     assert float(corrected) < 0.315
+
+
+def test_a_fitted_pipeline_with_texts(client: tidemill.Client) -> None:
+    pytest.importorskip("skl2onnx")
+    from sklearn.compose import make_column_transformer
+    from sklearn.linear_model import LogisticRegression
+    from sklearn.pipeline import make_pipeline
+    from sklearn.preprocessing import OneHotEncoder, StandardScaler
+
+    rows = payments(500, 7)
+    x = rows.drop(columns="y")
+    encode = make_column_transformer((StandardScaler(), ["amount", "score"]), (OneHotEncoder(), ["country", "plan"]))
+    pipeline = make_pipeline(encode, LogisticRegression()).fit(x, rows.y)
+    client.append("piped", rows)
+    made = client.import_model("piped", pipeline, topic="piped", label="y")
+    assert list(made.joins.values()) == ["amount", "score", "country", "plan"]
+    assert made.answers == pytest.approx(pipeline.predict_proba(x[:3])[:, 1], abs=1e-5)
+
+
+def test_a_fitted_xgboost_model(client: tidemill.Client) -> None:
+    xgboost = pytest.importorskip("xgboost")
+    rows = payments(500, 8)
+    x = rows[["score", "country"]].astype({"country": "category"})
+    model = xgboost.XGBClassifier(n_estimators=5, enable_categorical=True, n_jobs=1).fit(x, rows.y)
+    client.append("boosted", rows)
+    made = client.import_model("boosted", model, topic="boosted", label="y")
+    assert made.answers == pytest.approx(model.predict_proba(x[:3])[:, 1], abs=1e-5)

@@ -74,11 +74,29 @@ def onnx(model: Any) -> tuple[bytes, list[str]]:
     """Returns a fitted scikit-learn model in ONNX, and its columns."""
     names = [str(n) for n in getattr(model, "feature_names_in_", [])]
     try:
-        from skl2onnx import to_onnx  # type: ignore[import-not-found,unused-ignore]
-        from skl2onnx.common.data_types import FloatTensorType  # type: ignore[import-not-found,unused-ignore]
+        from skl2onnx import to_onnx  # type: ignore[import-not-found,import-untyped,unused-ignore]
+        from skl2onnx.common import data_types  # type: ignore[import-not-found,import-untyped,unused-ignore]
     except ImportError as e:
         raise InvalidError("a model of scikit-learn is imported as ONNX, which skl2onnx writes (pip install skl2onnx)") from e
     width = int(getattr(model, "n_features_in_", 0) or len(names))
     plain = {id(model): {"zipmap": False}} if hasattr(model, "predict_proba") else None
-    wrote = to_onnx(model, initial_types=[("X", FloatTensorType([None, width]))], options=plain)
-    return wrote.SerializeToString(), names
+    inputs = [(name, getattr(data_types, kind + "TensorType")([None, 1])) for name, kind in named_inputs(model, names).items()]
+    wrote = to_onnx(model, initial_types=inputs or [("X", data_types.FloatTensorType([None, width]))], options=plain)
+    return wrote.SerializeToString(), [name for name, _ in inputs] or names
+
+
+def named_inputs(model: Any, names: list[str]) -> dict[str, str]:
+    """Returns String, Int64 or Float for each column that a pipeline's first step, a ColumnTransformer, reads. Other
+    models take a matrix of numbers, and have none."""
+    first = model.steps[0][1] if hasattr(model, "steps") else None
+    kinds: dict[str, str] = {}
+    for _, transformer, chosen in getattr(first, "transformers_", []) if names else []:
+        if transformer == "drop":
+            continue
+        steps = [step for _, step in getattr(transformer, "steps", [("", transformer)])]
+        categories = next((step.categories_ for step in steps if hasattr(step, "categories_")), None)
+        for i, column in enumerate(chosen):
+            kind = categories[i].dtype.kind if categories else "f"
+            name = column if isinstance(column, str) else names[column]
+            kinds[name] = {"O": "String", "U": "String", "i": "Int64"}.get(kind, "Float")
+    return {name: kinds[name] for name in names if name in kinds}
