@@ -21,7 +21,8 @@ func newPromote(a *app) *cobra.Command {
 permanently. A version with damaged files is still refused.
 
 The version serves until another one is promoted. --newest returns control to the gate, which then
-serves the newest version again.`,
+serves the newest version again. If the job sets gate.prove to not_worse or harm, the version serves
+only until the gate publishes a newer one.`,
 		Example: `  tidemill promote clicks@12 --why "holiday traffic, agreed with the team"
   tidemill promote clicks --newest --why "the holidays are over"`,
 		Args: args(1, 1, "MODEL@V"),
