@@ -45,6 +45,8 @@ MESSAGE_BYTES = 2 << 20  # more than any message with its subject and headers ta
 WRONG_LAST = {10071, 10164}
 FULL = {10002, 10005, 10023, 10027, 10047, 10122}
 NO_LEADER = 10008
+NO_PEERS, NOT_CLUSTERED = 10005, 10074
+IN_CLUSTER = 3  # replicas where there are so many servers, as in internal/broker/bucket
 STORE_FAILED = 10077
 NOT_FOUND, STREAM_NOT_FOUND, STREAM_IN_USE = 10037, 10059, 10058
 
@@ -270,7 +272,7 @@ class Stream:
             "storage": "file",
             "retention": "limits",
             "discard": "new",
-            "num_replicas": 1,
+            "num_replicas": IN_CLUSTER,
             "duplicate_window": 120_000_000_000,
             "allow_rollup_hdrs": True,
             "deny_delete": True,
@@ -278,11 +280,25 @@ class Stream:
             "max_consumers": -1,
             "max_msgs": -1,
         }
+        while True:
+            try:
+                await self.persist("make the bucket of topics", lambda: self.call("STREAM.CREATE." + KV_STREAM, config))
+                return
+            except ApiError as e:
+                if e.code == STREAM_IN_USE:
+                    return
+                too_few = e.code == NOT_CLUSTERED or (e.code == NO_PEERS and "offline" not in str(e))
+                if not too_few or config["num_replicas"] == 1:
+                    raise api_error(e, "make the bucket of topics") from e
+                config["num_replicas"] = 1
+
+    async def replicas(self) -> int:
+        """Returns how many servers keep a partition: as many as keep the bucket of topics."""
         try:
-            await self.persist("make the bucket of topics", lambda: self.call("STREAM.CREATE." + KV_STREAM, config))
+            info = await self.persist("open the bucket of topics", lambda: self.call("STREAM.INFO." + KV_STREAM))
         except ApiError as e:
-            if e.code != STREAM_IN_USE:
-                raise api_error(e, "make the bucket of topics") from e
+            raise api_error(e, "open the bucket of topics") from e
+        return max(1, int(info["config"]["num_replicas"]))
 
     async def has_bucket(self) -> bool:
         try:
@@ -393,12 +409,13 @@ class Stream:
         """Makes the partitions of a topic whose record says that they are being made."""
         if r.state == "ready":
             return
+        replicas = await self.replicas()
         for p in range(r.partitions):
-            await self.make_partition(name, r.identity, p)
+            await self.make_partition(name, r.identity, p, replicas)
         r.state = "ready"
         await self.store(name, r)
 
-    async def make_partition(self, name: str, ident: str, p: int) -> None:
+    async def make_partition(self, name: str, ident: str, p: int, replicas: int) -> None:
         stream = f"TIDEMILL_{escape(name)}_{p}"
         config: dict[str, Any] = {
             "name": stream,
@@ -407,7 +424,7 @@ class Stream:
             "retention": "limits",
             "discard": "new",
             "storage": "file",
-            "num_replicas": 1,
+            "num_replicas": replicas,
             "max_msgs": -1,
             "max_consumers": -1,
             "max_msg_size": -1,

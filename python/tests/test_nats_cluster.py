@@ -1,0 +1,60 @@
+"""Topics that the package makes in a NATS cluster are replicated as those of a node are."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import nats
+import pytest
+
+import tidemill
+
+
+def free_ports(n: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(n)]
+
+
+@contextlib.contextmanager
+def servers(n: int, folder: Path) -> Iterator[str]:
+    """Runs n servers, as a cluster if there are several, and yields the URL of one once JetStream has a leader."""
+    program = shutil.which("nats-server")
+    if program is None:
+        assert not os.environ.get("TIDEMILL_REQUIRE"), "nats-server is not on the PATH"
+        pytest.skip("nats-server is not on the PATH: go install github.com/nats-io/nats-server/v2")
+    ports = free_ports(2 * n)
+    routes = [f"nats://127.0.0.1:{port}" for port in ports[n:]]
+    log = folder / "log"
+    log.touch()
+    with contextlib.ExitStack() as stack:
+        for i in range(n):
+            args = ["-js", "-n", f"s{i}", "-a", "127.0.0.1", "-p", str(ports[i]), "-sd", str(folder / str(i)), "-l", str(log)]
+            if n > 1:
+                args += ["--cluster_name", "c", "--cluster", routes[i], "--routes", ",".join(routes)]
+            stack.callback(stack.enter_context(subprocess.Popen([program, *args])).kill)
+        deadline, ready = time.monotonic() + 60, "Server is ready" if n == 1 else "metadata leader"
+        while log.read_text().count(ready) < n:
+            assert time.monotonic() < deadline, log.read_text()
+            time.sleep(0.05)
+        yield f"nats://127.0.0.1:{ports[0]}"
+
+
+async def replicas(url: str) -> list[int]:
+    async with await nats.connect(url) as nc:
+        return [stream.config.num_replicas or 0 for stream in await nc.jetstream(timeout=30).streams_info()]
+
+
+@pytest.mark.parametrize(("n", "want"), [(1, 1), (3, 3)])
+def test_topics_have_three_replicas_in_a_cluster(n: int, want: int, tmp_path: Path) -> None:
+    with servers(n, tmp_path) as url, tidemill.connect(f"127.0.0.1:{free_ports(1)[0]}", stream=url) as client:
+        client.produce("t", {"x": [1, 2, 3]}, partitions=2)
+        assert sorted(client.read("t")["x"].to_pylist()) == [1, 2, 3]
+        assert asyncio.run(replicas(url)) == [want] * 3  # the bucket of topics, and two partitions
