@@ -71,12 +71,11 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 		grpc.WithUnaryInterceptor(r.unary),
 		grpc.WithStreamInterceptor(r.stream),
 	}
-	target := addr
 	if cfg.Dialer != nil {
 		opts = append(opts, grpc.WithContextDialer(cfg.Dialer))
-		target = "passthrough:///" + addr
 	}
-	conn, err := grpc.NewClient(target, opts...)
+	// The dialer looks the name up for each connection. gRPC's own resolver would keep an address for 30 s after its peer has moved.
+	conn, err := grpc.NewClient("passthrough:///"+addr, opts...)
 	if err != nil {
 		return nil, fmt.Errorf("%.80q cannot be dialled: %w: %w", addr, tidemill.ErrInvalid, err)
 	}

@@ -36,7 +36,7 @@ type stranger struct {
 
 func (w *world) stranger(t *testing.T) *stranger {
 	t.Helper()
-	conn, err := net.Dial("tcp", w.conn.Target())
+	conn, err := net.Dial("tcp", strings.TrimPrefix(w.conn.Target(), "passthrough:///"))
 	if err != nil {
 		t.Fatal(err)
 	}
