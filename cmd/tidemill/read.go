@@ -18,7 +18,7 @@ import (
 func readFlags(cmd *cobra.Command, o *file.Options) {
 	fl := cmd.Flags()
 	o.Workbook = workbook.CSV
-	fl.StringVar(&o.Sheet, "sheet", "", "sheet of an Excel workbook (default the first one with cells)")
+	fl.StringVar(&o.Sheet, "sheet", "", "sheet of an Excel workbook (default the first one with a table)")
 	fl.BoolVar(&o.NoHeader, "no-header", false, "the first line of csv and tsv is data; columns are named c0, c1, …")
 	fl.BoolVar(&o.Header, "header", false, "always treat the first line of csv and tsv as the header")
 	fl.StringSliceVar(&o.Missing, "missing", nil, "words in csv and tsv that mean a missing value in any column, such as NA,?")

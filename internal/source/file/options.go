@@ -113,7 +113,7 @@ type Options struct {
 	// Parquet opens Parquet files; nil means that this program does not read them. See
 	// package file/parquet.
 	Parquet Opener
-	// Workbook reads Excel workbooks; nil means that this program does not. Sheet is the name of the sheet; "" means the first one with cells.
+	// Workbook reads Excel workbooks; nil means that this program does not. Sheet is the name of the sheet; "" means the first one with a table.
 	Workbook WorkbookReader
 	Sheet    string
 	// Mem serves the arrays; nil means Go's heap.

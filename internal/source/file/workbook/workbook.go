@@ -21,7 +21,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// CSV returns a sheet as csv in UTF-8: the one called sheet, or else the first one with cells that is not hidden. Numbers are written in
+// CSV returns a sheet as csv in UTF-8: the one called sheet, or else the first one with a table that is not hidden. Numbers are written in
 // full, dates and times in ISO 8601, whatever the format that people see. limit bounds the unpacked workbook in bytes.
 func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error) {
 	damaged := func(what, remedy string, args ...any) error {
@@ -42,27 +42,52 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		}
 		names = []string{sheet}
 	}
-	for _, s := range names {
-		if visible, err := f.GetSheetVisible(s); sheet == "" && (err != nil || !visible) {
-			continue
-		}
-		text, err := write(f, s)
-		if err != nil {
-			return nil, damaged("sheet %q cannot be read: %v", "export it as csv", s, err)
-		}
-		if text != nil {
-			return bytes.NewReader(text), nil
-		}
+	sheet, rows, err := choose(f, names)
+	if err == nil && rows == nil {
+		return nil, damaged("the workbook has no sheet with cells", "")
 	}
-	return nil, damaged("the workbook has no sheet with cells", "")
+	var text []byte
+	if err == nil {
+		text, err = write(f, sheet, rows)
+	}
+	if err != nil {
+		return nil, damaged("sheet %q cannot be read: %v", "export it as csv", sheet, err)
+	}
+	return bytes.NewReader(text), nil
 }
 
-// write returns a sheet as csv, nil without cells.
-func write(f *excelize.File, sheet string) ([]byte, error) {
-	rows, err := f.GetRows(sheet)
-	if err != nil {
-		return nil, err
+// choose returns the first of the sheets that holds a table, or else the first with cells; no rows if none has any. Of several sheets,
+// hidden ones are passed over.
+func choose(f *excelize.File, names []string) (sheet string, rows [][]string, err error) {
+	for _, s := range names {
+		if visible, err := f.GetSheetVisible(s); len(names) > 1 && (err != nil || !visible) {
+			continue
+		}
+		cells, err := f.GetRows(s)
+		if err != nil || isTable(cells) {
+			return s, cells, err
+		}
+		if rows == nil && slices.ContainsFunc(cells, func(row []string) bool { return len(row) > 0 }) {
+			sheet, rows = s, cells
+		}
 	}
+	return sheet, rows, nil
+}
+
+// isTable tells a table from a cover sheet, which has a few lines of one cell each.
+func isTable(rows [][]string) bool {
+	const leastWide, mostOnCover = 3, 20
+	wide := 0
+	for _, row := range rows {
+		if i := slices.IndexFunc(row, func(cell string) bool { return cell != "" }); i >= 0 && i < len(row)-1 {
+			wide++
+		}
+	}
+	return wide >= leastWide || len(rows) > mostOnCover
+}
+
+// write returns the rows of a sheet as csv.
+func write(f *excelize.File, sheet string, rows [][]string) ([]byte, error) {
 	props, err := f.GetWorkbookProps()
 	if err != nil {
 		return nil, err
@@ -70,9 +95,6 @@ func write(f *excelize.File, sheet string) ([]byte, error) {
 	width := 0
 	for _, row := range rows {
 		width = max(width, len(row))
-	}
-	if width == 0 {
-		return nil, nil
 	}
 	times := formats{f: f, known: map[int]bool{}, since1904: props.Date1904 != nil && *props.Date1904}
 	var out bytes.Buffer
@@ -84,8 +106,8 @@ func write(f *excelize.File, sheet string) ([]byte, error) {
 				return nil, err
 			}
 		}
-		if width == 1 && line[0] == "" {
-			continue
+		if len(row) == 0 {
+			line = nil // a blank line, which is no row of missing values
 		}
 		if err := w.Write(line); err != nil {
 			return nil, err
@@ -106,7 +128,7 @@ type formats struct {
 func (t *formats) value(sheet string, column, row int, text string) (string, error) {
 	number, err := strconv.ParseFloat(text, 64)
 	if err != nil {
-		return text, nil // not a number
+		return strings.TrimSpace(text), nil // not a number
 	}
 	cell, err := excelize.CoordinatesToCellName(column, row)
 	if err != nil {

@@ -72,3 +72,35 @@ func TestCSV(t *testing.T) {
 		}
 	}
 }
+
+func TestCoverSheetsBlankRowsAndPadding(t *testing.T) {
+	f := excelize.NewFile()
+	defer f.Close()
+	if _, err := f.NewSheet("data"); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		sheet, at string
+		row       []any
+	}{
+		{"Sheet1", "A1", []any{"Exported on Monday"}}, {"Sheet1", "B3", []any{"see the next sheet"}},
+		{"data", "A1", []any{"city", "n"}}, {"data", "A2", []any{" Köln ", 1}}, {"data", "A4", []any{"Paris", 2}},
+	} {
+		if err := f.SetSheetRow(c.sheet, c.at, &c.row); err != nil {
+			t.Fatal(err)
+		}
+	}
+	book, err := f.WriteToBuffer()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for sheet, want := range map[string]string{"": "city,n\nKöln,1\n\nParis,2\n", "Sheet1": "Exported on Monday,\n\n,see the next sheet\n"} {
+		r, err := CSV("t.xlsx", bytes.NewReader(book.Bytes()), sheet, 1<<24)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := io.ReadAll(r); string(got) != want {
+			t.Errorf("sheet %q is %q, want %q", sheet, got, want)
+		}
+	}
+}
