@@ -35,8 +35,8 @@ func newLearn(a *app) *cobra.Command {
 		Long: `Load a table's rows into the stream, infer each column's type, train a model and serve it.
 
 Each row is predicted before it is trained on (progressive validation). The resulting loss is shown
-next to two baselines: a constant prediction, and repeating the last label. A version serves once it
-has proven better than the constant.
+next to two baselines: a constant prediction, and repeating the last label. The newest version serves
+once the job's versions have proven better than the constant.
 
 The command uses the node that runs on this machine. If there is none, it starts its own, which
 serves until Ctrl-C and keeps its data.
