@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -400,9 +401,12 @@ func (r *run) count(ctx context.Context, b tidemill.Batch, by int64, live bool) 
 	if kept := r.line.Anchor(); kept.Version == by && !online {
 		e.Kept = e.Newest
 	} else if k := r.scorers[kept.Version]; kept.Version != 0 && k != nil && b.Range.First >= lower(kept.Cut, b.Partition) {
-		if e.Kept, err = p.losses(k); err != nil {
-			return err
+		if was, is := &k.Model().Spec().Label, &r.spec.Label; was.Column == is.Column && cmp.Or(was.Type, tidemill.Binary) == cmp.Or(is.Type, tidemill.Binary) {
+			if e.Kept, err = p.losses(k); err != nil {
+				return err
+			}
 		}
+		e.Incomparable = e.Kept == nil
 	}
 	r.keepNewest(b, e.Labels, e.Weights, e.Prior, answers)
 	if live {

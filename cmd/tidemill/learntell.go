@@ -92,6 +92,10 @@ func (l *learner) tell(ctx context.Context, c *cluster, st jobs.Status, speed fl
 	}
 	if judged != nil {
 		r.Decision, r.Reason = judged.Decision, judged.Reason
+		if last := &versions[len(versions)-1]; last != judged && last.Decision == tidemill.Held {
+			l.notes = append(l.notes, fmt.Sprintf("version %d has learned all rows and does not serve: %s", last.Number, last.Reason))
+			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
+		}
 	}
 	file := ""
 	if !l.bare {

@@ -91,6 +91,8 @@ type Answered struct {
 	Live      bool  // they came when a version could serve
 	// Losses by row: of the constant, of By, and of the kept version; nil: there is none, or it has learned the rows.
 	Prior, Newest, Kept []float32
+	// Incomparable: the kept version has no losses because it predicts another label or cannot read these rows.
+	Incomparable bool
 	// Challengers has the losses of versions from outside the line, as far as they have not learned the rows.
 	Challengers map[int64][]float32
 	// Rivals has the losses of each rival's newest version that has not learned the rows, by the rival's name.

@@ -44,6 +44,8 @@ type Line struct {
 	past  means                  // the one before, once that is whole
 	out   []Outcome
 	tally tally // of what served, for Tell
+
+	incomparable bool // as the last rows said of the kept version
 }
 
 // NewLine returns a Line that goes on from what is stored: the state of the newest decision (nil: there is none) and the champion

@@ -270,3 +270,21 @@ func TestLossesThatAreNotFinite(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+// A version of another job that cannot be scored on the rows goes on serving, and the reason says so.
+func TestIncomparableChampion(t *testing.T) {
+	l := newTestLine(t, Config{Champion: Serving{Version: 1, Cut: tidemill.Cut{0}}}, nil)
+	offered(t, l, 2)
+	for at := range int64(200) {
+		e := Answered{
+			Range: tidemill.Range{First: at, Next: at + 1}, By: 2, Live: true, Incomparable: true,
+			Prior: []float32{0.7}, Newest: []float32{0.1}, Labels: []float32{float32(at % 2)},
+		}
+		if _, err := l.Step(e); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if s := l.Standings(); l.Champion().Version != 1 || len(s) != 1 || !strings.Contains(s[0].Reason, "predicts another label") {
+		t.Errorf("version %d serves, and the standings are %+v", l.Champion().Version, s)
+	}
+}

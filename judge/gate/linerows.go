@@ -15,6 +15,7 @@ func (l *Line) answered(e *Answered) error {
 		return tidemill.Invalid("%d rows of partition %d answered by version %d with losses of %d, %d and %d", "give one of each row",
 			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
 	}
+	l.incomparable = e.Incomparable
 	if e.Live {
 		if len(l.s.Counted) <= e.Partition {
 			l.s.Counted = append(l.s.Counted, make(tidemill.Cut, e.Partition+1-len(l.s.Counted))...)
