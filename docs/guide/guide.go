@@ -14,8 +14,9 @@ import (
 var job string
 
 var (
-	links = regexp.MustCompile(`\[([^\]]+)\]\([^)]+\)`)
-	rules = regexp.MustCompile(`^\|[-:| ]+\|$`)
+	links    = regexp.MustCompile(`\[([^\]]+)\]\([^)]+\)`)
+	stressed = regexp.MustCompile(`\*\*?(\pL[\pL .-]*)\*\*?`)
+	rules    = regexp.MustCompile(`^\|[-:| ]+\|$`)
 )
 
 // Job returns the reference of the job file as text for a terminal: tables in columns, without marks.
@@ -27,6 +28,7 @@ func text(page string) string {
 	for line := range strings.Lines(page) {
 		line = strings.TrimRight(line, "\n")
 		line = links.ReplaceAllString(line, "$1")
+		line = stressed.ReplaceAllString(line, "$1")
 		if rules.MatchString(line) {
 			continue
 		}

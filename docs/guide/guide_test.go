@@ -102,3 +102,12 @@ func TestFirstJobIsThatOfTheExample(t *testing.T) {
 		t.Errorf("examples/clicks/job.yaml lacks what first-job.md shows of it:\n%s", shown)
 	}
 }
+
+// Scripts take a line of help that ends with a colon for a heading, and the indented words below it for subcommands.
+func TestHelpIsPlainText(t *testing.T) {
+	for line := range strings.Lines(Job()) {
+		if strings.HasSuffix(line, ":\n") || strings.Contains(line, "**") {
+			t.Errorf("%q ends with a colon, or has marks of emphasis", line)
+		}
+	}
+}
