@@ -34,6 +34,9 @@ func askJSON(addr, model string, rows []arrow.RecordBatch) (a ask, done func(), 
 		if err != nil {
 			return 0, err
 		}
+		if deadline, ok := ctx.Deadline(); ok { // as gRPC's clients and Envoy tell theirs
+			req.Header.Set("X-Envoy-Expected-Rq-Timeout-Ms", strconv.FormatInt(max(1, time.Until(deadline).Milliseconds()), 10))
+		}
 		resp, err := client.Do(req)
 		if err != nil {
 			if ctx.Err() != nil {
@@ -47,8 +50,8 @@ func askJSON(addr, model string, rows []arrow.RecordBatch) (a ask, done func(), 
 		case ctx.Err() != nil || resp.StatusCode == http.StatusGatewayTimeout:
 			return 0, &rpc.Error{Code: codes.DeadlineExceeded, Message: resp.Status}
 		case resp.StatusCode == http.StatusServiceUnavailable:
-			seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
-			return 0, &rpc.Error{Code: codes.Unavailable, Message: resp.Status, Again: time.Duration(seconds) * time.Second}
+			ms, _ := strconv.Atoi(resp.Header.Get("Retry-After-Ms"))
+			return 0, &rpc.Error{Code: codes.Unavailable, Message: resp.Status, Again: time.Duration(ms) * time.Millisecond}
 		case err != nil:
 			return 0, err
 		case resp.StatusCode != http.StatusOK:

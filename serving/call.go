@@ -178,7 +178,7 @@ func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Co
 	switch {
 	case len(s.slots) == cap(s.slots):
 		err = s.full()
-	case s.queue.crowded(ctx, from, s.readings.waits()):
+	case s.queue.crowded(ctx, from, protocol == "http", s.readings.waits()):
 		err = errLate
 	default:
 		return context.WithValue(ctx, admitted{}, &admitted{start, from}), nil

@@ -166,6 +166,8 @@ func fail(w http.ResponseWriter, err error) {
 		var again interface{ RetryAfter() time.Duration }
 		if errors.As(err, &again) {
 			after = max(after, int(math.Ceil(again.RetryAfter().Seconds())))
+			// Whole seconds would have all refused clients come back together.
+			w.Header().Set("Retry-After-Ms", strconv.FormatInt(again.RetryAfter().Milliseconds(), 10))
 		}
 		w.Header().Set("Retry-After", strconv.Itoa(after))
 	}

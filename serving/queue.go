@@ -282,8 +282,9 @@ func (q *queue) shed(now float64) {
 
 // crowded reports whether a request that comes now would be refused for want of time, as far as one can tell by who sends it and not by what it
 // asks. It is cheap: so many are refused that even reading them would take too long.
-// A patient one is not refused because others take long to be read, which slow clients can do, unless bodies wait to be decoded.
-func (q *queue) crowded(ctx context.Context, client any, decoding bool) bool {
+// A patient one is not refused because others take long to be read, which slow clients can do, unless bodies wait to be decoded. Nor is one
+// over HTTP: there reading is slow while bodies wait, and a lag that is remembered for longer would refuse requests to an idle server.
+func (q *queue) crowded(ctx context.Context, client any, http, decoding bool) bool {
 	deadline, patient := q.deadline(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -293,7 +294,7 @@ func (q *queue) crowded(ctx context.Context, client any, decoding bool) bool {
 	}
 	if !math.IsInf(deadline, 1) {
 		before := 0.0
-		if !patient || decoding {
+		if decoding || !patient && !http {
 			before = max(readMargin*q.coming.lag(now), q.coming.count(now)*q.usual/q.pace.is)
 		}
 		if !q.inTime(now, now+q.usual*float64(q.clients[client]+1), q.usual, deadline, before) {

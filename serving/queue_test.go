@@ -144,20 +144,23 @@ func TestLagRefuses(t *testing.T) {
 		q := newQueue(2, time.Now)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if q.crowded(ctx, "", false) {
+		if q.crowded(ctx, "", false, false) {
 			t.Error("crowded from the start")
 		}
 		for range 20 {
 			q.arrives(400 * time.Millisecond)
 		}
 		<-time.After(50 * time.Millisecond)
-		if !q.crowded(ctx, "", false) {
+		if !q.crowded(ctx, "", false, false) {
 			t.Error("requests take 400 ms to arrive, and one with 100 ms left is let in")
+		}
+		if q.crowded(ctx, "", true, false) || !q.crowded(ctx, "", true, true) {
+			t.Error("over HTTP the lag is to count while bodies wait to be decoded, and only then")
 		}
 		<-time.After(time.Second)
 		again, stop := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer stop()
-		if q.crowded(again, "", false) {
+		if q.crowded(again, "", false, false) {
 			t.Error("nobody is let in to find out that it is better")
 		}
 	})
@@ -238,7 +241,7 @@ func TestSlowClientIsNoCrowd(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		if q.crowded(ctx, "", false) {
+		if q.crowded(ctx, "", false, false) {
 			t.Error("a request is refused since another client is slow")
 		}
 	})
@@ -256,7 +259,7 @@ func TestHeadersCount(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 			defer cancel()
 			for i := range 1000 {
-				if !q.crowded(ctx, i, false) {
+				if !q.crowded(ctx, i, false, false) {
 					in++
 				}
 			}
