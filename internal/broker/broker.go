@@ -67,6 +67,10 @@ func (b *Broker) start(host string, port int) error {
 	}
 	const attempts = 3
 	for attempt := 1; ; attempt++ {
+		before, err := storedStreams(b.cfg.Dir)
+		if err != nil {
+			return err
+		}
 		srv, err := b.run(host, port)
 		var store *storeError
 		switch {
@@ -80,7 +84,7 @@ func (b *Broker) start(host string, port int) error {
 		case err != nil:
 			return err
 		}
-		missing, lost, err := unopened(srv, b.cfg.Dir)
+		missing, lost, err := unopened(srv, b.cfg.Dir, before)
 		if err != nil {
 			stop(srv)
 			return err

@@ -148,8 +148,8 @@ type loss struct {
 	messages, bytes uint64
 }
 
-// unopened returns the streams that lie on disk and are not served, and what the others lost.
-func unopened(srv *server.Server, dir string) (missing []string, lost []loss, err error) {
+// unopened returns the streams that lay on disk before the server started and are not served, and what the others lost.
+func unopened(srv *server.Server, dir string, before map[string]bool) (missing []string, lost []loss, err error) {
 	info, err := srv.Jsz(&server.JSzOptions{Accounts: true, Streams: true, Limit: 1 << 20})
 	if err != nil {
 		return nil, nil, fmt.Errorf("list the broker's streams: %w", err)
@@ -164,10 +164,21 @@ func unopened(srv *server.Server, dir string) (missing []string, lost []loss, er
 		}
 	}
 	err = eachStream(dir, func(rel, account, name string) error {
-		if !served[account+"/"+name] {
+		if before[rel] && !served[account+"/"+name] {
 			missing = append(missing, rel)
 		}
 		return nil
 	})
 	return missing, lost, err
+}
+
+// storedStreams returns the folders of the streams in a store. Only those that were there before the server started can have failed to
+// open: clients connect at once, and a stream that one of them is just creating has a folder before the server lists it.
+func storedStreams(dir string) (map[string]bool, error) {
+	stored := map[string]bool{}
+	err := eachStream(dir, func(rel, _, _ string) error {
+		stored[rel] = true
+		return nil
+	})
+	return stored, err
 }

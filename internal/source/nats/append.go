@@ -143,6 +143,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 		if a.data == nil {
 			return tidemill.Range{First: p.tail.next, Next: p.tail.next}, nil
 		}
+		reconnects := p.t.s.nc.Stats().Reconnects
 		seq, err := a.publish(ctx)
 		if err == nil {
 			r := tidemill.Range{First: p.tail.next, Next: p.tail.next + a.rows}
@@ -162,7 +163,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			// Another producer was faster, or an earlier try of this append landed.
 		case isTooLarge(err):
 			return tidemill.Range{}, p.tooLarge(ctx, len(a.data), err)
-		case p.t.s.ending(ctx, err): // it has refused the rows, and is back soon
+		case p.t.s.ending(ctx, err, reconnects): // it has refused the rows, and is back soon
 			if !wait.Wait(ctx) {
 				return tidemill.Range{}, fmt.Errorf("append to %v: %w: %w (%w)", p, tidemill.ErrUnavailable, ctx.Err(), err)
 			}

@@ -171,9 +171,10 @@ func (s *Stream) persist(ctx context.Context, f func(context.Context) error) err
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for {
 		actx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
+		reconnects := s.nc.Stats().Reconnects
 		err := f(actx)
 		cancel()
-		if err == nil || !isTransient(err) && !s.ending(ctx, err) {
+		if err == nil || !isTransient(err) && !s.ending(ctx, err, reconnects) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -186,8 +187,8 @@ func (s *Stream) persist(ctx context.Context, f func(context.Context) error) err
 }
 
 // ending reports of a refusal for want of room that the server is about to end: it takes nothing more then, and has room again once it is
-// back.
-func (s *Stream) ending(ctx context.Context, refusal error) bool {
+// back. reconnects is the connection's count before the refused request: a server that has started since cannot tell about that one.
+func (s *Stream) ending(ctx context.Context, refusal error, reconnects uint64) bool {
 	if !isFull(refusal) {
 		return false
 	}
@@ -197,7 +198,7 @@ func (s *Stream) ending(ctx context.Context, refusal error) bool {
 	if err != nil {
 		return isTransient(err)
 	}
-	return info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
+	return s.nc.Stats().Reconnects != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
 }
 
 // try is persist for callers who may have no deadline: it gives up after a few attempts. What f writes may
