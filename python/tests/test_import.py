@@ -29,24 +29,24 @@ def payments(n: int, seed: int) -> pd.DataFrame:
 
 def test_a_file_becomes_a_version_that_serves(client: tidemill.Client, command: Callable[..., str]) -> None:
     client.append("imported", payments(500, 1))
-    made = client.import_model("boosted", FILE, topic="imported", label="y")
-    assert (made.model, made.version, made.against) == ("boosted", 1, 0)
+    made = client.import_model("from-file", FILE, topic="imported", label="y")
+    assert (made.model, made.version, made.against) == ("from-file", 1, 0)
     assert made.joins["amount"] == "amount"
     assert len(made.answers) == 3
     client.append("imported", payments(1500, 2))
     end = time.monotonic() + 60
-    while not any(v.serves for v in client.versions("boosted")):
-        assert time.monotonic() < end, client.versions("boosted")
+    while not any(v.serves for v in client.versions("from-file")):
+        assert time.monotonic() < end, client.versions("from-file")
         time.sleep(0.1)
-    assert client.versions("boosted")[0].decision == "published"
-    while not ((recent := client.versions("boosted")[0].recent) and recent.rows == 1500):
+    assert client.versions("from-file")[0].decision == "published"
+    while not ((recent := client.versions("from-file")[0].recent) and recent.rows == 1500):
         assert time.monotonic() < end, recent
         time.sleep(0.1)
-    assert re.search(rf"AUC\n\S*1 +1,500 +{recent.loss:.4g} ", command("versions", "boosted"))
+    assert re.search(rf"AUC\n\S*1 +1,500 +{recent.loss:.4g} ", command("versions", "from-file"))
     with pytest.raises(tidemill.InvalidError, match="has versions"):
-        client.import_model("boosted", FILE, topic="imported", label="y")
+        client.import_model("from-file", FILE, topic="imported", label="y")
     with pytest.raises(tidemill.InvalidError, match="cannot be imported as it is"):
-        client.import_model("boosted", object())
+        client.import_model("from-file", object())
 
 
 def test_a_rival_is_listed_beside_the_job(client: tidemill.Client, command: Callable[..., str]) -> None:
