@@ -59,10 +59,10 @@ func chartData(r *rand.Rand) []byte {
 
 // With 3 models of 200 versions the page shows each chart with its last value, fits every screen, is light, and costs the node next to nothing.
 func TestPageWithManyVersions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it takes most of a minute, and -short is given")
+	if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") == "" {
+		t.Skip("it measures processor time, which tests beside it would raise: bash .ci/run page runs it alone")
 	}
-	browser(t) // or skip
+	browser(t)
 	n := startLive(t, t.TempDir(), node.Config{})
 	r := rand.New(rand.NewPCG(1, 1))
 	some := func(model string, chunk int) { n.add(model, fmt.Sprint(model, chunk), chartData(r)) }
@@ -115,6 +115,10 @@ train: {batch: 5, linger: 1ms, snapshot: {every: %d rows}}
 	}
 	if len(p.Problems) > 0 {
 		t.Errorf("the browser complains: %q", p.Problems)
+	}
+	// Other work on the machine makes the same instructions take longer, never shorter: the least of three measurements counts.
+	for again := 0; p.cost > 0.01 && again < 2; again++ {
+		p.cost = min(p.cost, lookAtCharts(t, n).cost)
 	}
 	if p.cost > 0.01 {
 		t.Errorf("an open page takes %.2f %% of a core, want 1 %% at most", 100*p.cost)
