@@ -312,6 +312,7 @@ func TestOneBoundForAllBodies(t *testing.T) {
 		t.Errorf("a message beyond the bound: %v", err)
 	}
 	small()
+	allGivenBack(t, e.server)
 	if err := large(e.conn, 3<<20); status.Code(err) != codes.InvalidArgument { // it names no model
 		t.Errorf("a message within the bound: %v", err)
 	}
@@ -320,8 +321,16 @@ func TestOneBoundForAllBodies(t *testing.T) {
 	}
 	small()
 	comesBack(t, heap, goroutines)
-	if held := e.server.Bodies().Held(); held != 0 {
-		t.Errorf("%d bytes are held without a request", held)
+	allGivenBack(t, e.server)
+}
+
+// allGivenBack waits until no bytes of requests are counted. A refused call gives them back after its client has the answer.
+func allGivenBack(t *testing.T, s *serving.Server) {
+	t.Helper()
+	for end := time.Now().Add(time.Minute); s.Bodies().Held() != 0; retry.Sleep(t.Context(), time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%d bytes are held without a request", s.Bodies().Held())
+		}
 	}
 }
 
@@ -351,11 +360,7 @@ func TestWatchesAreCounted(t *testing.T) {
 	}
 	cancel()
 	comesBack(t, heap, goroutines)
-	for end := time.Now().Add(20 * time.Second); e.server.Bodies().Held() != 0; retry.Sleep(t.Context(), time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d bytes are held without a request", e.server.Bodies().Held())
-		}
-	}
+	allGivenBack(t, e.server)
 }
 
 // filled sends a message of so many bytes that has one unknown field.

@@ -158,14 +158,21 @@ func (c *bodyConn) release(n int64) {
 	c.b.held.Add(-n)
 }
 
-// cut refuses the calls whose message is awaited and that f names. A call that is answered waits for nothing any more.
+// cut refuses the calls whose message is awaited and that f names. Their bytes leave the connection's account before the client
+// hears of it, so that its next call is not refused for them.
 func (c *bodyConn) cut(f func(*reading) bool) {
 	c.mu.Lock()
 	var cut []*reading
-	for _, r := range c.readings {
-		if f(r) && r.cut.CompareAndSwap(false, true) {
-			cut = append(cut, r)
+	c.readings = slices.DeleteFunc(c.readings, func(r *reading) bool {
+		if !f(r) {
+			return false
 		}
+		r.cut.Store(true)
+		cut = append(cut, r)
+		return true
+	})
+	if len(cut) > 0 && len(c.readings) == 0 {
+		cut[0].left, c.held = c.held, 0
 	}
 	c.mu.Unlock()
 	for _, r := range cut {
@@ -185,6 +192,7 @@ type reading struct {
 	// Of the message that is awaited.
 	began time.Time
 	from  int64 // what had come by then
+	left  int64 // bytes that stay in memory after a cut, until the handler has noticed it
 	in    sized
 }
 
@@ -239,9 +247,11 @@ func (r *reading) receive(m any, f func(any) error) (held int64, err error) {
 	}
 	if len(c.readings) == 0 {
 		c.release(c.held) // those of calls that were given up too
-	} else {
+	} else if r.left == 0 {
 		c.release(min(c.held, r.in.bytes, c.came-r.from))
 	}
+	c.b.held.Add(-r.left)
+	r.left = 0
 	c.mu.Unlock()
 	size, grown := r.in.bytes, r.in.grown
 	if err == nil {

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"errors"
+	"net"
 	"testing"
 	"time"
 
@@ -54,5 +55,36 @@ func TestStalledMessagesGiveWay(t *testing.T) {
 	}
 	if err := b.Add(1 << 19); err != nil || b.Held() != 2+1<<19 {
 		t.Errorf("afterwards: %v, %d bytes held", err, b.Held())
+	}
+}
+
+// endless is a connection on which as many bytes come as are asked for.
+type endless struct{ net.Conn }
+
+func (endless) Read(p []byte) (int, error) { return len(p), nil }
+
+// A client may make its next call as soon as it has a refusal, which is before the refused call's handler has run again.
+func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
+	b := NewBodies(1 << 20)
+	c := &bodyConn{Conn: endless{}, b: b}
+	b.conns[c] = struct{}{}
+	come := func(n int) {
+		if _, err := c.Read(make([]byte, n)); err != nil {
+			t.Error(err)
+		}
+	}
+	call := func() *reading { return &reading{call: &answered{with: make(chan *status.Status, 1)}, conn: c} }
+	_, err := call().receive(nil, func(any) error {
+		come(2 << 20)
+		if held := b.Held(); held != 2<<20 {
+			t.Errorf("%d bytes are counted while the refused call still has 2 MiB", held)
+		}
+		if _, err := call().receive(nil, func(any) error { come(100); return nil }); err != nil {
+			t.Errorf("the small call: %v", err)
+		}
+		return nil
+	})
+	if status.Code(err) != codes.Unavailable || b.Held() != 0 {
+		t.Errorf("the large call ends with %v, and %d bytes are held", err, b.Held())
 	}
 }
