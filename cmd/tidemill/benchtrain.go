@@ -14,9 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// logisticLimit is the soft limit of memory, in MiB, of the logistic model over a few million rows.
-const logisticLimit = 300
-
 func newBenchTrain(a *app) *cobra.Command {
 	var (
 		cfg             bench.TrainConfig
@@ -76,13 +73,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 					*w = f
 				}
 			}
-			switch {
-			case limit >= 0:
-				cfg.MemoryLimit = int64(limit) << 20
-			case file == "" && job.Model == tidemill.Logistic && os.Getenv("GOMEMLIMIT") == "":
-				// Its tables are small: what would be resident beside them is garbage.
-				cfg.MemoryLimit = logisticLimit << 20
-			}
+			cfg.MemoryLimit = int64(max(0, limit)) << 20
 			b := newBar(a.err)
 			cfg.Producing = func(rows int64) {
 				b.show(float64(rows)/float64(cfg.Rows), fmt.Sprintf("%s of %s rows made", count(rows), count(cfg.Rows)))
@@ -124,7 +115,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 	f.IntVar(&cfg.Slots, "slots", 2, "batches computed at the same time")
 	f.DurationVar(&cfg.Snapshot, "snapshot", 0, "time between snapshots (default the job's setting)")
 	f.IntVar(&runs, "runs", 1, "number of passes, each a new job")
-	f.IntVar(&limit, "memory-limit", -1, fmt.Sprintf("soft memory limit of the Go runtime in MiB, 0 for none (default %d for the logistic model, none for others)", logisticLimit))
+	f.IntVar(&limit, "memory-limit", 0, "soft memory limit of the Go runtime in MiB (default none)")
 	f.StringVar(&dir, "dir", "", "directory in which the stream is kept for later runs (default a temporary one)")
 	f.StringVar(&profile, "cpu-profile", "", "write a CPU profile of the training to this file")
 	f.StringVar(&memory, "memory-profile", "", "write a profile of allocations to this file")

@@ -8,10 +8,12 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/tidemill/tidemill/internal/gcpace"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
 func main() {
+	gcpace.Start()
 	rpc.KeepBuffers()
 	rpc.UnpackInTurn()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

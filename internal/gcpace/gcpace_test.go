@@ -1,0 +1,49 @@
+package gcpace
+
+import (
+	"runtime"
+	"runtime/metrics"
+	"testing"
+	"time"
+)
+
+func TestPercent(t *testing.T) {
+	const mb = 1 << 20
+	for _, c := range []struct {
+		heap          string
+		live, scanned uint64
+		want          int
+	}{
+		{"none", 0, 0, 100},
+		{"small", 20 * mb, mb, 100},
+		{"of pointers", 1000 * mb, 900 * mb, 100},
+		{"a small table", 96 * mb, 4 * mb, 25},
+		{"tables and many goroutines", 1000 * mb, 150 * mb, 30},
+		{"a huge table", 100_000 * mb, 20 * mb, 10},
+	} {
+		if got := percent(c.live, c.scanned); got != c.want {
+			t.Errorf("%s: %d, want %d", c.heap, got, c.want)
+		}
+	}
+}
+
+func TestTheSettingFollowsTheHeap(t *testing.T) {
+	t.Setenv("GOGC", "")
+	Start()
+	becomes := func(want uint64) {
+		t.Helper()
+		setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		for end := time.Now().Add(time.Minute); ; runtime.GC() {
+			if metrics.Read(setting); setting[0].Value.Uint64() == want {
+				return
+			}
+			if time.Now().After(end) {
+				t.Fatalf("GOGC is %d, want %d", setting[0].Value.Uint64(), want)
+			}
+		}
+	}
+	table := make([]float32, 64<<20)
+	becomes(minPercent)
+	runtime.KeepAlive(table)
+	becomes(goPercent)
+}
