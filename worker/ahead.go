@@ -52,6 +52,9 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs early, parti
 		reader: reader, cancel: cancel, pieces: make(chan piece, queued), most: ahead, free: make(chan *block, 8), at: at, end: end,
 	}
 	most := int(max(step, min(pieceRows, ahead/2)))
+	if queued == 0 && int64(most) == step {
+		inputs.plan = nil // a block would serve one batch, which has buffers of its own
+	}
 	go func() {
 		defer close(r.pieces)
 		defer reader.Close()

@@ -102,7 +102,8 @@ architecture: {kind: logistic}
 			at += k
 		}
 		o := &loop{w: New(Config{}), m: m}
-		o.in = &reading{rows: newReadAhead(context.Background(), in, newEarly(m), 1, 4, 0, int64(n))}
+		partitions := rapid.SampledFrom([]int{1, 1, aheadOfAll}).Draw(t, "partitions")
+		o.in = &reading{rows: newReadAhead(context.Background(), in, newEarly(m), partitions, 4, 0, int64(n))}
 		b := newBatcher(o, &tidemill.Assignment{Shards: []tidemill.Owner{{Member: "a"}}})
 		for at := 0; at < n; {
 			k := min(n-at, rapid.IntRange(1, 25).Draw(t, "batch"))

@@ -26,7 +26,7 @@ type Config struct {
 	// Replicas is how many servers of a cluster keep each partition; 0 means 3 in a cluster of
 	// three or more, else 1.
 	Replicas int
-	// PrefetchBytes bounds what a reader holds ahead of its caller; 0 means 8 MiB.
+	// PrefetchBytes bounds what a reader holds ahead of its caller; 0 means 4 MiB.
 	PrefetchBytes int
 	// AttemptTimeout is how long one request may take before it is tried again while the
 	// caller's context lasts; 0 means 5 s.
@@ -54,7 +54,7 @@ func (c *Config) validate() error {
 	case c.PrefetchBytes > 0 && c.PrefetchBytes < 2*maxMessageBytes:
 		return tidemill.Invalid("a prefetch of %d bytes is less than two messages", "allow at least 4194304", c.PrefetchBytes)
 	}
-	c.PrefetchBytes = cmp.Or(c.PrefetchBytes, 8<<20)
+	c.PrefetchBytes = cmp.Or(c.PrefetchBytes, 4<<20)
 	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, 5*time.Second)
 	if c.Rand == nil {
 		c.Rand = rand.Uint64

@@ -1,12 +1,16 @@
 package nats_test
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow/array"
+
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
@@ -127,5 +131,53 @@ func TestBoundsWithoutMessages(t *testing.T) {
 		if strings.Contains(m.Subject, ".GET") && strings.Contains(m.Subject, "large") {
 			t.Errorf("a message was read: %s", m.Subject)
 		}
+	}
+}
+
+// Where a message is larger than a reader's share of the memory, a reader holds one message at a time, and gives the same rows.
+func TestManyReadersHoldOneMessageEach(t *testing.T) {
+	const readers, messages, perMessage, step = 300, 3, 100_000, 10_000 // a message has 800 kB, a share 450 kB
+	ctx := t.Context()
+	top := make1(t, stream(t, connect(t, start(t, broker.Config{})), nats.Config{}))
+	values := make([]int64, messages*perMessage)
+	for i := range values {
+		values[i] = int64(i)
+	}
+	for part := range slices.Chunk(values, perMessage) {
+		rows := ids(part...)
+		if _, err := top.Append(ctx, 0, rows, ""); err != nil {
+			t.Fatal(err)
+		}
+		rows.Release()
+	}
+	var r source.Reader
+	for i := range readers {
+		from := int64(len(values)) // all but the last wait at the end
+		if i == readers-1 {
+			from = 0
+		}
+		var err error
+		if r, err = top.Reader(ctx, 0, from); err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+	}
+	for at := 0; at < len(values); at += step {
+		b, err := r.Next(ctx, step)
+		if err != nil {
+			t.Fatal(err)
+		}
+		column := b.Rows.Column(0).(*array.Int64)
+		if !slices.Equal(column.Int64Values(), values[at:at+step]) {
+			t.Fatalf("other rows at offset %d", at)
+		}
+		left := perMessage - at%perMessage - step
+		if held, _ := r.Buffered(); left > perMessage/2 && held != left {
+			t.Errorf("at offset %d the reader holds %d rows, of which %d are of the current message", at, held, left)
+		}
+		if bytes := column.Data().Buffers()[1].Len(); left == 0 && bytes > 2*8*step {
+			t.Errorf("the last rows of a message keep %d bytes in memory", bytes)
+		}
+		b.Rows.Release()
 	}
 }

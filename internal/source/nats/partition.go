@@ -150,11 +150,16 @@ func (p *partition) ask(ctx context.Context, m msgRequest) (*jetstream.RawStream
 
 // get asks until it is answered or ctx ends: reading again is always safe.
 func (p *partition) get(ctx context.Context, ask func(context.Context) (*jetstream.RawStreamMsg, error)) (message, error) {
+	done, err := p.t.s.loads.begin(ctx)
+	if err != nil {
+		return message{}, wrap(err, "read %v", p)
+	}
 	var m *jetstream.RawStreamMsg
-	err := p.t.s.persist(ctx, func(ctx context.Context) (err error) {
+	err = p.t.s.persist(ctx, func(ctx context.Context) (err error) {
 		m, err = ask(ctx)
 		return err
 	})
+	done()
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound):
 		return message{}, errNone

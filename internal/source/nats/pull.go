@@ -100,10 +100,15 @@ func (r *reader) pull(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("encode a pull request: %w", err)
 		}
+		answered, err := r.beginLoad(ctx)
+		if err != nil {
+			return err
+		}
 		if err := nc.PublishRequest(next, sub.Subject, ask); err != nil {
+			answered()
 			return wrap(err, "read %v", r.p)
 		}
-		got, err := r.drain(ctx, sub, batch, heartbeat)
+		got, err := r.drain(ctx, sub, batch, heartbeat, answered)
 		if err != nil {
 			return err
 		}
@@ -118,10 +123,19 @@ func (r *reader) pull(ctx context.Context) error {
 	}
 }
 
-// drain takes the messages of one request until it is used up, and returns how many came.
-func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration) (got int, err error) {
+// beginLoad waits for its turn to ask for rows that the log is known to hold. A request that waits for new rows loads nothing.
+func (r *reader) beginLoad(ctx context.Context) (done func(), err error) {
+	if r.expect >= r.p.heard.Load() {
+		return func() {}, nil
+	}
+	return r.p.t.s.loads.begin(ctx)
+}
+
+// drain takes the messages of one request until it is used up, and returns how many came. It calls answered when it has waited for one.
+func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
 	for got < batch {
 		m, err := sub.NextMsg(2*heartbeat + time.Second)
+		answered()
 		if err != nil {
 			return got, wrap(err, "read %v", r.p)
 		}
@@ -177,12 +191,12 @@ func (r *reader) batch() int {
 	return min(max(1, share/2/r.usual), pullBatch)
 }
 
-// waitForRoom waits until the queue holds less than half of what it may.
+// waitForRoom waits until the rows that the caller has not taken are less than half of the reader's share.
 func (r *reader) waitForRoom(ctx context.Context) error {
 	for {
 		budget := r.p.t.s.share() / 2
 		r.mu.Lock()
-		full := r.bytes >= budget
+		full := r.bytes+r.rest >= budget
 		r.mu.Unlock()
 		if !full {
 			return nil

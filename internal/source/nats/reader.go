@@ -23,6 +23,7 @@ type reader struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
 	cur    *rows.Cursor  // the caller's
+	taken  taken         // the caller's; the piece that cur stands in
 
 	wake chan struct{} // holds one: something was queued, or err was set
 	room chan struct{} // holds one: something was taken
@@ -31,6 +32,7 @@ type reader struct {
 	queue []fetched // guarded by mu
 	bytes int       // guarded by mu; of queue
 	nrows int       // guarded by mu; of queue
+	rest  int       // guarded by mu; bytes of the rows that are left in cur
 	end   int64     // guarded by mu; the log's end as heard
 	err   error     // guarded by mu; why there will be no more
 
@@ -45,6 +47,9 @@ type fetched struct {
 	rows.Piece
 	size int
 }
+
+// taken is the size of a message.
+type taken struct{ bytes, rows int }
 
 func newReader(p *partition, offset int64, seq uint64) *reader {
 	// The reader lives until Close, longer than the call that made it.
@@ -76,7 +81,7 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 			return b, fmt.Errorf("%v: %w", r.p, err)
 		}
 		if ok {
-			return b, nil
+			return r.handOut(b)
 		}
 		r.mu.Lock()
 		err, empty := r.err, len(r.queue) == 0
@@ -95,6 +100,26 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	}
 }
 
+// handOut notes how much is left of the message that b ends in. With many readers one message can exceed a reader's share. The
+// last rows of such a message are copied: the caller still holds them when the next message comes, and would keep both in memory.
+func (r *reader) handOut(b tidemill.Batch) (tidemill.Batch, error) {
+	rest := int(int64(r.taken.bytes) * int64(r.cur.Rest()) / int64(r.taken.rows))
+	r.mu.Lock()
+	r.rest = rest
+	r.mu.Unlock()
+	signal(r.room)
+	if r.taken.bytes <= r.p.t.s.share() || 2*rest >= r.taken.bytes || 4*b.Rows.NumRows() > int64(r.taken.rows) {
+		return b, nil
+	}
+	defer b.Rows.Release()
+	own, err := rows.Copy(b.Rows, r.p.t.s.cfg.Mem)
+	if err != nil {
+		return tidemill.Batch{}, fmt.Errorf("%v: %w", r.p, err)
+	}
+	b.Rows = own
+	return b, nil
+}
+
 // take removes the queue's first piece, which holds pos.
 func (r *reader) take(pos int64) (rows.Piece, bool) {
 	r.mu.Lock()
@@ -106,8 +131,8 @@ func (r *reader) take(pos int64) (rows.Piece, bool) {
 	r.queue[0] = fetched{}
 	r.queue = r.queue[1:]
 	r.bytes -= f.size
+	r.rest, r.taken = f.size, taken{f.size, int(max(1, f.Next()-f.First))}
 	r.nrows -= int(f.Next() - max(pos, f.First))
-	signal(r.room)
 	return f.Piece, true
 }
 

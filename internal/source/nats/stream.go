@@ -31,6 +31,7 @@ type Stream struct {
 	closing chan struct{}  // closed by Close
 	writers sync.WaitGroup // of the partitions' ends
 	reading atomic.Int64   // readers that are open
+	loads   loads
 
 	mu       sync.Mutex
 	kv       jetstream.KeyValue // guarded by mu; nil until first used
@@ -54,7 +55,7 @@ func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	if err != nil {
 		return nil, wrap(err, "use JetStream")
 	}
-	return &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), topics: make(map[string]*topic)}, nil
+	return &Stream{cfg: cfg, nc: nc, js: js, closing: make(chan struct{}), loads: make(loads, maxLoads), topics: make(map[string]*topic)}, nil
 }
 
 func (s *Stream) check() error {

@@ -116,7 +116,9 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	if err != nil {
 		return b, false, err
 	}
-	c.pos = pos
+	if c.pos = pos; c.Rest() == 0 {
+		c.drop()
+	}
 	return tidemill.Batch{
 		Partition: c.partition,
 		Range:     tidemill.Range{First: first, Next: pos},

@@ -100,6 +100,15 @@ func Concat(parts []arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch,
 		parts[0].Retain()
 		return parts[0], nil
 	}
+	return concat(parts, mem)
+}
+
+// Copy returns the rows of rec in memory of their own. The caller releases both.
+func Copy(rec arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch, error) {
+	return concat([]arrow.RecordBatch{rec}, mem)
+}
+
+func concat(parts []arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch, error) {
 	if mem == nil {
 		mem = memory.DefaultAllocator
 	}
