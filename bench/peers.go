@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,15 +29,26 @@ type PeersConfig struct {
 	Venv   string // Python environment of the peers; made when missing, and kept
 	Python string // that makes it; "": the first that fits
 	Seed   uint64
-	Rows   int64    // default 1,000,000
-	Pairs  int      // default 5
+	Rows   int64    // default DefaultPeerRows
+	Pairs  int      // default DefaultPeerPairs
 	Models []string // some of PeerModels; default all
-	// Batches of DeepFM; default 512, 2048.
+	// Batches of DeepFM; default DefaultPeerBatch.
 	Batches []int
+	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
+	BFloat16 bool
 	// Only are the peers to run, by their names in PeerNames; default all.
 	Only   []string
 	Events func(Event)
+	// Compared, if set, gets the results of each comparison as soon as it has ended.
+	Compared func([]PeerResult)
 }
+
+// The default size of a comparison, chosen so that it takes about ten minutes on two cores with the installation.
+const (
+	DefaultPeerRows  = 500_000
+	DefaultPeerPairs = 3
+	DefaultPeerBatch = 512
+)
 
 // engineModel is DeepFM on the engine tensorflow.
 const engineModel = "deepfm-tensorflow"
@@ -128,8 +140,11 @@ func (cfg *PeersConfig) contests() []contest {
 				staleness = 1
 			}
 			args := []string{"--model", "deepfm", "--batch", fmt.Sprint(b), "--threads", threads}
-			// The peers compute in float32 in both.
-			for _, precision := range []string{"", tidemill.BFloat16} {
+			precisions := []string{""}
+			if cfg.BFloat16 {
+				precisions = append(precisions, tidemill.BFloat16) // the peers compute in float32 in both
+			}
+			for _, precision := range precisions {
 				name := fmt.Sprintf("deepfm/batch=%d", b)
 				if precision != "" {
 					name += "/" + precision
@@ -195,26 +210,31 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 	}
 	var out []PeerResult
+	add := func(results []PeerResult) {
+		if out = append(out, results...); cfg.Compared != nil {
+			cfg.Compared(results)
+		}
+	}
 	for _, c := range contests {
 		results, err := cfg.contest(ctx, r, env, &c, rows, say)
 		if err != nil {
 			return nil, nil, err
 		}
-		out = append(out, results...)
+		add(results)
 	}
 	if cfg.predicts() {
 		results, err := cfg.predictions(ctx, env, say)
 		if err != nil {
 			return nil, nil, err
 		}
-		out = append(out, results...)
+		add(results)
 	}
 	if gemm {
 		results, err := cfg.gemm(ctx, env, say)
 		if err != nil {
 			return nil, nil, err
 		}
-		out = append(out, results...)
+		add(results)
 	}
 	addRatios(r, out)
 	r.Note("A ratio is Tidemill's rows a second by the peer's in the same turn. Tidemill reads a durable stream, transforms, keeps count of every row and writes a snapshot every 10 s; VW reads text or its own cache; TensorFlow and PyTorch have hashed arrays in memory. Peers have 2^22 weights or rows, Tidemill one for each value. Its job is synchronous, but for DeepFM on its own engine in batches of fewer than 1,024, which has staleness 1.")
@@ -228,13 +248,13 @@ func (cfg *PeersConfig) complete() error {
 	if cfg.Binary == "" || cfg.Dir == "" || cfg.Venv == "" {
 		return tidemill.Invalid("a comparison without program, directory or environment", "set Binary, Dir and Venv")
 	}
-	or(&cfg.Rows, 1_000_000)
-	or(&cfg.Pairs, 5)
+	or(&cfg.Rows, DefaultPeerRows)
+	or(&cfg.Pairs, DefaultPeerPairs)
 	if len(cfg.Models) == 0 {
 		cfg.Models = PeerModels()
 	}
 	if len(cfg.Batches) == 0 {
-		cfg.Batches = []int{512, 2048}
+		cfg.Batches = []int{DefaultPeerBatch}
 	}
 	if len(cfg.Only) == 0 {
 		cfg.Only = PeerNames()
@@ -389,13 +409,29 @@ func (e *environment) run(ctx context.Context, p *rival, rows string) (*pass, er
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("it failed: %s: %w", lastLine(stderr.String()), tidemill.ErrUnavailable)
+		return nil, fmt.Errorf("it failed: %s: %w", whyFailed(err, stderr.String()), tidemill.ErrUnavailable)
 	}
 	var got pass
 	if err := json.Unmarshal([]byte(lastLine(string(out))), &got); err != nil || got.Speed <= 0 {
 		return nil, fmt.Errorf("it said %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
 	}
 	return &got, nil
+}
+
+// whyFailed explains the end of a peer's process. Python's last line names its exception, but a signal leaves none.
+func whyFailed(err error, stderr string) string {
+	last := lastLine(stderr)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && last != "" {
+		return last
+	}
+	why := err.Error()
+	if strings.Contains(why, "killed") {
+		why += ", usually for lack of memory; try fewer --rows"
+	}
+	if last != "" {
+		why += "; its last line was: " + last
+	}
+	return why
 }
 
 // gemm compares matrix products with OpenBLAS's, told to take the kernels of the same instructions.

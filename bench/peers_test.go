@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -151,12 +153,14 @@ func TestPeers(t *testing.T) {
 	}
 	python, binary := fake(t, "exit 0")
 	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 3, Models: []string{tidemill.Logistic}, Only: []string{"vw", "tensorflow"}}
+	var told []int
+	cfg.Compared = func(part []PeerResult) { told = append(told, len(part)) }
 	results, r, err := Peers(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 5 {
-		t.Fatalf("%d results", len(results))
+	if len(results) != 5 || !slices.Equal(told, []int{2, 3}) {
+		t.Fatalf("%d results, told in parts of %v", len(results), told)
 	}
 	for _, x := range results {
 		if strings.HasPrefix(x.PeerName, "VW") {
@@ -169,6 +173,13 @@ func TestPeers(t *testing.T) {
 	}
 	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 4 {
 		t.Errorf("%+v", r.Plots)
+	}
+}
+
+func TestAKilledPeerIsExplained(t *testing.T) {
+	err := exec.CommandContext(t.Context(), "sh", "-c", "kill -KILL $$").Run()
+	if why := whyFailed(err, "a warning\n"); !strings.Contains(why, "lack of memory") || !strings.HasSuffix(why, "a warning") {
+		t.Error(why)
 	}
 }
 
@@ -197,7 +208,7 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 		t.Skip("peers are pinned for Linux on x86-64")
 	}
 	python, binary := fake(t, `echo "ERROR: no matching distribution" >&2; exit 1`)
-	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1}
+	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true}
 	results, r, err := Peers(t.Context(), cfg)
 	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 6+2*5+2 {
 		t.Fatalf("%d results, %v", len(results), err)

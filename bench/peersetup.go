@@ -105,7 +105,7 @@ func (e *environment) install(ctx context.Context, venv, lock string, say func(s
 	}
 	say("installs " + lock + " by pip" + size)
 	err = command(ctx, "pip could not install "+lock, "see that pip reaches its index and that there is room on disk, then run this again; pip's own configuration says where packages come from",
-		e.python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", "--only-binary=:all:", "--require-hashes", "-r", filepath.Join(e.scripts, lock+".lock"))
+		e.python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", "--no-compile", "--only-binary=:all:", "--require-hashes", "-r", filepath.Join(e.scripts, lock+".lock"))
 	if err != nil {
 		return err
 	}

@@ -27,8 +27,8 @@ rows for all of them. Tidemill and each peer then run alternately, each run in i
 run is one pass that predicts each row before training on it.
 
 The output has the speed ratios of the pairs of runs (minimum, median, maximum) and each side's
-quality, memory and CPU time; with --json it is a list of objects. A peer that cannot be installed
-is listed with the reason.
+quality, memory and CPU time, printed as each comparison ends; with --json it is a list of objects.
+A peer that cannot be installed, or fails, is listed with the reason.
 
 pip uses its configured package index. PyTorch is large: about 2.5 GB to download and 5 GB on disk.
 Use --only to leave it out.`,
@@ -50,8 +50,13 @@ Use --only to leave it out.`,
 			}
 			var results []bench.PeerResult
 			var failed error
+			table := a.text()
+			if a.json {
+				table = a.err
+			}
+			cfg.Compared = func(part []bench.PeerResult) { printPeers(table, part) }
 			plain := *a
-			plain.json, plain.out = false, io.Discard // results are printed below, in a form of their own
+			plain.json, plain.out = false, io.Discard // results are printed in a form of their own
 			err = plain.suite(&f, func(dir string) (*report.Report, error) {
 				cfg.Dir, cfg.Seed, cfg.Events = dir, f.seed, a.event
 				var r *report.Report
@@ -72,20 +77,20 @@ Use --only to leave it out.`,
 				a.say("tidemill: %s", failed)
 				return errReported
 			}
-			if failed != nil {
-				printPeers(a.out, results)
+			if failed != nil || !a.json {
 				return failed
 			}
-			return a.result(results, func(w io.Writer) { printPeers(w, results) })
+			return a.line(results)
 		},
 	}
 	f.add(cmd)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
 	fl.StringSliceVar(&cfg.Models, "models", bench.PeerModels(), "models to compare")
-	fl.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows per pass")
-	fl.IntVar(&cfg.Pairs, "pairs", 5, "pairs of runs per comparison")
-	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 2048}, "batch sizes for DeepFM")
+	fl.Int64Var(&cfg.Rows, "rows", bench.DefaultPeerRows, "rows per pass")
+	fl.IntVar(&cfg.Pairs, "pairs", bench.DefaultPeerPairs, "pairs of runs per comparison")
+	fl.IntSliceVar(&cfg.Batches, "batch", []int{bench.DefaultPeerBatch}, "batch sizes for DeepFM")
+	fl.BoolVar(&cfg.BFloat16, "bfloat16", false, "also compare DeepFM with Tidemill's layers in bfloat16")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
