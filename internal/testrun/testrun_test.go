@@ -1,0 +1,19 @@
+package testrun
+
+import "testing"
+
+func TestRuns(t *testing.T) {
+	t.Setenv("TIDEMILL_TEST_LONG", "")
+	t.Setenv("TIDEMILL_TEST_SEED", "")
+	if seed := Seed(t); Size(2, 3) != 2 || seed != 1 {
+		t.Errorf("the default run has size %d and seed %d", Size(2, 3), seed)
+	}
+	t.Setenv("TIDEMILL_TEST_LONG", "1")
+	if a, b := Seed(t), Seed(t); Size(2, 3) != 3 || a == b {
+		t.Errorf("the long run has size %d and seeds %d and %d", Size(2, 3), a, b)
+	}
+	t.Setenv("TIDEMILL_TEST_SEED", "7")
+	if seed := Seed(t); seed != 7 {
+		t.Errorf("seed %d, want the one that is given", seed)
+	}
+}
