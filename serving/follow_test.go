@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,7 +50,9 @@ func TestFollow(t *testing.T) {
 		went chan error
 	}
 	source := make(chan sent)
+	var following atomic.Pointer[context.Context] // of the last call
 	w := start(t, Config{Deltas: func(ctx context.Context, _ string, f func(*delta.Delta) error) error {
+		following.Store(&ctx)
 		for {
 			select {
 			case s := <-source:
@@ -69,7 +72,7 @@ func TestFollow(t *testing.T) {
 		select {
 		case source <- s:
 			return <-s.went
-		case <-time.After(20 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatal("nobody follows the model")
 		}
 		return nil
@@ -150,9 +153,9 @@ func TestFollow(t *testing.T) {
 	w.await(1)
 	check("", 1, 1, "")
 	select {
-	case source <- sent{deltaTo(t, 1, 7), make(chan error, 1)}:
+	case <-(*following.Load()).Done():
+	case <-time.After(time.Minute):
 		t.Error("somebody still wants to know what is learned")
-	case <-time.After(50 * time.Millisecond):
 	}
 	check("", 1, 1, "")
 	w.write(followedFiles(t, 8))

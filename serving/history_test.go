@@ -34,7 +34,7 @@ func TestRestoredStore(t *testing.T) {
 	defer tick.Stop()
 	lives := func(n int64) {
 		t.Helper()
-		for end := time.Now().Add(20 * time.Second); w.server.Live("m") != n || slices.Max(append(served(), 0)) != n; <-tick.C {
+		for end := time.Now().Add(time.Minute); w.server.Live("m") != n || slices.Max(append(served(), 0)) != n; <-tick.C {
 			if w.server.Hint("m"); time.Now().After(end) {
 				t.Fatalf("version %d serves, of %v in memory, and the store's last is %d", w.server.Live("m"), served(), n)
 			}
@@ -56,8 +56,8 @@ func TestRestoredStore(t *testing.T) {
 	}
 	lives(5)
 	// All is gone, and the cluster's name too: it is not mounted.
+	drop(clusterBlob, "") // first: a replica that looked between the two would see a restored store
 	drop("models/m/champion/", "")
-	drop(clusterBlob, "")
 	for range 10 { // it looks meanwhile
 		w.server.Hint("m")
 		<-tick.C

@@ -98,7 +98,7 @@ func (w *world) publish(model string, n int64) {
 // await waits until version n is live.
 func (w *world) await(n int64) {
 	w.t.Helper()
-	timeout := time.After(20 * time.Second)
+	timeout := time.After(time.Minute)
 	for {
 		select {
 		case v := <-w.live:

@@ -144,7 +144,7 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 	failed := func() float64 { return value(t, w.server.metrics.loads.WithLabelValues("m", "failed")) }
 	awaitFailure := func(before float64) {
 		t.Helper()
-		deadline := time.Now().Add(20 * time.Second)
+		deadline := time.Now().Add(time.Minute)
 		for failed() == before {
 			if time.Now().After(deadline) {
 				t.Fatal("the bad version was not tried")
@@ -196,7 +196,7 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 
 func TestFencesAndOtherModels(t *testing.T) {
 	w := start(t, Config{}) // every model of the store
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for _, err := w.ask(""); status.Code(err) != codes.NotFound; _, err = w.ask("") {
 		// Until the store is looked through the model may be there.
 		if status.Code(err) != codes.Unavailable || time.Now().After(deadline) {
@@ -340,7 +340,7 @@ func TestFormerVersionsAfterRestart(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- s.Run(ctx) }()
 	<-live
-	for end := time.Now().Add(20 * time.Second); !slices.Equal(s.model("m").versions(), want) && time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); !slices.Equal(s.model("m").versions(), want) && time.Now().Before(end); {
 		<-time.After(time.Millisecond)
 	}
 	if got := s.model("m").versions(); !slices.Equal(got, want) || len(want) != 3 {

@@ -24,6 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // chartVersions is how many versions each model has on the page.
@@ -57,10 +58,11 @@ func chartData(r *rand.Rand) []byte {
 	return csv
 }
 
-// With 3 models of 200 versions the page shows each chart with its last value, fits every screen, is light, and costs the node next to nothing.
+// With 3 models of 200 versions the page shows each chart with its last value, fits every screen, and is light. The long run also
+// checks that it costs the node next to nothing.
 func TestPageWithManyVersions(t *testing.T) {
 	if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") == "" {
-		t.Skip("it measures processor time, which tests beside it would raise: bash .ci/run page runs it alone")
+		t.Skip("it needs a browser and a minute: bash .ci/run page runs it")
 	}
 	browser(t)
 	n := startLive(t, t.TempDir(), node.Config{})
@@ -115,6 +117,9 @@ train: {batch: 5, linger: 1ms, snapshot: {every: %d rows}}
 	}
 	if len(p.Problems) > 0 {
 		t.Errorf("the browser complains: %q", p.Problems)
+	}
+	if !testrun.Long() {
+		return
 	}
 	// Other work on the machine makes the same instructions take longer, never shorter: the least of three measurements counts.
 	for again := 0; p.cost > 0.01 && again < 2; again++ {
@@ -257,7 +262,9 @@ func lookAtCharts(t *testing.T, n *liveNode) *chartsPage {
 	if err := cmd.Wait(); err != nil || len(p.views) != 4 {
 		t.Fatalf("%d views, %v", len(p.views), err)
 	}
-	p.cost = (spent - worked(t, open, func() {})).Seconds() / open.Seconds()
+	if testrun.Long() {
+		p.cost = (spent - worked(t, open, func() {})).Seconds() / open.Seconds()
+	}
 	return p
 }
 

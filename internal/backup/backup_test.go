@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/lease/natskv"
+	"github.com/tidemill/tidemill/internal/retry"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
@@ -102,11 +103,9 @@ func TestBackup(t *testing.T) {
 	}
 	one, err := backup.At(ctx, to, time.Time{})
 	must(t, err)
-	tick := time.NewTicker(5 * time.Millisecond) // times of a cut are to the millisecond
-	defer tick.Stop()
-	<-tick.C
+	retry.Sleep(ctx, 5*time.Millisecond) // times of a cut are to the millisecond
 	between := time.Now()
-	<-tick.C
+	retry.Sleep(ctx, 5*time.Millisecond)
 	c.add("in/2", 4)
 	c.write("label.json", "second")
 	must(t, own.Delete(ctx, "models/m/version/1/manifest.json"))

@@ -23,6 +23,8 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // deltaData has words that come and go, so that rows of parameters are made, expire and find their table full.
@@ -58,11 +60,23 @@ type followed struct {
 	held   int64 // most rows of a shard, of a table with a bound
 }
 
-// stood reports whether a state was at cut.
-func (f *followed) stood(cut tidemill.Cut) bool {
+// stood returns how many of some cuts a state was at.
+func (f *followed) stood(cuts []tidemill.Cut) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.ContainsFunc(f.states, func(s state) bool { return slices.Equal(s.cut, cut) })
+	for _, cut := range cuts {
+		if slices.ContainsFunc(f.states, func(s state) bool { return slices.Equal(s.cut, cut) }) {
+			n++
+		}
+	}
+	return n
+}
+
+// expired reports whether a delta has removed rows.
+func (f *followed) expired() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.gone > 0
 }
 
 type state struct {
@@ -164,17 +178,17 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			defer some.Rows.Release()
 
-			const rows, least, enough = 400, 8, 4 // bursts, and states at the cut of a version
-			n := 0
-			burst := func(i int) {
+			const rows, enough = 400, 4 // of a burst; states at the cut of a version
+			least, total := testrun.Size(4, 8), 0
+			burst := func(n int) {
 				_, err := produce.Run(s.ctx, s.Stream(), produce.Config{
-					Topic: "words", Partitions: 2, Stdin: bytes.NewReader(deltaData(r, i*rows, rows)), ID: fmt.Sprint("burst ", i), Read: file.Options{Format: file.CSV},
+					Topic: "words", Partitions: 2, Stdin: bytes.NewReader(deltaData(r, total, n)), ID: fmt.Sprint("from ", total), Read: file.Options{Format: file.CSV},
 				})
-				if err != nil {
+				if total += n; err != nil {
 					t.Fatal(err)
 				}
 			}
-			burst(0)
+			burst(rows)
 			s.submit(parse(t, fmt.Appendf(nil, deltaJob, c.name, c.train, c.rest), func(s *tidemill.Spec) { s.Train.UntilEnd = false }))
 			f := &followed{}
 			begin := func() (end func()) {
@@ -185,18 +199,23 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			end := begin()
 			defer func() { end() }()
-			for i := 1; i < 10*least && (i < least || n < enough); i++ {
-				s.until("a version has all rows", func() bool { return s.newest(c.name).Rows() == int64(i*rows) })
-				if f.stood(s.newest(c.name)) {
-					n++
-				}
+			var cuts []tidemill.Cut // of versions
+			for i, began := 1, time.Now(); time.Since(began) < 2*patience; i++ {
+				s.until("a version has all rows", func() bool { return s.newest(c.name).Rows() == int64(total) })
+				cuts = append(cuts, s.newest(c.name))
 				if c.restart && i == least/2 {
 					end()
 					s.stop()
-					s = start(t, dir, cfg)
+					s, cuts = start(t, dir, cfg), nil
 					end = begin()
 				}
-				burst(i)
+				if i < least || c.expires && !f.expired() {
+					burst(rows)
+				} else if f.stood(cuts) < enough {
+					burst(1) // a busy machine takes deltas seldom, but now each one is at the cut of a version
+				} else {
+					break
+				}
 			}
 			end()
 			compared := s.compare(c.name, some.Rows, f)
@@ -266,50 +285,53 @@ func (s *system) compare(model string, rows arrow.RecordBatch, f *followed) (n i
 }
 
 // Nothing of training depends on deltas: a job ends with the same bits whether or not somebody follows it.
+// Rows arrive in bursts, since a job that works through a backlog may make no delta. They have one partition and fill whole batches, so that
+// their timing changes no batch.
 func TestDeltasChangeNoBit(t *testing.T) {
-	const rows = 20_000
-	yaml, csv := power(t, rows)
+	const burst, bursts, enough = 200, 200, 5
+	yaml, csv := power(t, burst*bursts)
+	lines := bytes.SplitAfter(csv, []byte("\n"))
 	s := start(t, t.TempDir(), node.Config{Slots: 2})
-	s.produce("power", 4, csv)
-	digest := func(model, mode string, meanwhile func()) string {
-		s.submit(parse(t, yaml, func(s *tidemill.Spec) {
-			s.Model, s.Gate.Mode, s.Train.Batch, s.Train.Snapshot.Rows = model, mode, 4, 10_000
-		}))
-		if meanwhile != nil {
-			meanwhile()
-		}
-		st := s.finish(model)
-		if st.Examples != rows {
-			t.Errorf("%s: %d examples", model, st.Examples)
-		}
-		return st.Digest
+	var rows int64
+	add := func() {
+		s.add("power", string(lines[0])+string(slices.Concat(lines[1+rows:1+rows+burst]...)))
+		rows += burst
 	}
-	want := digest("alone", tidemill.GateOn, nil)
+	job := func(model string, change func(*tidemill.Spec)) {
+		s.submit(parse(t, yaml, func(s *tidemill.Spec) {
+			s.Model, s.Gate.Mode = model, tidemill.GateOff
+			s.Train.Batch, s.Train.FirstBatch, s.Train.Linger = 4, 4, time.Hour
+			change(s)
+		}))
+	}
+	add()
+	job("followed", endless)
 
-	var laid, asked atomic.Int64
+	var laid atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	got := digest("followed", tidemill.GateOff, func() {
-		s.until("the first rows are trained", func() bool { return s.status("followed").Examples > 0 })
-		if _, err := s.Jobs().Pause(s.ctx, "followed", "the test"); err != nil {
-			t.Fatal(err)
-		}
-		go func() {
-			defer close(done)
-			for ctx.Err() == nil {
-				asked.Store(time.Now().UnixNano())
-				_ = s.Judge().Follow(ctx, "followed", func(*delta.Delta) error { laid.Add(1); return nil })
-				retry.Sleep(ctx, 10*time.Millisecond)
+	var follower sync.WaitGroup
+	defer follower.Wait()
+	defer stop()
+	follower.Go(func() {
+		for ; ctx.Err() == nil; retry.Sleep(ctx, 10*time.Millisecond) {
+			if j := s.Judge(); j != nil {
+				_ = j.Follow(ctx, "followed", func(*delta.Delta) error { laid.Add(1); return nil })
 			}
-		}()
-		s.until("somebody follows", func() bool { return time.Since(time.Unix(0, asked.Load())) > 500*time.Millisecond })
-		if _, err := s.Jobs().Resume(s.ctx, "followed", ""); err != nil {
-			t.Fatal(err)
 		}
 	})
-	stop()
-	<-done
-	if laid.Load() == 0 || got != want {
-		t.Errorf("with %d deltas the digest is %s, without %s", laid.Load(), got, want)
+	for rows < burst*bursts && laid.Load() < enough {
+		add()
+		s.until("all rows are trained", func() bool { return s.status("followed").Examples == rows })
+	}
+	s.command("followed", jobs.VerbFinish, nil)
+	got := s.finish("followed")
+
+	job("alone", func(s *tidemill.Spec) { s.Serve.Every = time.Hour })
+	want := s.finish("alone")
+	if t.Logf("%d deltas in %d rows", laid.Load(), rows); got.Examples != rows || want.Examples != rows {
+		t.Errorf("%d and %d examples", got.Examples, want.Examples)
+	}
+	if laid.Load() == 0 || got.Digest != want.Digest {
+		t.Errorf("with deltas the digest is %s, without %s", got.Digest, want.Digest)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // The files of testdata, which make.py there wrote, say what their libraries did.
@@ -79,7 +81,7 @@ func agree(t *testing.T, m *Model, table *table, want string, within float64) {
 
 func sameInBatches(t *testing.T, m *Model, in []Values, want []float64, n int) {
 	t.Helper()
-	seed := rand.Uint64()
+	seed := testrun.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
 	dst := make([]float64, n*m.Outputs)
 	for from := 0; from < n; {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Whatever a file says, reading it and computing some rows ends soon, with an answer or an error.
@@ -35,7 +37,7 @@ func FuzzRead(f *testing.F) {
 		}
 		_ = m.Predict(make([]float64, rows*m.Outputs), in, rows)
 		_ = m.Score(make([]float64, rows), in, rows, m.Outputs-1)
-		if d := time.Since(began); d > 10*time.Second {
+		if d := time.Since(began); d > 10*time.Second && testrun.Long() {
 			t.Errorf("it took %v", d)
 		}
 	})

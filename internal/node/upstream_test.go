@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/cluster"
 )
 
@@ -58,6 +59,7 @@ func ends(t *testing.T, cfg Config) error {
 // follow it to its address.
 func TestOneStreamOfAName(t *testing.T) {
 	cfg := localConfig(t, RoleStream)
+	cfg.Gossip = brokertest.Address(t) // it comes back there
 	first, stopFirst := start(t, cfg)
 	worker := localConfig(t, RoleWorker)
 	worker.Join = []string{first.Info().Gossip}
@@ -94,7 +96,6 @@ func TestOneStreamOfAName(t *testing.T) {
 		t.Error(err)
 	}
 	// The machine that was away comes back: it joins nobody, and is found.
-	cfg.Gossip = first.Info().Gossip
 	if err := ends(t, cfg); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "another copy") {
 		t.Errorf("the former node: %v", err)
 	}

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import nats
+import nats.errors
 import pytest
 
 import tidemill
@@ -44,12 +45,30 @@ def servers(n: int, folder: Path) -> Iterator[str]:
         while log.read_text().count(ready) < n:
             assert time.monotonic() < deadline, log.read_text()
             time.sleep(0.05)
-        yield f"nats://127.0.0.1:{ports[0]}"
+        url = f"nats://127.0.0.1:{ports[0]}"
+        asyncio.run(wait_for_peers(url, n))
+        yield url
+
+
+async def wait_for_peers(url: str, n: int) -> None:
+    """Waits until a stream can have n replicas. A new leader may not have heard from all servers yet."""
+    deadline = time.monotonic() + 60
+    async with await nats.connect(url) as nc:
+        js = nc.jetstream(timeout=10)
+        while True:
+            try:
+                await js.add_stream(name="probe", num_replicas=n)
+                break
+            except nats.errors.Error:
+                if time.monotonic() > deadline:
+                    raise
+                await asyncio.sleep(0.1)
 
 
 async def replicas(url: str) -> list[int]:
     async with await nats.connect(url) as nc:
-        return [stream.config.num_replicas or 0 for stream in await nc.jetstream(timeout=30).streams_info()]
+        streams = await nc.jetstream(timeout=30).streams_info()
+        return [stream.config.num_replicas or 0 for stream in streams if stream.config.name != "probe"]
 
 
 @pytest.mark.parametrize(("n", "want"), [(1, 1), (3, 3)])

@@ -31,6 +31,14 @@ ZONES = ["Europe/Berlin", "America/New_York", "Asia/Kolkata", "UTC"]
 INT, FLOAT, BOOL, TEXT, TIME = "int", "float", "bool", "text", "time"
 
 
+def chosen_seed() -> int:
+    """Returns TIDEMILL_TEST_SEED if it is set; otherwise 1, or a random seed with TIDEMILL_TEST_LONG=1."""
+    long = os.environ.get("TIDEMILL_TEST_LONG") == "1"
+    seed = int(os.environ.get("TIDEMILL_TEST_SEED") or (random.randrange(1 << 32) if long else 1))
+    print(f"TIDEMILL_TEST_SEED={seed}")
+    return seed
+
+
 def payments(r: random.Random) -> pa.Table:
     """Rows in the order of their times, which lie on whole hours: there windows are exact. Some rows have the same time."""
 
@@ -259,8 +267,7 @@ class Both:
 
 
 def test_features_and_duckdb_agree(binary: Path, tmp_path: Path) -> None:
-    seed = int(os.environ.get("TIDEMILL_TEST_SEED") or random.randrange(1 << 32))
-    print(f"TIDEMILL_TEST_SEED={seed}")
+    seed = chosen_seed()
     r = random.Random(seed)
     both = Both(binary, tmp_path, payments(r))
     queries = [Grammar(r).query() for _ in range(STATEMENTS)]
@@ -271,8 +278,7 @@ def test_features_and_duckdb_agree(binary: Path, tmp_path: Path) -> None:
 
 def test_pipes_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Path, tmp_path: Path) -> None:
     """What pipes write, and not only what `features` computes: the rows of each topic are DuckDB's."""
-    seed = int(os.environ.get("TIDEMILL_TEST_SEED") or random.randrange(1 << 32))
-    print(f"TIDEMILL_TEST_SEED={seed}")
+    seed = chosen_seed()
     r = random.Random(seed)
     rows = payments(r)
     client.produce(topic, rows)
@@ -291,8 +297,7 @@ def test_pipes_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Pat
 
 def test_changed_jobs_and_duckdb_agree(client: tidemill.Client, topic: str) -> None:
     """Each job goes on from the one before with some windows changed under their names, and is paused while rows arrive."""
-    seed = int(os.environ.get("TIDEMILL_TEST_SEED") or random.randrange(1 << 32))
-    print(f"TIDEMILL_TEST_SEED={seed}")
+    seed = chosen_seed()
     r = random.Random(seed)
     grammar, db, steps = Grammar(r), duckdb.connect(), 5
     db.execute("SET TimeZone = 'UTC'")

@@ -134,6 +134,12 @@ func (c *Servers) Log(i int) string {
 // Ports are drawn from below those that systems give to whoever asks for any: one of these may be given away again before a server has it.
 const firstPort, lastPort = 20000, 29999
 
+// Address returns an address on the loopback for a server that is stopped and started again there.
+func Address(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+}
+
 // freePorts returns ports of the loopback that nobody listens on.
 func freePorts(t testing.TB, n int) []int {
 	t.Helper()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/driver"
 	"github.com/tidemill/tidemill/internal/engine/native"
 	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // spec is of a model with a table, dense tensors and a number.
@@ -265,10 +267,7 @@ func TestLargeModelsAgreeWithNative(t *testing.T) {
 // The same batches have the same bits in another process of the driver, and thousands of them take no more memory than a few.
 func TestRepeatsAndKeepsNothing(t *testing.T) {
 	cudatest.Use(t)
-	batches := 10_000
-	if testing.Short() {
-		batches = 500
-	}
+	batches := testrun.Size(500, 10_000)
 	s, shape := spec(tidemill.FM, "")
 	run := func(batches int) (sum uint64, free int64) {
 		m, err := compile(s, shape)
@@ -276,6 +275,7 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		st := m.NewStepper()
+		t.Cleanup(func() { runtime.KeepAlive(st) }) // the collector would free its memory at any time
 		var sets []batch
 		for i := range 8 {
 			sets = append(sets, made(m, shape, uint64(i), 1+i%3))
@@ -294,7 +294,7 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 				before = cuda.FreeMemory(0)
 			}
 		}
-		if free = cuda.FreeMemory(0); free != before || free <= 0 {
+		if free = cuda.FreeMemory(0); free < before || free <= 0 { // steppers of earlier tests may be collected meanwhile
 			t.Errorf("%d bytes of the device are free after %d batches, and %d were after a few", free, batches, before)
 		}
 		return sum, free

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // plainly follows a node's own test, one row at a time.
@@ -63,8 +65,7 @@ func grow(r *rand.Rand, t *Trees, depth int, tests []Test) int32 {
 }
 
 func TestWalksAsTestsSay(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	for round := range 300 {
 		trees := &Trees{Base: make([]float64, 1+r.IntN(3)), Sets: [][]uint64{{r.Uint64()}, {r.Uint64(), r.Uint64()}, {}}, Narrow: round%2 == 0}

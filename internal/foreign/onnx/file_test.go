@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // file writes an ONNX file: fields of messages one after the other.
@@ -97,7 +99,7 @@ func TestAGraphThatGrows(t *testing.T) {
 }
 
 func TestFunctions(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 3))
 	for range 100_000 {
 		x, y := r.NormFloat64()*3, r.NormFloat64()*3

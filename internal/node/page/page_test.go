@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -101,32 +102,34 @@ func TestStateTellsOfContenders(t *testing.T) {
 }
 
 func TestStateTellsOfJobsAndMembers(t *testing.T) {
-	c := newCluster()
-	p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
-	var st State
-	for range 3 {
-		if code, body := get(t, p, "/page/state", &st); code != http.StatusOK {
-			t.Fatal(body)
+	synctest.Test(t, func(t *testing.T) { // answers are cached by the clock
+		c := newCluster()
+		p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
+		var st State
+		for range 3 {
+			if code, body := get(t, p, "/page/state", &st); code != http.StatusOK {
+				t.Fatal(body)
+			}
 		}
-	}
-	if c.asked[jobs.VerbJobs] != 1 {
-		t.Errorf("three looks within a second asked the trainer %d times", c.asked[jobs.VerbJobs])
-	}
-	m := st.Models[0]
-	if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || len(m.Waits) != 1 {
-		t.Errorf("the model: %+v", m)
-	}
-	if len(st.Members) != 2 || !st.Members[0].Here || st.Members[0].Behind != 3 || st.Members[1].Behind != 40 || !st.Members[1].Leaving || len(st.Members[0].Does) != 2 {
-		t.Errorf("the members: %+v", st.Members)
-	}
-	if len(st.Wrong) != 0 {
-		t.Errorf("something is wrong with a cluster that is well: %+v", st.Wrong)
-	}
-	var all []Version
-	get(t, p, "/page/versions/clicks", &all)
-	if len(all) != 2 || all[0].Number != 5 || all[0].Decision != "under test" || all[0].Reason != "10 of 1,000 rows" || !all[1].Serves || all[1].Evidence[0].Name != "fresh_rows" {
-		t.Errorf("the versions: %+v", all)
-	}
+		if c.asked[jobs.VerbJobs] != 1 {
+			t.Errorf("three looks within a second asked the trainer %d times", c.asked[jobs.VerbJobs])
+		}
+		m := st.Models[0]
+		if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || len(m.Waits) != 1 {
+			t.Errorf("the model: %+v", m)
+		}
+		if len(st.Members) != 2 || !st.Members[0].Here || st.Members[0].Behind != 3 || st.Members[1].Behind != 40 || !st.Members[1].Leaving || len(st.Members[0].Does) != 2 {
+			t.Errorf("the members: %+v", st.Members)
+		}
+		if len(st.Wrong) != 0 {
+			t.Errorf("something is wrong with a cluster that is well: %+v", st.Wrong)
+		}
+		var all []Version
+		get(t, p, "/page/versions/clicks", &all)
+		if len(all) != 2 || all[0].Number != 5 || all[0].Decision != "under test" || all[0].Reason != "10 of 1,000 rows" || !all[1].Serves || all[1].Evidence[0].Name != "fresh_rows" {
+			t.Errorf("the versions: %+v", all)
+		}
+	})
 }
 
 // Who may not ask the trainer for jobs does not learn of them here.
@@ -229,34 +232,36 @@ func TestPaceTellsWhenRowsAreTrained(t *testing.T) {
 
 // Charts show what the cluster knows now, whoever asks within some seconds costs nothing more, and only those see them who may see jobs.
 func TestCharts(t *testing.T) {
-	c := newCluster()
-	c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
-	rights := Rights{Jobs: true}
-	p := New(Config{Command: c, Sees: func(*http.Request) Rights { return rights }})
-	for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
-		code, body := get(t, p, "/page/charts/clicks"+query, nil)
-		if code != http.StatusOK || !strings.Contains(body, "Version 4 has a loss of 0.2 on the newest 500 rows") || !strings.Contains(body, "43 rows are waiting") {
-			t.Errorf("%q: %d %.500s", query, code, body)
+	synctest.Test(t, func(t *testing.T) { // answers are cached by the clock
+		c := newCluster()
+		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
+		rights := Rights{Jobs: true}
+		p := New(Config{Command: c, Sees: func(*http.Request) Rights { return rights }})
+		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
+			code, body := get(t, p, "/page/charts/clicks"+query, nil)
+			if code != http.StatusOK || !strings.Contains(body, "Version 4 has a loss of 0.2 on the newest 500 rows") || !strings.Contains(body, "43 rows are waiting") {
+				t.Errorf("%q: %d %.500s", query, code, body)
+			}
 		}
-	}
-	if n := c.asked[history.VerbJudged+"clicks"]; n != 1 {
-		t.Errorf("the judge was asked %d times", n)
-	}
-	for range 3 {
-		if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "Measured with version 3") {
-			t.Errorf("what matters: %d %.300s", code, body)
+		if n := c.asked[history.VerbJudged+"clicks"]; n != 1 {
+			t.Errorf("the judge was asked %d times", n)
 		}
-	}
-	if n := c.asked[history.VerbMatters+"clicks"]; n != 1 {
-		t.Errorf("what matters was measured %d times", n)
-	}
-	if code, _ := get(t, p, "/page/charts/..%2Fx", nil); code != http.StatusServiceUnavailable {
-		t.Errorf("a name that none can be: %d", code)
-	}
-	rights = Rights{Predictions: true}
-	if code, _ := get(t, p, "/page/charts/clicks", nil); code != http.StatusForbidden {
-		t.Errorf("for a client: %d", code)
-	}
+		for range 3 {
+			if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "Measured with version 3") {
+				t.Errorf("what matters: %d %.300s", code, body)
+			}
+		}
+		if n := c.asked[history.VerbMatters+"clicks"]; n != 1 {
+			t.Errorf("what matters was measured %d times", n)
+		}
+		if code, _ := get(t, p, "/page/charts/..%2Fx", nil); code != http.StatusServiceUnavailable {
+			t.Errorf("a name that none can be: %d", code)
+		}
+		rights = Rights{Predictions: true}
+		if code, _ := get(t, p, "/page/charts/clicks", nil); code != http.StatusForbidden {
+			t.Errorf("for a client: %d", code)
+		}
+	})
 }
 
 // Nothing on the page comes from elsewhere.

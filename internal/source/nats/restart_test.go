@@ -3,25 +3,24 @@ package nats_test
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
 // A server that ends refuses whatever is still asked for as if it had no room. Those who make topics meanwhile wait until it is back:
 // nobody is told that the stream is full.
 func TestRestartIsNotFull(t *testing.T) {
-	cfg := broker.Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"}
+	cfg := broker.Config{Dir: t.TempDir(), Listen: brokertest.Address(t)}
 	b, err := broker.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Listen = strings.TrimPrefix(b.URL(), "nats://")
 	ctx := within(t, time.Minute)
 	var producers sync.WaitGroup
 	over := make(chan struct{})
