@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A node with models and a job comes to rest, and what it takes then is measured.
 func TestIdle(t *testing.T) {
+	testrun.OnlyLong(t, "it waits for a node to come to rest")
 	r, err := Idle(t.Context(), IdleConfig{Dir: t.TempDir(), Models: 3, Jobs: 1, Lasts: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -20,8 +21,8 @@ import (
 // and models in a bucket, or in a directory where no server of buckets is named. The others go on without it, and so they do
 // when all but serving are killed and started again. Each row counts once, versions go on, and every request is answered.
 func TestTheStreamsMachineIsLost(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds the program and starts a cluster of processes")
+	if os.Getenv("TIDEMILL_TEST_S3") == "" { // with a server of buckets it runs in any case
+		testrun.OnlyLong(t, "it builds the program and starts a cluster of processes")
 	}
 	dir := t.TempDir()
 	store, build := "file://"+filepath.ToSlash(t.TempDir()), []string{"build", "-o", filepath.Join(dir, "tidemill")}

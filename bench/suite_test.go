@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/kernel"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // checked looks for what every report has.
@@ -62,6 +63,7 @@ func TestSwapTiny(t *testing.T) {
 }
 
 func TestFreshnessTiny(t *testing.T) {
+	testrun.OnlyLong(t, "it replays a stream for each way to publish")
 	r, err := Freshness(t.Context(), FreshnessConfig{Dir: t.TempDir(), Lasts: time.Second, Rows: 10_000, StreamRate: 500, Period: 20_000})
 	checked(t, r, err, 2+2*5)
 }

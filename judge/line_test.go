@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -79,8 +80,9 @@ func TestTheVersionThatKnowsAllRowsServes(t *testing.T) {
 
 // Judges that stop at any time count each row once, and go on where the last one was.
 func TestLineCountsEachRowOnce(t *testing.T) {
-	for range 5 {
-		seed := rand.Uint64()
+	from := testrun.Seed(t)
+	for i := range uint64(5) {
+		seed := from + i
 		synctest.Test(t, func(t *testing.T) {
 			g := rand.New(rand.NewPCG(seed, 1))
 			w := newWorld(t, 3, mem.Config{})

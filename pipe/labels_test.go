@@ -15,12 +15,13 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Rows and labels come in the order of time, while several owners are killed at any step, and appends fail: each row is there once and in
 // order, with the label that it has when everything is known.
 func TestLabelsOnceInOrder(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := testrun.Seed(t)
 	for i := range uint64(30) {
 		t.Run(fmt.Sprintf("seed %d", seed+i), func(t *testing.T) { labelled(t, rand.New(rand.NewPCG(seed+i, 0))) })
 	}

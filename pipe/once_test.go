@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/pipe/core"
@@ -159,18 +158,7 @@ type owner struct {
 // Several owners at once, killed at any step, answers that are lost, a topic that is full, versions that change, rows that come meanwhile:
 // each row is there once and in order, has what was known when it came, and its version gives its number.
 func TestOnceInOrder(t *testing.T) {
-	runs := 40
-	if os.Getenv("TIDEMILL_TEST_LONG") == "1" {
-		runs = 2000
-	}
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("TIDEMILL_TEST_SEED"); s != "" {
-		n, err := strconv.ParseUint(s, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		seed, runs = n, 1
-	}
+	seed, runs := testrun.Seed(t), testrun.Size(15, 2000)
 	var files []*snapshot.VersionFiles
 	for n := range 3 {
 		files = append(files, predicttest.Files(t, "m", int64(n+1)))

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Clients that people have, as they come: what they get must be what internal/oipclient gets.
@@ -49,7 +51,12 @@ func TestClients(t *testing.T) {
 	t.Run("tritonclient", func(t *testing.T) { testTriton(t, n, cases, kinds) })
 	t.Run("grpcurl", func(t *testing.T) { testGRPCurl(t, n, cases) })
 	t.Run("curl", func(t *testing.T) { testCurl(t, n, cases) })
-	t.Run("browser", func(t *testing.T) { testPage(t, n, "intrusion") })
+	t.Run("browser", func(t *testing.T) {
+		if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") != "1" {
+			testrun.OnlyLong(t, "a browser takes seconds to start")
+		}
+		testPage(t, n, "intrusion")
+	})
 }
 
 // Clients that take long to install have a test of their own: make clients-full.

@@ -26,6 +26,7 @@ import (
 
 	"github.com/tidemill/tidemill/examples"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {
@@ -44,6 +45,8 @@ func TestMain(m *testing.M) {
 //	flip FILE-PATTERN      change one byte in the middle of the only file that matches
 //	kafka                  start a fake of Kafka, set $KAFKA to its address
 //	expire TOPIC OFFSET    drop the fake's records of partition 0 before an offset of Kafka's
+//
+// A line that begins with [long] is part of the long run only.
 func TestScript(t *testing.T) {
 	csv, job := workload(t)
 	graph, err := os.ReadFile("../../internal/graphfile/testdata/ratings.graph")
@@ -62,6 +65,12 @@ func TestScript(t *testing.T) {
 				return err
 			}
 			return os.WriteFile(filepath.Join(e.WorkDir, "power.yaml"), job, 0o644)
+		},
+		Condition: func(name string) (bool, error) {
+			if name != "long" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return testrun.Long(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"code": code, "node": startNode, "halt": stopNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire,

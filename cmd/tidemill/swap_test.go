@@ -8,7 +8,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -26,6 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Rates of TestSwap.
@@ -91,10 +91,7 @@ func TestSwap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes some seconds, and -short is given")
 	}
-	seconds := 12
-	if os.Getenv("TIDEMILL_TEST_LONG") == "1" {
-		seconds = 60
-	}
+	seconds := testrun.Size(4, 60)
 	var s swaps
 	var cfg node.Config
 	cfg.Judge.Decided, cfg.Serving.OnLive = s.decided, s.onLive

@@ -3,7 +3,6 @@ package drift
 import (
 	"compress/gzip"
 	"encoding/csv"
-	"flag"
 	"fmt"
 	"io"
 	"math"
@@ -11,14 +10,13 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
-)
 
-var seed = flag.Uint64("seed", uint64(time.Now().UnixNano()), "of the random streams")
+	"github.com/tidemill/tidemill/internal/testrun"
+)
 
 // table is columns of numbers, NaN being none, or of texts.
 type table struct {
@@ -90,11 +88,10 @@ func made(n int, r *rand.Rand) *table {
 	return t
 }
 
-// On a million rows that stay as they are, nine columns and a loss raise no alarm.
+// On 200,000 rows (a million in the long run) that stay as they are, nine columns and a loss raise no alarm.
 func TestNothingChanges(t *testing.T) {
-	t.Logf("-seed %d", *seed)
-	r := rand.New(rand.NewPCG(*seed, 1))
-	for range 5 {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
+	for range testrun.Size(1, 5) {
 		data := made(200_000, r)
 		losses := make([]float32, data.rows())
 		for i := range losses {
@@ -117,8 +114,7 @@ var breaks = map[string]func(x float64, r *rand.Rand) float64{
 
 // A column that breaks is found within 1,000 rows, by its name, and no other.
 func TestBreaksAreFound(t *testing.T) {
-	t.Logf("-seed %d", *seed)
-	r := rand.New(rand.NewPCG(*seed, 2))
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 2))
 	for name, f := range breaks {
 		for _, column := range []int{0, 1, 4} {
 			at := 3000 + r.IntN(20_000)
@@ -259,8 +255,7 @@ func BenchmarkWatch(b *testing.B) {
 
 // Partitions whose rows differ, as those of a topic that is keyed by country do, are read by turns in any order, which is no change.
 func TestPartitionsByTurns(t *testing.T) {
-	t.Logf("-seed %d", *seed)
-	r := rand.New(rand.NewPCG(*seed, 5))
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 5))
 	for range 5 {
 		data := &table{names: []string{"country", "income", "y"}, texts: map[int][]string{}, numbers: make([][]float64, 3)}
 		for len(data.numbers[0]) < 200_000 {

@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -59,7 +60,7 @@ func TestAutoSameDigest(t *testing.T) {
 	const seed = 30
 	t.Logf("seed %d", seed)
 	csv := autoData(seed, autoRows)
-	for _, partitions := range []int{1, 4, 8} {
+	for _, partitions := range testrun.Size([]int{4}, []int{1, 4, 8}) {
 		t.Run(fmt.Sprintf("%d partitions", partitions), func(t *testing.T) {
 			job := func(every int64) *spec.Document {
 				return parse(t, fmt.Appendf(nil, autoJob, "auto", "column: y, positive: 1"), func(s *tidemill.Spec) { s.Train.Snapshot.Rows = every })

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // smallDisk returns a directory on a disk of its own.
@@ -34,6 +35,7 @@ func smallDisk(t *testing.T, bytes int) string {
 // A topic that never ends, on a disk that is smaller than the stream's limit: old rows go, training goes
 // on, and the node comes back on a disk that somebody has filled to the last byte.
 func TestDiskSmallerThanTheStream(t *testing.T) {
+	testrun.OnlyLong(t, "it trains four million rows")
 	disk := smallDisk(t, 48<<20)
 	dir := filepath.Join(disk, "node")
 	s := start(t, dir, node.Config{})

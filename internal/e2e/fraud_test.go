@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -28,8 +29,9 @@ import (
 // and a job without memory does not know that. One that names nothing but its label finds it out. A fourth job is told what was fraud by
 // chargebacks, up to seven days later: it learns from the same rows, and serves as well.
 func TestFraud(t *testing.T) {
-	if testing.Short() || raceDetector {
-		t.Skip("80,000 rows take some seconds, minutes under the race detector, and other tests take the same paths")
+	testrun.OnlyLong(t, "it trains four jobs on 80,000 rows, and other tests take the same paths")
+	if raceDetector {
+		t.Skip("it takes minutes under the race detector")
 	}
 	const rows, trained, each = 80_000, 70_000, 10 // a stolen card pays again after some 30 payments: each is to be remembered by then
 	back := filepath.Join(t.TempDir(), "chargebacks.csv")

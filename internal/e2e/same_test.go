@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer"
 )
@@ -19,7 +20,7 @@ const powerRows = 3000
 // the same time, on when snapshots are taken, or on how often everything was stopped.
 func TestSameDigest(t *testing.T) {
 	yaml, csv := power(t, powerRows)
-	for _, partitions := range []int{1, 4} {
+	for _, partitions := range testrun.Size([]int{4}, []int{1, 4}) {
 		t.Run(fmt.Sprintf("%d partitions", partitions), func(t *testing.T) {
 			job := func(every int64) *spec.Document {
 				return parse(t, yaml, func(s *tidemill.Spec) { s.Train.Snapshot.Rows = every })

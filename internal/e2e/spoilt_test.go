@@ -16,16 +16,18 @@ import (
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Every fifth version of a job that trains on a live stream is broken, each in another way. No request fails, and clients lose next to
 // nothing by it.
 func TestSpoiltVersions(t *testing.T) {
+	testrun.OnlyLong(t, "the trainer backs off for half a minute, and what clients lose depends on how soon the gate gets a processor")
 	const (
 		rows  = 40      // of a request, and of an append after it
 		bound = 2 * 21. // nats: twice what such versions cost on average in the simulations that the rule was chosen by
 	)
-	seed := rand.Uint64()
+	seed := testrun.Seed(t)
 	g := rand.New(rand.NewPCG(seed, 1))
 	s := start(t, t.TempDir(), node.Config{Slots: 2, HTTP: "127.0.0.1:0"})
 	topic, err := s.Stream().Create(t.Context(), "m", 1, predicttest.Schema())
@@ -106,10 +108,11 @@ func TestSpoiltVersions(t *testing.T) {
 	}
 	rejected := 0
 	for n := range clean {
-		d, err := registry.ReadDecision(t.Context(), s.Bucket(), "m", n)
-		if err != nil {
-			t.Errorf("seed %d: version %d: %v", seed, n, err)
-		}
+		var d tidemill.Decision
+		s.until("each broken version has its decision", func() bool {
+			d, err = registry.ReadDecision(t.Context(), s.Bucket(), "m", n)
+			return err == nil
+		})
 		if t.Logf("version %d is %s: %s", n, d.Decision, d.Reason); d.Decision == tidemill.Rejected {
 			rejected++
 		}

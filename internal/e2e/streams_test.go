@@ -25,6 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/kafka"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // lines returns rows [from, to) of a CSV text with its header.
@@ -141,7 +142,7 @@ system_account: SYS`, public))
 
 	s.submit(parse(t, yaml, func(s *tidemill.Spec) { s.Model = "again" }))
 	s.until("a third of the rows", func() bool { return s.status("again").Examples >= rows/3 })
-	if os.Getenv("TIDEMILL_TEST_LONG") == "1" {
+	if testrun.Long() {
 		killed = leader(1)
 		c.Kill(killed)
 		defer c.Start(killed)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func matches(s, pattern string) bool {
@@ -108,8 +109,7 @@ func letters(s []rune, from, count int) string {
 // Vectors and a plain evaluator agree on random expressions over random rows, whatever is missing, and an expression that is
 // written out again is the same.
 func TestPlain(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	some := 0
 	for range 3000 {

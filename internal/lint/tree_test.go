@@ -93,6 +93,9 @@ type source struct {
 // sources parses all tracked Go files, for every platform and tag. Fixtures are left out.
 func sources(t *testing.T) (*token.FileSet, []source) {
 	t.Helper()
+	if parsed.all != nil {
+		return parsed.fset, parsed.all
+	}
 	fset := token.NewFileSet()
 	var all []source
 	for _, name := range tracked(t) {
@@ -113,7 +116,14 @@ func sources(t *testing.T) (*token.FileSet, []source) {
 		}
 		all = append(all, s)
 	}
+	parsed.fset, parsed.all = fset, all
 	return fset, all
+}
+
+// parsed is what sources returns. Tests share it, so they do not change it and are not parallel.
+var parsed struct {
+	fset *token.FileSet
+	all  []source
 }
 
 // local returns the folder of a package of this module, and whether p is one.

@@ -7,11 +7,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // An input that was stopped and goes on after its topic has grown stays where it was begun,
 // row by row; one that is begun later is dealt over all partitions.
 func TestGoesOnAfterTheTopicGrew(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
 		defer s.Close()

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var numberedSchema = arrow.NewSchema([]arrow.Field{
@@ -22,6 +23,7 @@ var numberedSchema = arrow.NewSchema([]arrow.Field{
 // Several runs of one input at the same time, each with appends of another size: every row is there
 // once, in the order of the input.
 func TestRunsAtTheSameTime(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
 		defer s.Close()

@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func write(t testing.TB, name, text string) string {
@@ -201,6 +202,7 @@ func (t failingTopic) Append(ctx context.Context, p int, rows arrow.RecordBatch,
 
 // TestInterrupted stops runs anywhere and goes on with other batches, until one ends.
 func TestInterrupted(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	path := write(t, "a.csv", numbered(300))
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var (
-	schedules   = flag.Int("schedules", 20, "simulated schedules per staleness")
+	schedules   = flag.Int("schedules", testrun.Size(6, 20), "simulated schedules per staleness")
 	perSchedule = flag.Int("events", 200, "operations per schedule")
 	onlySeed    = flag.Uint64("seed", 0, "run this seed alone, with its transcript")
 	stale       = flag.Int("staleness", 99, "run at this staleness alone")
@@ -74,7 +76,7 @@ func report(t *testing.T, c Config, staleness int, err error) {
 func TestASeedReplaysExactly(t *testing.T) {
 	for _, seed := range []uint64{7, 12, 27, 31} { // disks that fail, shards that move, snapshots that are tried again
 		var first []string
-		for range 3 {
+		for range testrun.Size(2, 3) {
 			w := New(Schedule(seed, *perSchedule))
 			var lines []string
 			w.Trace(func(format string, args ...any) {

@@ -15,12 +15,14 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestLayers writes a history of changes and removals, each snapshot on top of the one before,
 // by one or two servers between which shards move. Every snapshot must read back as what it
 // was, with the digest of all its rows, and stay readable when later ones are written.
 func TestLayers(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	layers := 0
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 5))
@@ -130,6 +132,7 @@ func sameBits(a, b []float32) bool {
 // TestCompactBounds: whatever is touched, a restore reads at most about twice what is live, and
 // only so many blobs; and over time not much more is written than changes.
 func TestCompactBounds(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	const row = 138
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 6))

@@ -18,11 +18,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestRoundTrip writes random states in a random number of parts, in random order, and reads
 // all or some shards back: every bit must be there, and the digest must be the definition's.
 func TestRoundTrip(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(r *rapid.T) {
 		s := randomState(rapid.Uint64().Draw(r, "seed"), 60)
 		n := rapid.IntRange(1, 3).Draw(r, "parts")
@@ -48,7 +50,7 @@ func TestRoundTrip(t *testing.T) {
 // TestSameBytes writes the same state twice, in other orders and as other pages: the stores
 // must be equal, byte for byte, and so must the manifests.
 func TestSameBytes(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range testrun.Size[uint64](8, 30) {
 		s := randomState(seed, 60)
 		one, two := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
 		a := s.write(t, one, 1, 2, nil)

@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // rotStore adds to what snapshot.RotStore writes what the registry does: a version with decisions that somebody holds, a
@@ -78,7 +79,7 @@ func verify(t *testing.T, dir string) (r *inspect.Report, newest int64, err erro
 	return r, newest, nil
 }
 
-// TestBitRot flips single bits in, and truncates, all files of a store, at random: a few hundred
+// TestBitRot flips single bits in, and truncates, all files of a store, at random: 60
 // times, or 10,000 with TIDEMILL_TEST_LONG=1. Each is found when the store is verified, by the
 // name of the file, and the newest snapshot that it did not touch is offered.
 func TestBitRot(t *testing.T) {
@@ -103,11 +104,8 @@ func TestBitRot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := 200
-	if os.Getenv("TIDEMILL_TEST_LONG") == "1" {
-		n = 10_000
-	}
-	seed := rand.Uint64()
+	n := testrun.Size(60, 10_000)
+	seed := testrun.Seed(t)
 	t.Logf("seed %d, %d files", seed, len(names))
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for i := range n {

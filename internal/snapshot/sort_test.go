@@ -4,13 +4,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestRadixSort sorts ids of all kinds: drawn anywhere, small ones, many that share their high bytes with a
 // few far away, and two that differ in the last bit.
 func TestRadixSort(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for name, draw := range map[string]func() uint64{
 		"anywhere": rng.Uint64,

@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestSums hashes files of random lengths, some at the same time: every one has the hash that it has alone.
 func TestSums(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	for _, together := range []bool{false, true} {
 		if together && !kernel.HasSHA256() {
 			t.Skip("this machine or build hashes one file at a time")

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // testVersion is a small version with something of every kind in it.
@@ -37,6 +38,7 @@ func testVersion(number int64) *VersionFiles {
 }
 
 func TestVersionRoundTrip(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 4))
 		v := &VersionFiles{Version: tidemill.Version{Model: "m.1", Number: 1 + rng.Int64N(1e9-2), Cut: tidemill.Cut{rng.Int64()}}, Spec: tidemill.Spec{Model: "m.1", Seed: rng.Uint64()}}
@@ -180,6 +182,7 @@ func TestVersionRefuses(t *testing.T) {
 
 // TestExport compares an export with the definition, value by value.
 func TestExport(t *testing.T) {
+	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(r *rapid.T) {
 		s := randomState(rapid.Uint64().Draw(r, "seed"), 40)
 		examples := rapid.Int64Range(1000, 1e9).Draw(r, "examples")

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -76,8 +77,7 @@ func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.R
 // Workers, who have pages elsewhere, and requests, which only look, get the values of who reads the log alone, and the same pages
 // are left however the log is cut into batches. Partitions do not see each other.
 func TestOneFunction(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	p := compile(t, job(append(columns, kept...)...))
 	logs := [][]payment{random(r, 600), random(r, 900)}

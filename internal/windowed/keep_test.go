@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -86,8 +87,7 @@ func keeps(log []payment, i int, m *tidemill.MemorySpec) string {
 
 // What windows keep is what a plain loop over the log finds, however it is cut into batches; requests have the same.
 func TestKept(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := random(r, 900)
 	p := compile(t, job(kept...))
@@ -114,8 +114,7 @@ func TestKept(t *testing.T) {
 
 // Many different values are counted within a few tenths, and each window is of its own rows.
 func TestManyDifferent(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	p := compile(t, job(tidemill.MemorySpec{Name: "n", Distinct: "cents", By: []string{"card"}, Within: time.Hour}))
 	m, r := p.Pages(1000), rand.New(rand.NewPCG(seed, 0))
 	off, n := 0.0, 0

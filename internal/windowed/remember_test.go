@@ -23,6 +23,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -186,8 +187,7 @@ func plain(log []payment, i int, m *tidemill.MemorySpec) (count int64, sum float
 // The law: the columns of random logs with late rows and wrong clocks, however they are cut into batches, are those of a plain
 // loop over the log.
 func TestLaw(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	for run := range 6 {
 		r := rand.New(rand.NewPCG(seed, uint64(run)))
 		log := random(r, 700)
@@ -237,8 +237,7 @@ func TestLaw(t *testing.T) {
 // A full table drops what is too old to be seen. On rows in order of time nothing else changes; where that does not make
 // enough room a value is missing, never wrong.
 func TestRoom(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := make([]payment, 20_000)
 	for i := range log {
@@ -277,8 +276,7 @@ func TestBeyond(t *testing.T) {
 
 // Sums and means keep their digits in any unit, coins beside totals of a bank, and requests have the same bits.
 func TestUnits(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	p := compile(t, job(
 		tidemill.MemorySpec{Name: "sum", Sum: "amount", By: []string{"card"}, Within: time.Hour}, tidemill.MemorySpec{Name: "mean", Mean: "amount", By: []string{"card"}, Within: time.Hour},
@@ -427,8 +425,7 @@ func TestDuckDB(t *testing.T) {
 	if err := exec.Command("python3", "-c", "import duckdb").Run(); err != nil {
 		t.Skip("python3 has no duckdb: pip install duckdb")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := random(r, 3000)
 	p := compile(t, job(columns...))

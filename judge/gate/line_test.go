@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func newTestLine(t *testing.T, cfg Config, s *LineState) *Line {
@@ -197,7 +198,7 @@ func TestLabelsThatStandStill(t *testing.T) {
 // A Line that goes on from its stored state, after any step, decides the same; and each time that the line takes over it loses at most
 // the limit and two rows against the constant.
 func TestLineRestarts(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testrun.Seed(t)
 	g := rand.New(rand.NewPCG(seed, 1))
 	for range 100 {
 		a := newTestLine(t, Config{}, nil)

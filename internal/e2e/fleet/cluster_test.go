@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/proctest"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -24,10 +25,12 @@ func TestProcesses(t *testing.T) {
 	t.Run("killed", func(t *testing.T) { testKilled(t, bin) })
 	t.Run("producer killed", func(t *testing.T) { testProducerKilled(t, bin) })
 	for _, c := range cuts {
-		if c.long && !full("TIDEMILL_TEST_LONG", "1") {
-			continue
-		}
-		t.Run("cut off "+c.name, func(t *testing.T) { testCut(t, bin, c.far, c.how) })
+		t.Run("cut off "+c.name, func(t *testing.T) {
+			if c.long {
+				testrun.OnlyLong(t, "each cut takes half a minute")
+			}
+			testCut(t, bin, c.far, c.how)
+		})
 	}
 }
 
@@ -115,7 +118,8 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 	file, rows := powerRows(t, 0, most)
 	want := reference(t, bin, file)
 	f := newFleet(t, bin)
-	f.startSeven(1)
+	fewest := testrun.Size(2, 1) // workers
+	f.startSeven(fewest)
 	for _, topic := range topics {
 		f.produce(topic.name, file, topic.partitions)
 	}
@@ -158,8 +162,8 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 		t.Logf("%s: %d partitions, %d workers: digest %s of %d examples, loss %.4f; shards %v, batches %v; %v",
 			name, partitions, workers, st.Digest, st.Examples, st.Progress.Loss, owned, batches, time.Since(before).Round(time.Millisecond))
 	}
-	for workers := 1; workers <= 3; workers++ {
-		if workers > 1 {
+	for workers := fewest; workers <= testrun.Size(2, 3); workers++ {
+		if workers > fewest {
 			f.start(worker(workers-1), "worker")
 			f.together()
 		}
@@ -170,7 +174,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 			run("four", 4, workers, "", "staleness: 0", "staleness: -1")
 		}
 	}
-	for _, victim := range []string{"worker1", "ps2", "trainer"} {
+	for _, victim := range testrun.Size([]string{"ps2"}, []string{"worker1", "ps2", "trainer"}) {
 		name := "kill-" + victim
 		f.submit(name, "four", true)
 		f.trained(name, rows/5)

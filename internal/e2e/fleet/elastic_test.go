@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/proctest"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -15,6 +16,7 @@ import (
 // trained. It never goes back to a cut, only the shards that placement moves do move, and the
 // result is that of one process.
 func testElastic(t *testing.T, bin *proctest.Binary) {
+	testrun.OnlyLong(t, "it starts and stops many processes")
 	file, rows := powerRows(t, 0, everything)
 	edits := []string{"every: 250 rows", "every: 2000 rows"}
 	const topic, partitions, job = "power", 4, "power"

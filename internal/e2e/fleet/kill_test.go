@@ -20,28 +20,22 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // How often the one process is killed at least: in all, between the first and the last batch,
 // and while blobs are being written.
-const (
-	kills        = 10
-	killsBetween = 7
-	killsWriting = 2
+var (
+	kills        = testrun.Size(3, 10)
+	killsBetween = testrun.Size(2, 7)
+	killsWriting = testrun.Size(1, 2)
 )
 
 // seeded returns a source of random numbers and prints its seed, which
 // TIDEMILL_TEST_SEED=N repeats.
 func seeded(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("TIDEMILL_TEST_SEED"); s != "" {
-		if _, err := fmt.Sscan(s, &seed); err != nil {
-			t.Fatalf("TIDEMILL_TEST_SEED=%s: %v", s, err)
-		}
-	}
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
+	return rand.New(rand.NewPCG(testrun.Seed(t), 0))
 }
 
 // testKilled: whenever the process is killed, what it left on disk leads to the same bits as
@@ -49,7 +43,7 @@ func seeded(t *testing.T) *rand.Rand {
 // machine has the same ones.
 func testKilled(t *testing.T, bin *proctest.Binary) {
 	r := seeded(t)
-	file, rows := powerRows(t, 0, everything)
+	file, rows := powerRows(t, 0, testrun.Size(12_000, everything))
 	const topic, partitions = "power", 4
 
 	whole := newFleet(t, bin)
@@ -70,7 +64,7 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 	disk := storeDir(filepath.Join(f.dataDir("stream"), "store"))
 	total, between, writing := 0, 0, 0
 	enough := func() bool { return total >= kills && between >= killsBetween && writing >= killsWriting }
-	const most = 5
+	most := testrun.Size(20, 5) // jobs
 	for round := 1; !enough() && round <= most; round++ {
 		name := fmt.Sprintf("power%d", round)
 		before := time.Now()
@@ -81,7 +75,7 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 			left := disk.unfinished(t, chain)
 			// Somewhere in the next rows; every third life it dies at the first sight of a
 			// snapshot that is not committed.
-			target := committed + int64(r.IntN(6000))
+			target := committed + int64(r.IntN(rows/8))
 			atWrite := total%3 == 1
 			seen, over := int64(0), false
 			proctest.Until(t, patience, "the moment of the kill", func() bool {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/proctest"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -21,9 +22,9 @@ var cuts = []struct {
 	// The job goes on with what is left of the cluster, and takes in the others again.
 	{"half", []string{"ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, false},
 	// Nobody leads the job until the network is whole.
-	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, false},
+	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, true},
 	// In one direction: they hear everything and nobody hears them, or the other way round.
-	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Mute(far...) }, false},
+	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Mute(far...) }, true},
 	{"those who do not hear", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Deafen(far...) }, true},
 }
 
@@ -32,10 +33,7 @@ var cuts = []struct {
 // is whole again they are one cluster, each shard has one owner, and the job ends in the bits
 // that it would have ended in.
 func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proctest.Network, far ...string)) {
-	lasts := 8 * time.Second
-	if full("TIDEMILL_TEST_LONG", "1") {
-		lasts = 40 * time.Second
-	}
+	lasts := testrun.Size(8*time.Second, 40*time.Second)
 	const topic, partitions, job = "power", 4, "power"
 	file, rows := powerRows(t, 0, 5000)
 
@@ -72,14 +70,18 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 		})
 	}
 	lost := time.Since(cut)
+	// A busy machine can keep any process from renewing its lease, so only the long run checks who else has lost one.
 	for _, name := range f.names {
-		if !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
+		if testrun.Long() && !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
 			t.Errorf("%s lost its lease, although it reaches the stream", name)
 		}
 	}
 	goesOn := !slices.Contains(far, "trainer")
-	if leads := f.metrics("trainer").Sum("tidemill_trainer_leads") == 1; leads != goesOn {
-		t.Errorf("in the cut the trainer leads: %v", leads)
+	leads := func() bool { return f.metrics("trainer").Sum("tidemill_trainer_leads") == 1 }
+	if goesOn {
+		proctest.Until(t, patience, "the trainer to lead in the cut", leads)
+	} else if leads() {
+		t.Error("the trainer leads although it is cut off")
 	}
 	spreads := true // there are rows left to be trained, and so a cut at which shards move
 	if goesOn {

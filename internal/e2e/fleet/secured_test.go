@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/proctest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // testCertificates: the seven processes of docs/CLUSTER.md, each with the certificate of its
@@ -17,6 +18,7 @@ import (
 // and all certificates are replaced by those of another authority, by files alone. What each
 // role and the people may not do is refused.
 func testCertificates(t *testing.T, bin *proctest.Binary) {
+	testrun.OnlyLong(t, "it runs seven processes through a change of certificates")
 	file, rows := powerRows(t, 0, 2500)
 	plain := newFleet(t, bin)
 	plain.start("stream")

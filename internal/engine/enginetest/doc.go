@@ -16,5 +16,6 @@
 // are not finite show up as such and nothing panics, inputs and parameters are only read, and
 // the steady state allocates nothing.
 //
-// Batches come from a seed that is part of a subtest's name.
+// Batches come from a seed that is part of a subtest's name. The default run has one seed, and one
+// shape of features for each kind and loss; the long run (package testrun) has three of each.
 package enginetest

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // biasOf returns the values of the bias tensor of b.
@@ -147,12 +148,13 @@ func (x *subject) allocations(t *testing.T) {
 	finalize()
 	// The last finalizers may still be at work, and the whole process is counted. A step that allocates
 	// does so each time, so the least of several counts is its own.
-	n := testing.AllocsPerRun(20, run)
+	runs := testrun.Size(2, 20)
+	n := testing.AllocsPerRun(runs, run)
 	for range 20 {
 		if n == 0 {
 			return
 		}
-		n = min(n, testing.AllocsPerRun(20, run))
+		n = min(n, testing.AllocsPerRun(runs, run))
 	}
 	t.Errorf("%v allocations in four steps", n)
 }

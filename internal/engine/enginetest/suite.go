@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Compile is the constructor of a driver.
@@ -62,7 +63,7 @@ func (s Suite) model(t *testing.T, c testCase) {
 	}
 	x := &subject{suite: s, testCase: c, m: m}
 	t.Run("layout", x.layout)
-	for seed := uint64(1); seed <= 3; seed++ {
+	for seed := uint64(1); seed <= testrun.Size[uint64](1, 3); seed++ {
 		t.Run(fmt.Sprintf("reference/seed=%d", seed), func(t *testing.T) { x.agreement(t, seed) })
 		t.Run(fmt.Sprintf("split/seed=%d", seed), func(t *testing.T) { x.split(t, seed) })
 	}
@@ -127,8 +128,11 @@ func cases() []testCase {
 	}
 	var all []testCase
 	for _, k := range kinds {
-		for _, h := range k.heads {
-			for _, sh := range shapes {
+		for i, h := range k.heads {
+			for j, sh := range shapes {
+				if !testrun.Long() && i%len(shapes) != j { // the losses of a kind take the shapes in turn
+					continue
+				}
 				shape := sh.Shape
 				shape.Outputs = 1
 				for f := range shape.Fields {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A version that was trained by defaults alone predicts the rows that follow at least as well as a constant does, whatever
@@ -32,6 +33,9 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 					most float64
 				}{{500, 1.1}, {most, 1.02}} {
 					n := when.rows
+					if n == most && kind != linear && kind != tidemill.Auto && !testrun.Long() {
+						break // the deep models take most of the time
+					}
 					if _, _, err := p.Learn(s.Rows.NewSlice(int64(at), int64(n))); err != nil {
 						t.Fatal(err)
 					}

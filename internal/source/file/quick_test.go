@@ -7,11 +7,13 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // What is read quickly is read as strconv and time read it.
 func TestQuick(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 1))
 	for range 200_000 {
 		text := make([]byte, r.IntN(18))
