@@ -22,7 +22,7 @@ import (
 // order, with the label that it has when everything is known.
 func TestLabelsOnceInOrder(t *testing.T) {
 	seed := testrun.Seed(t)
-	for i := range uint64(30) {
+	for i := range testrun.Size[uint64](10, 30) {
 		t.Run(fmt.Sprintf("seed %d", seed+i), func(t *testing.T) { labelled(t, rand.New(rand.NewPCG(seed+i, 0))) })
 	}
 }

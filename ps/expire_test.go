@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/ps/core"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -54,6 +55,7 @@ func (n *naiveExpiry) after(before, k int64, remove func(id uint64)) {
 // TestRowsExpire applies batches to one to five shards: at every moment the rows that are there
 // must be those that a loop over all of them would leave, whatever the number of shards.
 func TestRowsExpire(t *testing.T) {
+	testrun.FewChecks(t, 30)
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		rng := rand.New(rand.NewPCG(seed, 6))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -177,6 +178,7 @@ func (*rowSink) Aux(int, string, []byte) error   { return nil }
 // snapshots fail, and wherever training begins again, what is read back is the table as it was
 // when captured, and its digest that of all rows.
 func TestSnapshotsOfWhatChanged(t *testing.T) {
+	testrun.FewChecks(t, 30)
 	rapid.Check(t, func(r *rapid.T) {
 		seed := rapid.Uint64().Draw(r, "seed")
 		h := newHistory(r, rand.New(rand.NewPCG(seed, 9)))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // The ratings example, whole, through a node: progressive AUC over the second half of the
@@ -18,9 +19,7 @@ func TestRatings(t *testing.T) {
 	if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("MovieLens 100K as one file of events is not there; see examples/ratings/README.md")
 	}
-	if testing.Short() {
-		t.Skip("100,000 rows take some seconds")
-	}
+	testrun.OnlyLong(t, "it trains 100,000 rows")
 	if raceDetector {
 		t.Skip("100,000 rows take minutes under the race detector, and other tests take the same paths")
 	}

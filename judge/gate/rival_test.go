@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // contest is a line whose newest version serves, with the rival "wide" beside it. Like the judge, it offers a copy whenever one is due.
@@ -87,7 +88,7 @@ func TestRivalTakesOverOnlyIfBetter(t *testing.T) {
 	const n = 30_000
 	var line, rival float64
 	most := 0
-	for seed := range uint64(20) {
+	for seed := range testrun.Size[uint64](8, 20) {
 		c := newContest(t, seed)
 		most = max(most, c.run(n, 0.66, 0.3))
 		if c.l.Champion().Version != 2 || c.out[len(c.out)-1].Champion.Kind != KindTakeover {
