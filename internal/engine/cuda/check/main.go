@@ -167,7 +167,7 @@ func (s skipped) Error() string { return string(s) }
 // command runs a program on the device, and returns the end of what it says where it fails.
 func command(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1")
+	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1") // all cases of the tests
 	if sources := filepath.Join("internal", "engine", "cuda"); filepath.Base(name) != "go" {
 		if _, err := os.Stat(sources); err == nil {
 			cmd.Dir = sources
