@@ -351,18 +351,18 @@ func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 	return err
 }
 
-// release tells the source that a pipe which is over needs none of its rows. The process that ran it last does so, and the one that deletes it.
+// release tells the source how far a pipe that is over has read, and that it needs no rows. The process that ran it last does so, and the one that deletes it.
 func (t *Pipes) release(ctx context.Context, rec *Record) {
-	let := func(topic source.Topic, err error) error {
-		if err == nil {
+	topic, err := source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream)
+	if err == nil {
+		err = source.Release(ctx, topic, rec.Name, rec.Reads.Identity, rec.Cut)
+		topic.Close()
+	}
+	if l := rec.Reads.Labels; l != nil && (err == nil || errors.Is(err, tidemill.ErrNotFound)) {
+		if topic, err = t.cfg.Source.Open(ctx, l.Topic); err == nil {
 			err = topic.Retain(ctx, rec.Name, nil)
 			topic.Close()
 		}
-		return err
-	}
-	err := let(source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream))
-	if l := rec.Reads.Labels; l != nil && (err == nil || errors.Is(err, tidemill.ErrNotFound)) {
-		err = let(t.cfg.Source.Open(ctx, l.Topic))
 	}
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		t.log.Warn("the stream was not told that a pipe needs no rows", "pipe", rec.Name, "err", err)

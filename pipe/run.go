@@ -122,8 +122,11 @@ func (r *run) letGo(ctx context.Context) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
 	defer stop()
 	now, _, err := r.t.read(ctx, r.rec.Name)
-	if errors.Is(err, tidemill.ErrNotFound) || err == nil && now.Lineage == r.rec.Lineage && tidemill.JobOver(now.State) {
+	switch {
+	case errors.Is(err, tidemill.ErrNotFound):
 		r.t.release(ctx, r.rec)
+	case err == nil && now.Lineage == r.rec.Lineage && tidemill.JobOver(now.State):
+		r.t.release(ctx, now)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -96,13 +97,38 @@ func lower(cut, least tidemill.Cut) {
 	}
 }
 
-// release tells the streams that the job needs nothing any more.
+// release tells the streams how far the job has trained, and then that it needs no rows any more. A stream remembers the last cut of a
+// holder, and deletes only rows below it when space is short.
 func (r *run) release(ctx context.Context) {
+	_, last, err := snapshot.Latest(ctx, r.chain)
+	if err != nil || last != nil && last.Lineage != r.line {
+		last = nil // more rows are kept
+	}
 	for topic := range r.topics() {
-		if err := r.hold(ctx, topic, nil); err != nil && ctx.Err() == nil {
+		if err := r.releaseTopic(ctx, topic, last); err != nil && ctx.Err() == nil {
 			r.log.Warn("the stream was not told that no rows are needed", "topic", topic, "err", err)
 		}
 	}
+}
+
+// releaseTopic is release for one topic. last is the job's last snapshot, or nil.
+func (r *run) releaseTopic(ctx context.Context, topic string, last *snapshot.Manifest) error {
+	t, err := source.OpenLog(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+	if last == nil {
+		return t.Retain(ctx, r.job, nil)
+	}
+	own := r.spec.Stream.Topic
+	r.t.mu.Lock()
+	identity := r.asg.Identity
+	r.t.mu.Unlock()
+	if topic != own {
+		identity = ""
+	}
+	return source.Release(ctx, t, r.job, identity, last.Cut.OfTopic(topic, own, last.Origins))
 }
 
 func (r *run) hold(ctx context.Context, topic string, cut tidemill.Cut) error {
