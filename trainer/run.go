@@ -42,11 +42,12 @@ type run struct {
 
 	// How others reach main.
 
-	inbox chan core.Event
+	// inbox and replies hold pointers: an event has over a kilobyte, and every job has room for a thousand.
+	inbox chan *core.Event
 	news  chan struct{} // capacity 1: members came, went or say something else
 	// replies come from the queue's goroutine. There is room for all that the queue can hold,
 	// so that it never waits for a main that waits for it.
-	replies chan core.Event
+	replies chan *core.Event
 	advice  chan string    // what to do about damage; capacity 1
 	deltas  chan deltaTook // how the last one went
 	rested  chan struct{}  // closed once the core rests, or the job is over
@@ -87,7 +88,7 @@ type run struct {
 func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 	r := &run{
 		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, asg: a,
-		inbox: make(chan core.Event, 1024), news: make(chan struct{}, 1), replies: make(chan core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
+		inbox: make(chan *core.Event, 1024), news: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaTook, 1), rested: make(chan struct{}),
 		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
 	}
@@ -104,7 +105,7 @@ const leftAlone = "left alone"
 // reply hands the run an event from the queue's goroutine.
 func (r *run) reply(ev core.Event) {
 	select {
-	case r.replies <- ev:
+	case r.replies <- &ev:
 	case <-r.done:
 	}
 }
@@ -113,7 +114,7 @@ func (r *run) reply(ev core.Event) {
 // the run has ended it does nothing.
 func (r *run) post(until <-chan struct{}, ev core.Event) {
 	select {
-	case r.inbox <- ev:
+	case r.inbox <- &ev:
 	case <-until:
 	case <-r.done:
 	}
@@ -228,17 +229,17 @@ func (r *run) lead(ctx context.Context) bool {
 		case <-ctx.Done():
 			return false
 		case ev := <-r.inbox:
-			if r.damage(ctx, &ev) {
+			if r.damage(ctx, ev) {
 				continue
 			}
-			r.step(ctx, &ev)
+			r.step(ctx, ev)
 		case <-r.news:
 			r.step(ctx, r.members())
 		case advice := <-r.advice:
 			r.advise(ctx, advice)
 		case ev := <-r.replies:
 			r.alien = r.alien || ev.Reason == leftAlone
-			r.step(ctx, &ev)
+			r.step(ctx, ev)
 		case <-due:
 			r.step(ctx, &core.Event{Kind: core.Due})
 		}
