@@ -3,6 +3,7 @@ package backup_test
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -201,5 +202,34 @@ func TestBackupWhileRowsCome(t *testing.T) {
 	r, err := backup.Restore(t.Context(), to, cut, backup.Target{Stream: t.TempDir(), Store: store, Records: records})
 	if must(t, err); r.Messages != int64(cut.Streams[0].Next-cut.Streams[0].First) {
 		t.Errorf("%d appends are restored of %+v", r.Messages, cut.Streams[0])
+	}
+}
+
+// An earlier copy of the stream's directory is put back and gets other rows. The next backup has those, and the one before keeps its own.
+func TestBackupAfterHistoryChanged(t *testing.T) {
+	own, to := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
+	defer own.Close()
+	defer to.Close()
+	dir, copied := t.TempDir(), t.TempDir()
+	t.Run("before the copy", func(t *testing.T) { open(t, dir, own).add("", 1) })
+	must(t, os.CopyFS(copied, os.DirFS(dir)))
+	rows := []int64{3, 5}
+	var cuts []*backup.Cut
+	for i, d := range []string{dir, copied} {
+		c := open(t, d, own)
+		c.add("", make([]int64, rows[i]-1)...)
+		c.take(to)
+		cut, err := backup.At(t.Context(), to, time.Time{})
+		must(t, err)
+		cuts = append(cuts, cut)
+	}
+	for i, cut := range cuts {
+		into, store := t.TempDir(), memblob.OpenBucket(nil)
+		defer store.Close()
+		_, err := backup.Restore(t.Context(), to, cut, backup.Target{Stream: into, Store: store, Records: records})
+		must(t, err)
+		if next := open(t, into, store).add("", 0); next.First != rows[i] {
+			t.Errorf("cut %d has %d rows, want %d", cut.Number, next.First, rows[i])
+		}
 	}
 }

@@ -43,6 +43,8 @@ type Stream struct {
 type Segment struct {
 	Name string `json:"name"`
 	Next uint64 `json:"next"` // sequence after its last message
+	// Stored is when the server stored that message, in Unix nanoseconds.
+	Stored int64 `json:"stored"`
 }
 
 // Blob is one of the store's, as it was copied for cut In.

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
@@ -50,11 +51,14 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 	} else if err != io.EOF { // a wrapped EOF is a broken connection
 		return r, snapshot.StoreError("list", "", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Store)) {
-		if err := copyBlob(ctx, from, c.Store[name].name(name), to.Store, name); err != nil {
-			return r, err
-		}
-		r.Blobs, r.Bytes = r.Blobs+1, r.Bytes+c.Store[name].Size
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(filesAtOnce)
+	for name, b := range c.Store {
+		g.Go(func() error { return copyBlob(gctx, from, b.name(name), to.Store, name) })
+		r.Blobs, r.Bytes = r.Blobs+1, r.Bytes+b.Size
+	}
+	if err := g.Wait(); err != nil {
+		return r, err
 	}
 	b, err := broker.Start(broker.Config{Dir: to.Stream, MaxStore: 1 << 50, Unsynced: true})
 	if err != nil {

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -38,6 +40,10 @@ type Taken struct {
 const (
 	segmentBytes = 256 << 20 // of messages, before they are compressed
 	mostTries    = 5
+	// filesAtOnce is how many of the store's files are copied in parallel: each copy mostly waits for a disk or a network.
+	filesAtOnce = 16
+	// messageWithin bounds the wait for one message, which may have been deleted since its partition was listed.
+	messageWithin = time.Minute
 )
 
 // Take adds a cut to the backup in to. The cluster goes on meanwhile.
@@ -89,6 +95,8 @@ type taker struct {
 	c    *Cut
 	was  *Cut
 	t    *Taken
+
+	mu sync.Mutex // guards c.Store and t while files are copied
 }
 
 // copy copies everything in order. dropped: rows have gone from the stream since the store was copied, which its snapshots may need.
@@ -177,6 +185,11 @@ func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (Stream, er
 		if old.Config.Name != info.Config.Name || !old.Created.Equal(info.Created) {
 			continue
 		}
+		if same, err := k.continues(ctx, &s, &old); err != nil {
+			return s, err
+		} else if !same {
+			continue
+		}
 		for _, g := range old.Segments {
 			if g.Next > s.First {
 				s.Segments = append(s.Segments, g)
@@ -197,8 +210,8 @@ func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (Stream, er
 	}
 	defer messages.Stop()
 	for from < s.Next {
-		g := Segment{Name: fmt.Sprintf("stream/%s/%d/%020d", info.Config.Name, info.Created.UnixMilli(), from)}
-		if g.Next, err = k.segment(ctx, g.Name, s.Next, messages); err != nil {
+		g := Segment{Name: fmt.Sprintf("stream/%s/%09d/%020d", info.Config.Name, k.c.Number, from)}
+		if err = k.segment(ctx, &g, s.Next, messages); err != nil {
 			return s, err
 		}
 		s.Segments, from = append(s.Segments, g), g.Next
@@ -206,13 +219,38 @@ func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (Stream, er
 	return s, nil
 }
 
-// segment writes a file of messages below sequence end, and returns the one after its last.
-func (k *taker) segment(ctx context.Context, name string, end uint64, in jetstream.MessagesContext) (next uint64, err error) {
+// continues reports whether partition s still has the last message that was copied of old. It has not if an earlier copy of the data
+// directory was put back: the same sequences then hold other rows.
+func (k *taker) continues(ctx context.Context, s, old *Stream) (bool, error) {
+	if len(old.Segments) == 0 {
+		return false, nil
+	}
+	last := old.Segments[len(old.Segments)-1]
+	if last.Next <= s.First || last.Next > s.Next {
+		return false, nil
+	}
+	stream, err := k.js.Stream(ctx, s.Config.Name)
+	var m *jetstream.RawStreamMsg
+	if err == nil {
+		m, err = stream.GetMsg(ctx, last.Next-1)
+	}
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("read %s: %w: %w", s.Config.Name, tidemill.ErrUnavailable, err)
+	}
+	return m.Time.UnixNano() == last.Stored, nil
+}
+
+// segment writes a file of messages below sequence end, and notes the last one in g.
+func (k *taker) segment(ctx context.Context, g *Segment, end uint64, in jetstream.MessagesContext) (err error) {
+	name := g.Name
 	wctx, cancel := context.WithCancel(ctx) // a writer whose context ends stores nothing
 	defer cancel()
 	out, err := k.to.NewWriter(wctx, name, &blob.WriterOptions{ContentType: "application/zstd"})
 	if err != nil {
-		return 0, snapshot.StoreError("write", name, err)
+		return snapshot.StoreError("write", name, err)
 	}
 	defer func() {
 		if err != nil {
@@ -222,32 +260,34 @@ func (k *taker) segment(ctx context.Context, name string, end uint64, in jetstre
 	}()
 	w, err := newSegmentWriter(out)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	size := 0
-	for next < end && size < segmentBytes {
-		m, err := in.Next(jetstream.NextContext(ctx))
+	for g.Next < end && size < segmentBytes {
+		wait, stop := context.WithTimeout(ctx, messageWithin)
+		m, err := in.Next(jetstream.NextContext(wait))
+		stop()
 		if err != nil {
-			return 0, fmt.Errorf("read rows: %w: %w", tidemill.ErrUnavailable, err)
+			return fmt.Errorf("wait for the rows of %s, which may have been deleted meanwhile; back up again: %w: %w", name, tidemill.ErrUnavailable, err)
 		}
 		meta, err := m.Metadata()
 		if err != nil {
-			return 0, err
+			return err
 		}
 		if err := w.write(message{meta.Sequence.Stream, natsource.Appended(m.Headers(), meta.Timestamp), m.Subject(), m.Data()}); err != nil {
-			return 0, snapshot.StoreError("write", name, err)
+			return snapshot.StoreError("write", name, err)
 		}
-		next, size = meta.Sequence.Stream+1, size+len(m.Data())
+		g.Next, g.Stored, size = meta.Sequence.Stream+1, meta.Timestamp.UnixNano(), size+len(m.Data())
 		k.t.Messages++
 		k.t.Bytes += int64(len(m.Data()))
 	}
 	if err := w.close(); err != nil {
-		return 0, snapshot.StoreError("write", name, err)
+		return snapshot.StoreError("write", name, err)
 	}
 	if err := out.Close(); err != nil {
-		return 0, snapshot.StoreError("write", name, err)
+		return snapshot.StoreError("write", name, err)
 	}
-	return next, nil
+	return nil
 }
 
 // store copies the blobs that the cut before lacks. Versions are listed before the snapshots that they were made of, and records count as listed
@@ -261,16 +301,14 @@ func (k *taker) store(ctx context.Context) error {
 				return err
 			}
 		}
-		gone := false
-		for name, b := range listed {
-			if had, ok := k.c.Store[name]; ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json") {
-				continue
-			}
-			missing, err := k.blob(ctx, name, b)
-			if err != nil {
-				return err
-			}
-			gone = gone || missing
+		fresh := maps.Clone(listed)
+		maps.DeleteFunc(fresh, func(name string, b Blob) bool {
+			had, ok := k.c.Store[name]
+			return ok && had.Size == b.Size && had.Time == b.Time || !whole && strings.HasSuffix(name, ".json")
+		})
+		gone, err := k.blobs(ctx, fresh)
+		if err != nil {
+			return err
 		}
 		if !whole && !gone {
 			return nil
@@ -292,16 +330,44 @@ func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) e
 	return snapshot.StoreError("list", prefix, listErr())
 }
 
-// blob copies one, unless the cut before has it. missing: it has gone meanwhile.
-func (k *taker) blob(ctx context.Context, name string, b Blob) (missing bool, err error) {
-	if had, ok := k.was.Store[name]; ok && had.Size == b.Size && had.Time == b.Time {
-		k.c.Store[name] = had
-		return false, nil
+// blobs copies those of all that the cut before lacks. gone: one has been deleted since it was listed.
+func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err error) {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(filesAtOnce)
+	for name, b := range all {
+		g.Go(func() error {
+			had, ok := k.was.Store[name]
+			shared, found := ok && had.Size == b.Size && had.Time == b.Time, true
+			if !shared {
+				var err error
+				if found, err = k.blob(ctx, name, b); err != nil {
+					return err
+				}
+			}
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			switch {
+			case shared:
+				k.c.Store[name] = had
+			case found:
+				k.c.Store[name] = b
+				k.t.Blobs, k.t.Bytes = k.t.Blobs+1, k.t.Bytes+b.Size
+			default:
+				delete(k.c.Store, name)
+				gone = true
+			}
+			return nil
+		})
 	}
+	err = g.Wait()
+	return gone, err
+}
+
+// blob copies one file of the store, if it is still there.
+func (k *taker) blob(ctx context.Context, name string, b Blob) (found bool, err error) {
 	in, err := k.from.Store.NewReader(ctx, name, nil)
 	if gcerrors.Code(err) == gcerrors.NotFound {
-		delete(k.c.Store, name)
-		return true, nil
+		return false, nil
 	}
 	if err != nil {
 		return false, snapshot.StoreError("read", name, err)
@@ -310,8 +376,5 @@ func (k *taker) blob(ctx context.Context, name string, b Blob) (missing bool, er
 	if err := k.to.Upload(ctx, b.name(name), in, &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
 		return false, snapshot.StoreError("copy", name, err)
 	}
-	k.c.Store[name] = b
-	k.t.Blobs++
-	k.t.Bytes += b.Size
-	return false, nil
+	return true, nil
 }
