@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. What each metric means is in docs/CLUSTER.md, "What to watch".
+# Prometheus renames the label job of these metrics to exported_job, unless the scrape has honor_labels. The rules work either way.
 groups:
   - name: tidemill
     rules:
@@ -27,34 +28,34 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Less than a twentieth of a node's disk is free."}
       - alert: TidemillJobBehind
-        expr: max by (job) (tidemill_trainer_lag_seconds) > 300
+        expr: max by (job, exported_job) (tidemill_trainer_lag_seconds) > 300
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "Job {{ $labels.job }} is more than five minutes behind its stream."}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} is more than five minutes behind its stream."}
       - alert: TidemillSnapshotsStopped
-        expr: time() - max by (job) (tidemill_trainer_snapshot_timestamp_seconds) > 900 and on (job) sum by (job) (rate(tidemill_worker_rows_total[5m])) > 0
+        expr: time() - max by (job, exported_job) (tidemill_trainer_snapshot_timestamp_seconds) > 900 and on (job, exported_job) sum by (job, exported_job) (rate(tidemill_worker_rows_total[5m])) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Job {{ $labels.job }} trains, and has taken no snapshot for a quarter of an hour."}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} trains, and has taken no snapshot for a quarter of an hour."}
       - alert: TidemillJobRestarts
-        expr: sum by (job) (increase(tidemill_trainer_generations_total[15m])) > 5
+        expr: sum by (job, exported_job) (increase(tidemill_trainer_generations_total[15m])) > 5
         labels: {severity: warning}
-        annotations: {summary: "Job {{ $labels.job }} goes back to its last snapshot again and again: tidemill events {{ $labels.job }} says why."}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} goes back to its last snapshot again and again: tidemill events {{ or $labels.exported_job $labels.job }} says why."}
       - alert: TidemillPredictionsFail
         expr: sum by (code) (rate(tidemill_serving_requests_total{code!~"OK|InvalidArgument|NotFound|Canceled"}[5m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Predictions fail with {{ $labels.code }}."}
       - alert: TidemillJobFailed
-        expr: max by (job) (tidemill_trainer_job_state{state="failed"}) == 1
+        expr: max by (job, exported_job) (tidemill_trainer_job_state{state="failed"}) == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Job {{ $labels.job }} has failed: tidemill job {{ $labels.job }} says why. The alert ends when it is submitted again or deleted."}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} has failed: tidemill job {{ or $labels.exported_job $labels.job }} says why. The alert ends when it is submitted again or deleted."}
       - alert: TidemillJobPaused
-        expr: max by (job) (tidemill_trainer_job_state{state="paused"}) == 1
+        expr: max by (job, exported_job) (tidemill_trainer_job_state{state="paused"}) == 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Job {{ $labels.job }} is paused, by a person or by bad rows: tidemill job {{ $labels.job }} says which."}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} is paused, by a person or by bad rows: tidemill job {{ or $labels.exported_job $labels.job }} says which."}
       - alert: TidemillNodeDown
         expr: up{job=~".*tidemill.*"} == 0
         for: 2m

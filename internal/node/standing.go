@@ -16,7 +16,7 @@ type standingCollector struct{ n *Node }
 var (
 	jobState   = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Told by the trainer that leads.", []string{"job", "state"}, nil)
 	certExpiry = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf: it shows none.", nil, nil)
-	drift      = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values are unlike those before; without a column: predictions have become worse.", []string{"model", "column"}, nil)
+	drift      = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values are unlike those before; without a column: predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
 	loss       = prometheus.NewDesc("tidemill_judge_loss", "Log loss, of a regression the RMSE, on the newest rows: of imported and labelled versions, of rivals and of the job beside them.", contenderLabels, nil)
 	accuracy   = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	auc        = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
@@ -50,15 +50,20 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 			}
 		}
 	}
+	drifts := false
 	if j := k.n.local.judge.Load(); j != nil {
 		for model, all := range j.Drifting() {
 			for _, n := range all {
+				drifts = true
 				c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 1, model, n.Column)
 			}
 		}
 		for _, of := range j.Measured() {
 			collectQuality(c, &of)
 		}
+	}
+	if !drifts { // so that "no drift" differs from "no such metric"
+		c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 0, "", "")
 	}
 	ids, _ := k.n.reach.unreached()
 	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
