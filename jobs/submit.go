@@ -50,6 +50,7 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 		}
 	}()
 	for _, step := range []func(context.Context) error{
+		j.lowerRules,
 		j.openTopic,
 		j.readFiles,
 		j.readOrigin,
@@ -57,6 +58,7 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 		j.completeLabel,
 		j.chooseFeatures,
 		j.followEvents,
+		j.checkRules,
 		j.check,
 		j.checkRival,
 		j.findBegin,
@@ -87,6 +89,8 @@ type newJob struct {
 	rivalOf   string         // the model that it competes with; "": none
 	host      *tidemill.Spec // of that model
 	hostLabel bool           // the job takes that model's label
+
+	oldest jobrecord.Oldest // the members that know the fewest rules
 
 	topic source.Topic
 	info  source.Info

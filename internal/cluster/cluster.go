@@ -61,6 +61,7 @@ type Cluster struct {
 	ml        *memberlist.Config
 	addr      string // what others gossip with
 	joined    chan struct{}
+	calls     chan string // addresses that Run is to call; capacity 1
 
 	// mu is taken inside memberlist's callbacks, so memberlist is never called under it.
 	mu      sync.Mutex
@@ -106,7 +107,7 @@ func New(cfg Config) (*Cluster, error) {
 	}
 
 	c := &Cluster{
-		cfg: cfg, logger: cfg.Logger, joined: make(chan struct{}),
+		cfg: cfg, logger: cfg.Logger, joined: make(chan struct{}), calls: make(chan string, 1),
 		others: map[string]Member{}, lost: map[string]lostMember{}, refused: map[string]string{}, changed: make(chan struct{}),
 	}
 	lib := log.New(debugWriter{cfg.Logger}, "", 0)
@@ -172,6 +173,22 @@ func (c *Cluster) describe(m Member) error {
 
 // Addr is the "host:port" that others gossip with and that Join takes.
 func (c *Cluster) Addr() string { return c.addr }
+
+// Self returns this node's own description. Members may also list an earlier process at the same address, until that one is found dead.
+func (c *Cluster) Self() Member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.self.clone()
+}
+
+// Call exchanges members with whichever node gossips at addr, without waiting for the next rejoin. It returns at once, and does nothing
+// while an earlier call is pending.
+func (c *Cluster) Call(addr string) {
+	select {
+	case c.calls <- addr:
+	default:
+	}
+}
 
 // Members returns the members believed alive, this node included, sorted by ID.
 func (c *Cluster) Members() []Member {
@@ -261,6 +278,8 @@ func (c *Cluster) stay(ctx context.Context, list *memberlist.Memberlist) error {
 			return nil
 		case <-tick.C:
 			c.rejoin(ctx, list)
+		case addr := <-c.calls:
+			_, _ = c.call(ctx, list, []string{addr}) // rejoin reports refusals
 		}
 	}
 }

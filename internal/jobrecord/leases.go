@@ -75,3 +75,27 @@ func Judging(ctx context.Context, sessions lease.Store, model string) (*wire.Jud
 	}
 	return s, nil
 }
+
+// Oldest names the members with the oldest programs.
+type Oldest struct {
+	Rules   int      // the newest edition of the rules that every member knows
+	Members []string // those that know no newer one, sorted; none if all know tidemill.RulesNow
+}
+
+// OldestMembers returns which edition of the rules all processes that hold a session know.
+func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
+	o := Oldest{Rules: tidemill.RulesNow}
+	entries, err := sessions.List(ctx, wire.MemberPrefix)
+	for _, e := range entries {
+		var l wire.Lease
+		if json.Unmarshal(e.Value, &l) != nil || l.Knows() >= tidemill.RulesNow || l.Knows() > o.Rules {
+			continue
+		}
+		if l.Knows() < o.Rules {
+			o = Oldest{Rules: l.Knows()}
+		}
+		o.Members = append(o.Members, l.ID)
+	}
+	slices.Sort(o.Members)
+	return o, err
+}

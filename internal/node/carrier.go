@@ -56,6 +56,9 @@ func (n *Node) carriedStore(ctx context.Context) (*blob.Bucket, error) {
 			return nil, tidemill.Invalid("both %s and %s carry an object store", "start the one with role stream with --store -", store, stream)
 		}
 	}
+	if at := n.upstream.followed(); at.Stream != "" && !at.NoStore && !m.Has(RoleStore) {
+		m = at // m may be a node on a copy of its directory
+	}
 	return remoteblob.Open(&carrier{n: n, last: m}), nil
 }
 
@@ -75,23 +78,30 @@ func (n *Node) carriers() (store, stream string) {
 	return store, stream
 }
 
-// conn returns a connection to the member that carried the store last, as long as gossip knows nobody else who does.
-func (c *carrier) conn() (*grpc.ClientConn, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	next := c.last
-	for _, m := range c.n.cluster.Members() {
-		if _, ok := carries(m); !ok {
+// nextCarrier returns the member through which the store is reached: last, as long as it is a member or no other one carries the store.
+// stream is the address of the embedded stream that the node follows, or "". A node with another embedded stream is never chosen: it runs on a
+// copy of the directory, and what is written to its store would be lost.
+func nextCarrier(members []cluster.Member, last cluster.Member, stream string) cluster.Member {
+	next := last
+	for _, m := range members {
+		if role, ok := carries(m); !ok || role == RoleStream && stream != "" && m.Stream != stream {
 			continue
 		}
-		if m.ID == c.last.ID {
-			next = m // it may have moved
-			break
+		if m.ID == last.ID {
+			return m // it may have moved
 		}
-		if next.ID == c.last.ID {
+		if next.ID == last.ID {
 			next = m
 		}
 	}
+	return next
+}
+
+// conn returns a connection to the member that carries the store.
+func (c *carrier) conn() (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := nextCarrier(c.n.cluster.Members(), c.last, c.n.upstream.followed().Stream)
 	if next.ID != c.last.ID {
 		c.n.log.Info("another node carries the object store", "member", next.ID, "before", c.last.ID)
 	}

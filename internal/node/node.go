@@ -217,6 +217,7 @@ func (n *Node) Run(ctx context.Context) error {
 		g.Go(func() error { return n.unrivalled(gctx) })
 	} else if n.cfg.StreamURL == "" && n.cluster != nil {
 		g.Go(func() error { return n.followStream(gctx) })
+		g.Go(func() error { return n.callStream(gctx, nc) })
 	}
 	if n.broker != nil || n.cfg.StreamURL != "" {
 		s := &diskMonitor{n: n, reserve: diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk)}
@@ -452,8 +453,8 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 // sessionValue is what the session lease says of this process.
 func (n *Node) sessionValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreached()
-	return json.Marshal(wire.Session{
+	return json.Marshal(wire.Lease{Rules: tidemill.RulesNow, Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.profiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version,
-	})
+	}})
 }

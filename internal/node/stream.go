@@ -179,15 +179,10 @@ func (n *Node) describe(change func(*cluster.Member)) error {
 	}
 	n.telling.Lock()
 	defer n.telling.Unlock()
-	for _, m := range n.cluster.Members() {
-		if m.Gossip != n.cluster.Addr() {
-			continue
-		}
-		was := m
-		if change(&m); reflect.DeepEqual(m, was) {
-			return nil
-		}
-		return n.cluster.Update(m)
+	m := n.cluster.Self()
+	was := m
+	if change(&m); reflect.DeepEqual(m, was) {
+		return nil
 	}
-	return nil
+	return n.cluster.Update(m)
 }

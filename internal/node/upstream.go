@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -79,20 +81,30 @@ func greets(ctx context.Context, addr string) bool {
 }
 
 // confirmed waits until no other member carries the stream that is in this node's directory. One that lives is an error, and so is a
-// directory that is empty where the members belong to a cluster. A node that joins nobody is confirmed.
+// directory that is empty where the members belong to a cluster. A node that joins nobody is confirmed unless its directory is empty and
+// such members call it.
 func (n *Node) confirmed(ctx context.Context) error {
-	if n.cluster == nil || len(n.cfg.Join) == 0 {
+	if n.cluster == nil {
 		return nil
 	}
 	own, err := readIdentity(n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
+	empty := own.ID == "" && n.cfg.BeginAnew == ""
+	if len(n.cfg.Join) == 0 {
+		// A directory of a program from before clusters had names has a stream.
+		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "stream")); err == nil || !empty || !n.cfg.mayBeSeed() {
+			return nil
+		}
+		retry.Sleep(ctx, calledWithin)
+		return strange(n.others())
+	}
 	for began, greeted := time.Now(), 0; ; retry.Sleep(ctx, lookEvery) {
 		members := n.cluster.Members()
 		others := slices.DeleteFunc(carriersOf(members, own.ID), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() || m.RPC == n.info.RPC })
-		if own.ID == "" && n.cfg.BeginAnew == "" {
-			if err := strange(members); err != nil {
+		if empty {
+			if err := strange(n.others()); err != nil {
 				return err
 			}
 		}
@@ -110,6 +122,50 @@ func (n *Node) confirmed(ctx context.Context) error {
 			return errors.Join(noteRival(n.cfg.DataDir, there), taken(own.ID, there))
 		}
 	}
+}
+
+// others returns the members at other addresses than this node's. Its predecessor may still be listed.
+func (n *Node) others() []cluster.Member {
+	return slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() })
+}
+
+// mayBeSeed reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port that the system picks,
+// and a node with all roles and no address flags is taken to be alone.
+func (c *Config) mayBeSeed() bool {
+	if c.Gossip != "" {
+		_, port, _ := net.SplitHostPort(c.Gossip)
+		return port != "0"
+	}
+	return c.Host != "" || len(c.Roles) < len(AllRoles())
+}
+
+// While the stream is away, a few members call its node's gossip address. A node that starts there on an empty directory waits for such a
+// call before it accepts rows.
+const (
+	callers      = 3
+	callEvery    = 200 * time.Millisecond
+	calledWithin = 4 * callEvery
+)
+
+// isCaller reports whether member self is one of the callers: the first members, by ID, that follow a stream.
+func isCaller(members []cluster.Member, self string) bool {
+	before := 0
+	for _, m := range members {
+		if m.Follows != 0 && m.ID < self {
+			before++
+		}
+	}
+	return before < callers
+}
+
+// callStream calls the gossip address of the stream's node whenever the stream is not connected, until ctx ends.
+func (n *Node) callStream(ctx context.Context, nc *nats.Conn) error {
+	for retry.Sleep(ctx, callEvery) {
+		if !nc.IsConnected() && isCaller(n.cluster.Members(), n.cluster.Self().ID) {
+			n.cluster.Call(n.upstream.followed().Gossip)
+		}
+	}
+	return nil
 }
 
 // strange refuses an empty directory for a stream where members are of a cluster that has one.
@@ -182,6 +238,13 @@ type upstream struct {
 	at    cluster.Member // guarded by mu
 	conns []*nats.Conn   // guarded by mu
 	gone  time.Time      // since when at is missing; of followStream
+}
+
+// followed returns the member whose stream is followed; the zero Member if the stream is this node's own or an external one.
+func (u *upstream) followed() cluster.Member {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.at
 }
 
 // restarts is how long a carrier may be away before another one at another address is followed: it may only be restarted.

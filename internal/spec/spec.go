@@ -49,6 +49,20 @@ func (d *Document) By(rules int) {
 	d.Spec = s
 }
 
+// Within lowers the file's rules to an older edition, unless it names its own.
+func (d *Document) Within(rules int) {
+	if d.written == nil || d.Says("rules") || d.Spec.Rules <= rules {
+		return
+	}
+	d.written.Rules = rules
+	if d.said != nil {
+		d.said.Rules = rules
+	}
+	s := clone(d.written)
+	complete(s)
+	d.Spec = s
+}
+
 // Label has the file say that of its label. What else follows from that changes, too; what was set since the file was read stays.
 func (d *Document) Label(l tidemill.LabelSpec) {
 	if reflect.DeepEqual(d.Spec.Label, l) {

@@ -24,6 +24,25 @@ type Session struct {
 	Unreached []string `json:"unreached,omitempty"`
 }
 
+// Lease is a Session with the fields that only other nodes read.
+type Lease struct {
+	Session
+	// Rules is the newest edition of a job's rules (tidemill.Spec.Rules) that the process knows; 0: it does not say.
+	Rules int `json:"rules,omitempty"`
+}
+
+// Knows returns the newest edition of the rules that the process can train and serve. The released programs state their protocols and no
+// edition, and know tidemill.RulesStart at most.
+func (l *Lease) Knows() int {
+	switch {
+	case l.Rules > 0:
+		return l.Rules
+	case l.Protocols.Known():
+		return tidemill.RulesStart
+	}
+	return tidemill.RulesNow
+}
+
 // JobOrder is what somebody tells a running job. One of its fields is set.
 type JobOrder struct {
 	Pause  string // stop training, and the reason; the state stays

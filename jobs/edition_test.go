@@ -1,0 +1,68 @@
+package jobs
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// A new job gets the newest rules that every member knows, and one that names newer ones is refused.
+func TestRulesOfAMixedCluster(t *testing.T) {
+	const open, written = "model: m\nstream: {topic: t}\nlabel: {column: y}\n", "features: [{column: x}]\narchitecture: {kind: logistic}\n"
+	speaks := tidemill.Protocols{Min: 1, Max: 1}
+	for _, c := range []struct {
+		what, yaml string
+		knows      int // of the member "old"; 0: it is a released program, which does not say
+		want       int
+		refused    bool
+	}{
+		{"all are new", open + written, tidemill.RulesNow, tidemill.RulesNow, false},
+		{"one is older", open + written, 0, tidemill.RulesStart, false},
+		{"the features are open", open, 0, tidemill.RulesStart, false},
+		{"the file names old rules", open + written + "rules: 0\n", 0, tidemill.RulesBare, false},
+		{"the file names new rules", open + written + "rules: 2\n", 0, tidemill.RulesTrees, true},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			check := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			sessions, err := lease.NewMem(lease.Options{TTL: time.Hour})
+			check(err)
+			defer sessions.Close()
+			for id, rules := range map[string]int{"new": tidemill.RulesNow, "old": c.knows} {
+				value, err := json.Marshal(wire.Lease{Rules: rules, Session: wire.Session{Member: tidemill.Member{ID: id}, Protocols: speaks}})
+				check(err)
+				_, err = sessions.Create(t.Context(), wire.MemberPrefix+id, value)
+				check(err)
+			}
+			doc, err := spec.Parse([]byte(c.yaml), "job.yaml")
+			check(err)
+			was := doc.Spec.Rules
+			j := &newJob{svc: &Service{cfg: Config{Sessions: sessions}}, doc: doc}
+			check(j.lowerRules(t.Context()))
+			if doc.Open() {
+				check(doc.Fill(func(s *tidemill.Spec) error {
+					s.Features, s.Architecture.Kind = []tidemill.FeatureSpec{{Name: "x", Column: "x"}}, tidemill.Logistic
+					return nil
+				}))
+			}
+			err = j.checkRules(t.Context())
+			if doc.Spec.Rules != c.want || errors.Is(err, tidemill.ErrInvalid) != c.refused {
+				t.Errorf("rules %d, %v", doc.Spec.Rules, err)
+			}
+			if noted := strings.Contains(strings.Join(j.out.Notes, ""), "run on old;"); noted != (was != c.want) {
+				t.Errorf("notes: %q", j.out.Notes)
+			}
+		})
+	}
+}
