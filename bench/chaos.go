@@ -18,6 +18,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/faultnet"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/process"
@@ -35,11 +36,13 @@ type ChaosConfig struct {
 	Lasts   time.Duration // of the faults; the run takes longer. Default 60 s
 	Every   time.Duration // mean time between faults; default 2.5 s
 	Rate    int           // rows appended per second; default 300
-	Kinds   []string      // of fault; default all of FaultKinds
+	Kinds   []string      // of fault; default all of FaultKinds, but block, copy, move and restore only in runs of a minute or more
 	Store   string        // URL of the object store, in which the run has a folder of its own; default: the stream's node carries it
 	Stream  string        // URL of a NATS cluster that has the rows and nothing of another run; default: the stream's node does
 	Events  func(Event)   // called for each thing that happens, one at a time; may be nil
 	Patient time.Duration // bounds what has to happen once there are no more faults; default 4 minutes
+
+	steady *countsSpec // the job of a run that measures, which has one process per role and no small disk; nil: drawn from the seed
 }
 
 // Event is one thing that happened in a run.
@@ -69,6 +72,8 @@ type ChaosResult struct {
 	// RequestsFailed by none.
 	RequestsRetried int64 `json:"requests_retried"`
 	RequestsFailed  int64 `json:"requests_failed"`
+	// RequestsDuringRestore were answered by no replica while the replicas loaded the versions of a restored store. That is allowed.
+	RequestsDuringRestore int64 `json:"requests_during_restore"`
 	// RecoverySeconds: from a kill to the first batch that was applied without the one killed, by
 	// role. Kills that another fault overlapped are left out. At staleness 0 that batch needs all
 	// partitions; elsewhere it may be one of a partition that was not hit.
@@ -108,6 +113,10 @@ type chaos struct {
 	rows  int
 	file  string
 	began time.Time
+	slow  []string // the slowKinds that are drawn
+	load  *load
+	// replaced are the champions of stores that a restore has replaced. Of the goroutine that strikes.
+	replaced []tidemill.Champion
 
 	mu        sync.Mutex
 	events    *os.File
@@ -147,6 +156,9 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 			every: []string{"400 rows", "1500 rows", "1s", "3s"}[r.IntN(4)],
 		},
 	}
+	if cfg.steady != nil {
+		c.spec = *cfg.steady
+	}
 	unit := countsPartitions * c.spec.batch
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
 	c.res = ChaosResult{
@@ -160,7 +172,15 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 	if cfg.Stream != "" && strings.HasPrefix(cfg.Store, "file:") {
 		seats[node.RoleStore] = 1
 	}
+	if cfg.steady != nil {
+		for role := range seats {
+			seats[role] = 1
+		}
+	}
 	var err error
+	if c.slow, err = slowKindsOf(&cfg, faultnet.Available()); err != nil {
+		return nil, err
+	}
 	c.fleet, err = newFleet(cfg.Binary, cfg.Dir, cfg.Seed, seats, true)
 	if err != nil {
 		return nil, err
@@ -178,7 +198,7 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 	}
 	defer c.events.Close()
 	// In every other run, so that the others are on the disk that there is.
-	if (r.IntN(2) == 0 || slices.Contains(cfg.Kinds, faultFull)) && cfg.Stream == "" {
+	if (r.IntN(2) == 0 || slices.Contains(cfg.Kinds, faultFull)) && cfg.Stream == "" && cfg.steady == nil {
 		c.smallDisk(ctx)
 	}
 	err = c.run(ctx, r)
@@ -255,6 +275,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	defer load.close()
+	c.load = load
 	up, cancel = context.WithTimeout(ctx, c.cfg.Patient)
 	err = load.answers(up)
 	cancel()
@@ -279,6 +300,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	}
 	requests, retried, failed, versions, problems := load.totals()
 	c.res.Requests, c.res.RequestsRetried, c.res.RequestsFailed, c.res.Versions = requests, retried, failed, len(versions)
+	c.res.RequestsDuringRestore = load.excusedTotal()
 	for _, p := range problems {
 		c.problem("%s", p)
 	}
@@ -552,7 +574,7 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 	if err != nil {
 		c.problem("the champions cannot be read: %v", err)
 	}
-	for _, v := range unpublished(answered, champions) {
+	for _, v := range unpublished(answered, append(champions, c.replaced...)) {
 		c.problem("version %d answered requests and was never published", v)
 	}
 	return nil

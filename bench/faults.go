@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/faultnet"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -27,6 +28,19 @@ const (
 	faultFull  = "full"  // the disk of the stream and the store is full for a while
 	faultAll   = "all"   // SIGKILL of everybody but serving, started again
 	faultLose  = "lose"  // the machine is gone with its disk, and an empty one takes its place
+
+	faultBlock   = "block"   // no packet passes between a worker and one parameter server or trainer
+	faultCopy    = "copy"    // a second node starts on a copy of the stream's directory
+	faultMove    = "move"    // the stream's node ends, and starts again at other addresses
+	faultRestore = "restore" // the stream's disk is lost some seconds after a backup, which is restored
+)
+
+// slowKinds are the faults that take ten seconds or more each. Runs shorter than slowFrom have them only on request.
+var slowKinds = []string{faultBlock, faultCopy, faultMove, faultRestore}
+
+const (
+	slowFrom  = time.Minute
+	slowShare = 6 // one fault in so many is of slowKinds
 )
 
 // roleProducer is whoever appends rows; not a role of a node.
@@ -53,6 +67,7 @@ type planner struct {
 	disk    bool
 	every   time.Duration // mean time between faults
 	kinds   []string      // that may be; nil: all
+	slow    []string      // those of slowKinds that are drawn
 }
 
 // weighted are the roles with how often each is hit, of 100.
@@ -72,7 +87,26 @@ var weighted = []struct {
 
 // FaultKinds lists what Chaos does to a cluster.
 func FaultKinds() []string {
-	return []string{faultKill, faultStop, faultTerm, faultCut, faultMute, faultDeaf, faultSlow, faultReset, faultFull, faultAll, faultLose}
+	return append([]string{faultKill, faultStop, faultTerm, faultCut, faultMute, faultDeaf, faultSlow, faultReset, faultFull, faultAll, faultLose}, slowKinds...)
+}
+
+// slowKindsOf returns those of slowKinds that a run draws. It refuses a kind that is asked for and cannot be carried out.
+func slowKindsOf(cfg *ChaosConfig, network bool) ([]string, error) {
+	var out []string
+	for _, k := range slowKinds {
+		asked := slices.Contains(cfg.Kinds, k)
+		switch {
+		case !network && asked:
+			return nil, tidemill.Invalid("fault %q needs a network that can be broken", "run it on Linux", k)
+		case k != faultBlock && (cfg.Stream != "" || cfg.Store != ""):
+			if asked {
+				return nil, tidemill.Invalid("fault %q needs the embedded stream and its store", "leave out --stream and --store", k)
+			}
+		case asked || network && cfg.Kinds == nil && cfg.Lasts >= slowFrom:
+			out = append(out, k)
+		}
+	}
+	return out, nil
 }
 
 // next draws the next fault.
@@ -86,6 +120,14 @@ func (p *planner) next() fault {
 
 func (p *planner) draw() fault {
 	f := fault{wait: p.every/4 + time.Duration(p.r.Float64()*1.5*float64(p.every)), pick: p.r.IntN(1 << 16)}
+	if len(p.slow) > 0 && p.r.IntN(slowShare) == 0 {
+		f.role, f.kind = node.RoleStream, p.slow[p.r.IntN(len(p.slow))]
+		f.lasts = time.Duration(p.r.Float64() * float64(5*time.Second))
+		if f.kind == faultBlock { // long enough for the work to move
+			f.role, f.lasts = node.RoleWorker, 6*time.Second+2*f.lasts
+		}
+		return f
+	}
 	x := p.r.IntN(100)
 	for _, w := range weighted {
 		if x -= w.weight; x < 0 {
@@ -154,6 +196,14 @@ func (c *chaos) carry(ctx context.Context, f fault, s *seat) error {
 		c.fleet.net.Reset(s.name)
 	case faultFull:
 		return c.fillDisk(ctx, f, s)
+	case faultBlock:
+		others := append(c.fleet.of(node.RolePS), c.fleet.of(node.RoleTrainer)...)
+		other := others[f.pick/8%len(others)]
+		c.say("      %s does not reach %s", s.name, other.name)
+		defer c.fleet.net.Block(s.name, other.name)()
+		lasts()
+	case faultCopy:
+		return c.copyStream(ctx, s)
 	}
 	return nil
 }

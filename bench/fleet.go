@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -152,7 +153,8 @@ func (f *fleet) start(ctx context.Context, s *seat) error {
 	return f.ready(ctx, s)
 }
 
-func (f *fleet) launch(s *seat) error {
+// launch starts the process of a seat, with more flags than its own if any are given.
+func (f *fleet) launch(s *seat, flags ...string) error {
 	args := []string{
 		"start", "--json", "--data-dir", f.dataDir(s.name), "--listen", "127.0.0.1:0", "--id", s.name, "--role", s.role,
 		"--rpc", s.rpc.Inside, "--advertise-rpc", s.rpc.Outside, "--gossip", s.gossip.Inside, "--advertise", s.gossip.Outside,
@@ -172,8 +174,8 @@ func (f *fleet) launch(s *seat) error {
 	if f.store != "" && (f.shared() || s.role == node.RoleStream || s.role == node.RoleStore) {
 		args = append(args, "--store", f.store)
 	}
-	command := append([]string{f.binary}, args...)
-	if s.role == node.RoleStream && f.disk != nil {
+	command := slices.Concat([]string{f.binary}, args, flags)
+	if s == f.seats[0] && f.disk != nil {
 		command = append(f.disk.enter(), command...)
 	}
 	if f.processors > 0 && (s.role == node.RoleWorker || s.role == node.RolePS) {
@@ -381,11 +383,13 @@ func (f *fleet) close() {
 	}
 }
 
-// storeDir is where this process finds the object store's files.
-func (f *fleet) storeDir() string {
-	dir := f.dataDir(f.seats[0].name)
+// streamDir is where this process finds the data directory of the stream's node.
+func (f *fleet) streamDir() string {
 	if f.disk != nil {
-		dir = f.disk.outside()
+		return f.disk.outside()
 	}
-	return filepath.Join(dir, "store")
+	return f.dataDir(f.seats[0].name)
 }
+
+// storeDir is where this process finds the object store's files.
+func (f *fleet) storeDir() string { return filepath.Join(f.streamDir(), "store") }

@@ -33,6 +33,8 @@ type load struct {
 	requests int64
 	retried  int64 // not answered by the first replica asked
 	failed   int64 // answered by none
+	excusing bool  // requests may fail at present
+	excused  int64 // answered by none meanwhile
 	versions map[int64]bool
 	problems []string
 }
@@ -119,6 +121,9 @@ func (l *load) run(ctx context.Context, r *rand.Rand) {
 
 // request carries out request n: every replica is tried twice before it counts as failed.
 func (l *load) request(ctx context.Context, n int, rows arrow.RecordBatch) {
+	l.mu.Lock()
+	excused := l.excusing
+	l.mu.Unlock()
 	var err error
 	for attempt := range 2 * len(l.clients) {
 		if attempt >= len(l.clients) {
@@ -143,8 +148,30 @@ func (l *load) request(ctx context.Context, n int, rows arrow.RecordBatch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.requests++
+	if excused || l.excusing {
+		l.excused++
+		return
+	}
 	l.failed++
 	l.problem(fmt.Sprintf("request %d was answered by no replica: %v", n, err))
+}
+
+// excuse allows requests to fail until end is called.
+func (l *load) excuse() (end func()) {
+	set := func(to bool) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.excusing = to
+	}
+	set(true)
+	return func() { set(false) }
+}
+
+// excusedTotal returns how many requests failed while that was allowed.
+func (l *load) excusedTotal() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.excused
 }
 
 // reach connects to a replica, for at most tryFor. A connection that was refused is tried again only

@@ -109,6 +109,14 @@ func (p *progress) assigned(a tidemill.Assignment) {
 	p.signal()
 }
 
+// rewind forgets how far the job was: a restore takes its record and its examples back.
+func (p *progress) rewind() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.asg.Seq, p.rows = 0, 0
+	clear(p.applied)
+}
+
 // sample reads how far a ps is.
 func (p *progress) sample(ctx context.Context, s *seat) {
 	for retry.Sleep(ctx, p.every) {

@@ -26,25 +26,29 @@ func (c *chaos) strike(ctx context.Context, prog *progress) {
 	defer cancel()
 	var faults sync.WaitGroup
 	defer faults.Wait()
-	plan := &planner{r: rand.New(rand.NewPCG(c.cfg.Seed, 3)), network: c.fleet.net != nil, disk: c.fleet.disk != nil, kinds: c.cfg.Kinds, every: c.cfg.Every}
+	plan := &planner{r: rand.New(rand.NewPCG(c.cfg.Seed, 3)), network: c.fleet.net != nil, disk: c.fleet.disk != nil, kinds: c.cfg.Kinds, slow: c.slow, every: c.cfg.Every}
 	for {
 		f := plan.next()
 		if !retry.Sleep(ctx, f.wait) {
 			return
 		}
-		switch f.role {
-		case roleProducer:
+		switch {
+		case f.role == roleProducer:
 			if c.take(roleProducer, "") {
 				faults.Go(func() { c.hitProducer(ctx, f) })
 			}
-		case "":
-			// Everybody has to be there, to be killed.
+		case f.kind == faultAll || f.kind == faultMove || f.kind == faultRestore:
+			// Everybody has to be there, to be killed or to learn the stream's new address.
 			for !c.takeAll() {
 				if !retry.Sleep(ctx, 50*time.Millisecond) {
 					return
 				}
 			}
-			c.hitAll(ctx, f, prog)
+			if f.kind == faultAll {
+				c.hitAll(ctx, f, prog)
+			} else {
+				c.hitStream(ctx, f, prog)
+			}
 		default:
 			seats := c.fleet.of(f.role)
 			s := seats[f.pick%len(seats)]

@@ -8,9 +8,14 @@ import (
 )
 
 // cpuSeconds is what this process has used, in user and system mode.
-func cpuSeconds() float64 {
+func cpuSeconds() float64 { return rusageSeconds(syscall.RUSAGE_SELF) }
+
+// childSeconds is the CPU time of all child processes that have ended.
+func childSeconds() float64 { return rusageSeconds(syscall.RUSAGE_CHILDREN) }
+
+func rusageSeconds(who int) float64 {
 	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
+	if syscall.Getrusage(who, &u) != nil {
 		return 0
 	}
 	of := func(t syscall.Timeval) float64 { return float64(t.Sec) + float64(t.Usec)/1e6 }
@@ -35,8 +40,11 @@ func cpuSecondsOf(pid int) float64 {
 }
 
 // residentBytes is how much memory of the process is resident; 0: not known.
-func residentBytes() int64 {
-	b, err := os.ReadFile("/proc/self/statm")
+func residentBytes() int64 { return residentBytesOf(os.Getpid()) }
+
+// residentBytesOf is residentBytes of the process with that PID.
+func residentBytesOf(pid int) int64 {
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm")
 	if f := bytes.Fields(b); err == nil && len(f) > 1 {
 		pages, _ := strconv.ParseInt(string(f[1]), 10, 64)
 		return pages * int64(os.Getpagesize())

@@ -33,6 +33,7 @@ func newBench(a *app) *cobra.Command {
 	}
 	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchPeers(a), newBenchQuality(a))
 	cmd.AddCommand(newBenchChaos(a), newBenchDisk(a), newBenchRecovery(a), newBenchStaleness(a), newBenchTrain(a), newBenchGate(a), newBenchIdle(a))
+	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a))
 	return cmd
 }
 
@@ -79,6 +80,10 @@ Meanwhile faults are injected in an order that the seed determines. Processes ar
 stopped; their network is cut, slowed or made lossy; machines are lost with their disks. Afterwards
 the producer and the job finish, and every snapshot is compared row by row with the acknowledged
 rows.
+
+Four faults take longer, and are drawn only in runs of 60 seconds or more or when --faults names
+them: block (a firewall between two nodes), copy (a second node starts on a copy of the stream),
+move (the stream gets another address) and restore (the stream is replaced by its backup).
 
 The exit code is 1 if a row is lost or counted twice, no replica answered a request, or a process
 exited unexpectedly. In that case the logs of all processes are kept.`,
@@ -172,6 +177,9 @@ func printChaos(w io.Writer, r *bench.ChaosResult) {
 	fmt.Fprintf(w, "  faults    %s\n", strings.Join(faults, ", "))
 	fmt.Fprintf(w, "  requests  %s, %d answered by the second replica asked, %d failed; %d versions answered\n",
 		count(r.Requests), r.RequestsRetried, r.RequestsFailed, r.Versions)
+	if r.RequestsDuringRestore > 0 {
+		fmt.Fprintf(w, "            %d got no answer while the replicas loaded a restored store\n", r.RequestsDuringRestore)
+	}
 	for _, role := range slices.Sorted(maps.Keys(r.RecoverySeconds)) {
 		s := r.RecoverySeconds[role]
 		fmt.Fprintf(w, "  %s killed: trains again after %.2f s (median of %d, at most %.2f s)\n", role, s.Median, s.Count, s.Max)

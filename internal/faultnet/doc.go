@@ -4,7 +4,7 @@
 //
 // [Network.Cut] holds back everything between two groups of hosts, as a broken cable does: nothing
 // is closed, refused or answered meanwhile, and what was under way arrives late. [Network.Mute] and
-// [Network.Deafen] do so in one direction. [Network.Worsen] makes
+// [Network.Deafen] do so in one direction, and [Network.Block] between two hosts only. [Network.Worsen] makes
 // a host's link slow and lossy, [Network.Reset] breaks its connections. [Network.Heal] ends all of it.
 //
 // Invariant: bytes of a connection arrive in order or not at all; packets may be lost, and are

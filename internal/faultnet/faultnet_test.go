@@ -243,3 +243,43 @@ func TestReset(t *testing.T) {
 		again.Close()
 	}
 }
+
+// A blocked pair exchanges nothing, and both reach all others.
+func TestBlock(t *testing.T) {
+	n := newNetwork(t)
+	_, c := dial(t, n)
+	passes := func(from, to string) bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		return n.passes(from, to)
+	}
+	unblock := n.Block("far", "third")
+	n.Join()
+	if passes("far", "third") || passes("third", "far") {
+		t.Error("a blocked pair is not separated")
+	}
+	roundTrip(t, c)
+	if unblock(); !passes("far", "third") || !passes("third", "far") {
+		t.Error("the pair stays blocked")
+	}
+}
+
+// A port that has moved leads to the same process from another address.
+func TestMove(t *testing.T) {
+	n := newNetwork(t)
+	was, _ := dial(t, n)
+	now, err := n.Move("far", false, was)
+	if err != nil || now.Inside != was.Inside || now.Outside == was.Outside {
+		t.Fatalf("%+v has become %+v: %v", was, now, err)
+	}
+	c, err := net.Dial("tcp4", now.Outside)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(patience))
+	roundTrip(t, c)
+	if _, err := n.Move("far", false, was); err == nil {
+		t.Error("the old port is still there")
+	}
+}

@@ -26,8 +26,10 @@ type Network struct {
 	inside  map[string]string   // hosts by address of their own sockets
 	apart   map[string]struct{} // hosts cut off from all others; nil when whole
 	ways    oneWay
-	links   map[string]Link // worse than perfect, by host
-	changed chan struct{}   // closed at the next change
+	blocked map[[2]string]struct{} // pairs of hosts, in both orders
+	closers map[string]func()      // of ports, by outside address
+	links   map[string]Link        // worse than perfect, by host
+	changed chan struct{}          // closed at the next change
 	conns   map[net.Conn]*wire
 	closed  bool
 }
@@ -53,6 +55,7 @@ func New(seed uint64) (*Network, error) {
 	}
 	return &Network{
 		done: make(chan struct{}), pids: map[string]int{}, inside: map[string]string{}, links: map[string]Link{},
+		blocked: map[[2]string]struct{}{}, closers: map[string]func(){},
 		changed: make(chan struct{}), conns: map[net.Conn]*wire{}, rng: rand.New(rand.NewPCG(seed, 0)),
 	}, nil
 }
@@ -84,7 +87,24 @@ type Port struct {
 var insideIP = net.IPv4(127, 0, 77, 1)
 
 // Listen makes a TCP port of a host, and with udp a UDP port of the same number.
-func (n *Network) Listen(host string, udp bool) (Port, error) {
+func (n *Network) Listen(host string, udp bool) (Port, error) { return n.listen(host, udp, nil) }
+
+// Move gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
+func (n *Network) Move(host string, udp bool, p Port) (Port, error) {
+	n.mu.Lock()
+	closeOld := n.closers[p.Outside]
+	delete(n.closers, p.Outside)
+	n.mu.Unlock()
+	inside, err := net.ResolveUDPAddr("udp4", p.Inside)
+	if closeOld == nil || err != nil {
+		return Port{}, tidemill.Invalid("%s is no port of this network", "move one that Listen has returned", p.Outside)
+	}
+	defer closeOld() // afterwards, so that the new port gets another number
+	return n.listen(host, udp, inside)
+}
+
+// listen makes a port that leads to inside; nil: to the same port number at insideIP.
+func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, error) {
 	loopback := net.IPv4(127, 0, 0, 1)
 	var tcp *net.TCPListener
 	var packets *net.UDPConn
@@ -105,17 +125,24 @@ func (n *Network) Listen(host string, udp bool) (Port, error) {
 	if err != nil {
 		return Port{}, fmt.Errorf("no port for host %s: %w: %w", host, tidemill.ErrUnavailable, err)
 	}
-	port := tcp.Addr().(*net.TCPAddr).Port
-	p := Port{Outside: tcp.Addr().String(), Inside: (&net.TCPAddr{IP: insideIP, Port: port}).String()}
+	if inside == nil {
+		inside = &net.UDPAddr{IP: insideIP, Port: tcp.Addr().(*net.TCPAddr).Port}
+	}
+	p := Port{Outside: tcp.Addr().String(), Inside: inside.String()}
+	closePort := func() {
+		tcp.Close()
+		if packets != nil {
+			packets.Close()
+		}
+	}
 	n.mu.Lock()
-	n.inside[p.Inside] = host
+	n.inside[p.Inside], n.closers[p.Outside] = host, closePort
 	n.mu.Unlock()
 	n.wg.Go(func() { n.accept(tcp, host, p.Inside) })
-	n.wg.Go(func() { <-n.done; tcp.Close() })
 	if packets != nil {
-		n.wg.Go(func() { n.packets(packets, host, &net.UDPAddr{IP: insideIP, Port: port}) })
-		n.wg.Go(func() { <-n.done; packets.Close() })
+		n.wg.Go(func() { n.packets(packets, host, inside) })
 	}
+	n.wg.Go(func() { <-n.done; closePort() })
 	return p, nil
 }
 
@@ -138,7 +165,22 @@ func (n *Network) Cut(hosts ...string) {
 	n.signal()
 }
 
-// Join ends every cut, and leaves links as they are.
+// Block separates two hosts from each other, as a firewall does, and from no other host. It lasts until unblock or Heal is called.
+func (n *Network) Block(a, b string) (unblock func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[[2]string{a, b}], n.blocked[[2]string{b, a}] = struct{}{}, struct{}{}
+	n.signal()
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.blocked, [2]string{a, b})
+		delete(n.blocked, [2]string{b, a})
+		n.signal()
+	}
+}
+
+// Join ends every cut, and leaves links and blocked pairs as they are.
 func (n *Network) Join() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -180,6 +222,7 @@ func (n *Network) Heal() {
 	defer n.mu.Unlock()
 	n.apart, n.ways = nil, oneWay{}
 	clear(n.links)
+	clear(n.blocked)
 	n.signal()
 }
 

@@ -36,7 +36,9 @@ func set(hosts []string) map[string]struct{} {
 }
 
 // whole reports whether no cut is anywhere. mu is held.
-func (n *Network) whole() bool { return n.apart == nil && len(n.ways.mute)+len(n.ways.deaf) == 0 }
+func (n *Network) whole() bool {
+	return n.apart == nil && len(n.ways.mute)+len(n.ways.deaf)+len(n.blocked) == 0
+}
 
 // passes reports whether what from sends arrives at to. A sender that is not known is nobody's
 // host. mu is held.
@@ -51,5 +53,6 @@ func (n *Network) passes(from, to string) bool {
 	}
 	_, mute := n.ways.mute[from]
 	_, deaf := n.ways.deaf[to]
-	return !mute && !deaf
+	_, blocked := n.blocked[[2]string{from, to}]
+	return !mute && !deaf && !blocked
 }

@@ -1,0 +1,122 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// BackupConfig says what Backup measures. Binary and Dir are required.
+type BackupConfig struct {
+	Binary, Dir string
+	Rate        int           // rows appended per second; default 5000
+	Period      time.Duration // of each measurement; default 5 s
+	Pairs       int           // of periods, one without a backup and one with; default 4
+	Events      func(Event)
+}
+
+// BackupResult compares periods that begin with a backup to periods without one.
+type BackupResult struct {
+	Rate    int `json:"rate"`
+	Backups int `json:"backups"`
+	// Without and With are the periods of each kind, added up.
+	Without BackupPeriods `json:"without"`
+	With    BackupPeriods `json:"with"`
+	// BackupSeconds is how long one backup took. Bytes is what all of them copied.
+	BackupSeconds Spread `json:"backup_seconds"`
+	Bytes         int64  `json:"bytes"`
+	// Restored is how many snapshots the last backup restored, each with the digest of its original.
+	Restored int `json:"restored_snapshots"`
+	// Run is the check of the whole run, whose job finishes on the restored stream.
+	Run *ChaosResult `json:"run"`
+}
+
+// BackupPeriods is what a cluster did in some periods.
+type BackupPeriods struct {
+	Seconds float64 `json:"seconds"`
+	Rows    int64   `json:"rows"` // trained
+	// CPUSeconds are those of the nodes and of the backup commands; 0 where they are not known.
+	CPUSeconds float64 `json:"cpu_seconds"`
+}
+
+// RowsPerSecond returns the speed of training.
+func (p BackupPeriods) RowsPerSecond() float64 { return float64(p.Rows) / p.Seconds }
+
+// Backup measures what backups cost a cluster that trains a steady stream. Then it restores the last one at another address, lets the job
+// finish there, and compares every snapshot with the rows.
+func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
+	or(&cfg.Rate, 5000)
+	or(&cfg.Period, 5*time.Second)
+	or(&cfg.Pairs, 4)
+	if cfg.Rate < 1 || cfg.Period <= 0 || cfg.Pairs < 1 {
+		return nil, tidemill.Invalid("%d pairs of %v at %d rows/s", "give numbers above 0", cfg.Pairs, cfg.Period, cfg.Rate)
+	}
+	res := &BackupResult{Rate: cfg.Rate}
+	run := ChaosConfig{
+		Binary: cfg.Binary, Dir: cfg.Dir, Seed: 1, Rate: cfg.Rate, Events: cfg.Events,
+		Lasts:  time.Duration(2*cfg.Pairs)*cfg.Period + backupSpare,
+		steady: &countsSpec{batch: 64, every: "3s"},
+	}
+	var err error
+	res.Run, err = chaosBy(ctx, run, func(c *chaos, ctx context.Context, prog *progress) {
+		ctx, cancel := context.WithTimeout(ctx, run.Lasts+c.cfg.Patient)
+		defer cancel()
+		err := res.measure(ctx, c, &cfg)
+		if err == nil {
+			c.count(node.RoleStream, faultRestore)
+			res.Restored, err = c.restoreStream(ctx, true, prog)
+		}
+		if err != nil {
+			c.problem("%v", err)
+		}
+	})
+	return res, err
+}
+
+// backupSpare is for how long the producer has rows beyond the measurements: it starts before the first version serves.
+const backupSpare = 30 * time.Second
+
+// measure alternates periods without and with a backup.
+func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfig) error {
+	var took []time.Duration
+	retry.Sleep(ctx, cfg.Period/2) // the job catches up with the rows that came before it
+	for i := range 2 * cfg.Pairs {
+		rows, err := c.fleet.applied(ctx)
+		if err != nil {
+			return err
+		}
+		into, began, cpu := &res.Without, time.Now(), c.fleet.cpu()+childSeconds()
+		if i%2 == 1 {
+			t, err := c.backUp(ctx)
+			if err != nil {
+				return err
+			}
+			into, took, res.Bytes = &res.With, append(took, time.Since(began)), res.Bytes+t.Bytes
+		}
+		retry.Sleep(ctx, cfg.Period-time.Since(began))
+		now, err := c.fleet.applied(ctx)
+		if err != nil {
+			return err
+		}
+		if now >= int64(c.rows) {
+			return fmt.Errorf("the producer ran out of rows before the measurement ended, because the machine is too busy: %w", tidemill.ErrUnavailable)
+		}
+		into.Seconds += time.Since(began).Seconds()
+		into.Rows += now - rows
+		into.CPUSeconds += c.fleet.cpu() + childSeconds() - cpu
+	}
+	res.Backups, res.BackupSeconds = len(took), spreadOf(took)
+	return nil
+}
+
+// applied returns how many examples of all jobs the only parameter server has applied.
+func (f *fleet) applied(ctx context.Context) (int64, error) {
+	_, info, _ := f.of(node.RolePS)[0].process()
+	m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics")
+	return int64(m.Sum("tidemill_ps_examples")), err
+}

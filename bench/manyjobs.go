@@ -1,0 +1,238 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/source"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+)
+
+// ManyJobsConfig says what ManyJobs measures. Binary and Dir are required.
+type ManyJobsConfig struct {
+	Binary, Dir string
+	Jobs        int // each on a topic of its own; default 200
+	Rows        int // appended to each topic in a round; default 200
+	Rounds      int // default 3
+	Events      func(Event)
+}
+
+// ManyJobsResult is what a cluster with one process per role takes for many small jobs. CPU times and bytes are 0 where they are not known.
+type ManyJobsResult struct {
+	Jobs int `json:"jobs"`
+	Rows int `json:"rows"`
+	// ListSeconds is how long the command tidemill jobs took. ListCPU is the CPU time of the command and all nodes meanwhile.
+	ListSeconds Spread `json:"list_seconds"`
+	ListCPU     Spread `json:"list_cpu_seconds"`
+	// TrainSeconds is the time from the first append of a round until all of its rows are applied. TrainCPU is the CPU time of all nodes meanwhile.
+	TrainSeconds Spread `json:"train_seconds"`
+	TrainCPU     Spread `json:"train_cpu_seconds"`
+	// Bytes is the most resident memory of each role after a round.
+	Bytes map[string]int64 `json:"rss_bytes"`
+}
+
+const (
+	manyFirstRows = 1000 // of each topic, before the rounds
+	manySnapshots = 5 * time.Second
+	manyAtOnce    = 16 // topics or jobs that are being made or filled
+	// With gate.every, a new job makes no extra early versions, which would dominate a short run.
+	manySpec = `model: %[1]s
+stream: {topic: %[1]s}
+label: {column: y, positive: 1}
+features: [{column: id, hash: {}}]
+architecture: {kind: logistic}
+train: {snapshot: {every: %[2]v}}
+gate: {min_examples: 100, every: %[2]v}
+`
+)
+
+// manyJobs is one run of ManyJobs.
+type manyJobs struct {
+	cfg    ManyJobsConfig
+	fleet  *fleet
+	topics []source.Topic
+	rows   int64 // in all topics
+}
+
+// ManyJobs starts a cluster of processes with many jobs. In each round it appends rows to every topic, waits until they are trained, and
+// lists the jobs.
+func ManyJobs(ctx context.Context, cfg ManyJobsConfig) (*ManyJobsResult, error) {
+	or(&cfg.Jobs, 200)
+	or(&cfg.Rows, 200)
+	or(&cfg.Rounds, 3)
+	if cfg.Binary == "" || cfg.Dir == "" || cfg.Jobs < 1 || cfg.Rows < 1 || cfg.Rounds < 1 {
+		return nil, tidemill.Invalid("%d jobs, %d rounds of %d rows", "set Binary and Dir, and give numbers above 0", cfg.Jobs, cfg.Rounds, cfg.Rows)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute+time.Duration(cfg.Jobs*cfg.Rounds)*100*time.Millisecond)
+	defer cancel()
+	f, err := newFleet(cfg.Binary, cfg.Dir, 0, map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: 1, node.RoleWorker: 1, node.RoleServing: 1}, false)
+	if err != nil {
+		return nil, err
+	}
+	defer f.close()
+	if err := f.startAll(ctx); err != nil {
+		return nil, err
+	}
+	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "bench"})
+	if err != nil {
+		return nil, err
+	}
+	defer nc.Close()
+	stream, err := natsource.New(nc, natsource.Config{})
+	if err != nil {
+		return nil, err
+	}
+	defer stream.Close()
+	m := &manyJobs{cfg: cfg, fleet: f, topics: make([]source.Topic, cfg.Jobs)}
+	began := time.Now()
+	say := func(format string, args ...any) {
+		if cfg.Events != nil {
+			cfg.Events(Event{time.Since(began), fmt.Sprintf(format, args...)})
+		}
+	}
+	if err := m.submit(ctx, stream); err != nil {
+		return nil, err
+	}
+	say("%d jobs have trained their first rows", cfg.Jobs)
+	return m.measure(ctx, say)
+}
+
+// each calls f for every job, several at a time.
+func (m *manyJobs) each(ctx context.Context, f func(ctx context.Context, i int) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(manyAtOnce)
+	for i := range m.cfg.Jobs {
+		g.Go(func() error { return f(ctx, i) })
+	}
+	return g.Wait()
+}
+
+// submit makes the topics and their jobs, and waits until the first rows are trained.
+func (m *manyJobs) submit(ctx context.Context, stream *natsource.Stream) error {
+	rows := manyRows(manyFirstRows)
+	defer rows.Release()
+	err := m.each(ctx, func(ctx context.Context, i int) (err error) {
+		name := fmt.Sprintf("job-%04d", i)
+		if m.topics[i], err = stream.Create(ctx, name, 1, rows.Schema()); err != nil {
+			return err
+		}
+		file := filepath.Join(m.cfg.Dir, name+".yaml")
+		if err := os.WriteFile(file, fmt.Appendf(nil, manySpec, name, manySnapshots), 0o644); err != nil {
+			return err
+		}
+		_, err = m.fleet.run(ctx, "submit", file, "--server", m.fleet.server())
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return m.train(ctx, rows)
+}
+
+// train appends rows to every topic, and waits until they are applied.
+func (m *manyJobs) train(ctx context.Context, rows arrow.RecordBatch) error {
+	m.rows += int64(m.cfg.Jobs) * rows.NumRows()
+	err := m.each(ctx, func(ctx context.Context, i int) error {
+		_, err := m.topics[i].Append(ctx, 0, rows, "")
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return m.trained(ctx)
+}
+
+// trained waits until all rows are applied.
+func (m *manyJobs) trained(ctx context.Context) error {
+	for {
+		n, err := m.fleet.applied(ctx)
+		if err == nil && n >= m.rows {
+			return nil
+		}
+		if !retry.Sleep(ctx, 100*time.Millisecond) {
+			return fmt.Errorf("%d of %d rows are trained: %w", n, m.rows, errors.Join(err, ctx.Err()))
+		}
+	}
+}
+
+// rest waits until the last rows are in snapshots and their versions are judged, which is when the nodes use little CPU time.
+func (m *manyJobs) rest(ctx context.Context) {
+	retry.Sleep(ctx, manySnapshots)
+	for began := time.Now(); time.Since(began) < calmWithin; {
+		cpu := m.fleet.cpu()
+		if !retry.Sleep(ctx, time.Second) || m.fleet.cpu()-cpu < 0.15 {
+			return
+		}
+	}
+}
+
+// measure runs the rounds.
+func (m *manyJobs) measure(ctx context.Context, say func(string, ...any)) (*ManyJobsResult, error) {
+	res := &ManyJobsResult{Jobs: m.cfg.Jobs, Rows: m.cfg.Rows, Bytes: map[string]int64{}}
+	rows := manyRows(m.cfg.Rows)
+	defer rows.Release()
+	var list, train timings
+	for range m.cfg.Rounds {
+		m.rest(ctx)
+		err := list.add(m.fleet, func() error {
+			out, err := m.fleet.run(ctx, "jobs", "--server", m.fleet.server())
+			if n := bytes.Count(out, []byte("\n")); err == nil && n != m.cfg.Jobs {
+				return fmt.Errorf("%d of %d jobs are listed: %w", n, m.cfg.Jobs, tidemill.ErrCorrupt)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		if err := train.add(m.fleet, func() error { return m.train(ctx, rows) }); err != nil {
+			return nil, err
+		}
+		for _, s := range m.fleet.seats {
+			p, _, _ := s.process()
+			res.Bytes[s.role] = max(res.Bytes[s.role], residentBytesOf(p.PID()))
+		}
+		say("listed in %s, trained in %s", list.last(), train.last())
+	}
+	res.ListSeconds, res.ListCPU, res.TrainSeconds, res.TrainCPU = spreadOf(list.wall), spreadOf(list.cpu), spreadOf(train.wall), spreadOf(train.cpu)
+	return res, nil
+}
+
+// timings are the wall times of some calls, and the CPU times of a fleet and of commands during each.
+type timings struct{ wall, cpu []time.Duration }
+
+func (t *timings) add(f *fleet, call func() error) error {
+	began, cpu := time.Now(), f.cpu()+childSeconds()
+	err := call()
+	t.wall = append(t.wall, time.Since(began))
+	t.cpu = append(t.cpu, time.Duration((f.cpu()+childSeconds()-cpu)*float64(time.Second)))
+	return err
+}
+
+func (t *timings) last() string {
+	n := len(t.wall) - 1
+	return fmt.Sprintf("%.2f s (%.2f s of CPU)", t.wall[n].Seconds(), t.cpu[n].Seconds())
+}
+
+// manyRows returns rows whose label follows from one of 50 ids. The caller releases them.
+func manyRows(n int) arrow.RecordBatch {
+	id := int64(0)
+	return integers([]string{"id", "y"}, n, func(column int) int64 {
+		if column == 0 {
+			id = (id + 7) % 50
+			return id
+		}
+		return id / 25
+	})
+}

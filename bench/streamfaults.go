@@ -1,0 +1,291 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backup"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// This file has the faults that an operator causes with the stream's data directory: it is copied, moved or restored.
+
+// copyStream starts a second node on a copy of the stream's directory. That node has to end by itself and say why.
+func (c *chaos) copyStream(ctx context.Context, original *seat) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyFor)
+	defer cancel()
+	s := &seat{name: "copy", role: node.RoleStream}
+	dir := c.fleet.dataDir(s.name)
+	if err := copyLive(dir, c.fleet.streamDir()); err != nil {
+		return fmt.Errorf("the directory of %s was not copied: %w", original.name, err)
+	}
+	if err := c.fleet.furnish(s); err != nil {
+		return err
+	}
+	defer s.logs.Close()
+	if err := c.fleet.launch(s); err != nil {
+		return err
+	}
+	defer s.kill()
+	p, _, _ := s.process()
+	select {
+	case <-p.Done():
+	case <-ctx.Done():
+		return fmt.Errorf("a copy of the stream still runs after %v: %w", readyFor, tidemill.ErrConflict)
+	}
+	if !strings.Contains(p.Tail(3), "another copy of it") {
+		return fmt.Errorf("a copy of the stream ended (%v) and did not say that it is one: %s: %w", p.Err(), p.Tail(3), tidemill.ErrConflict)
+	}
+	c.say("      the copy was refused")
+	return os.RemoveAll(dir)
+}
+
+// copyLive copies a directory that is in use. Files that are deleted meanwhile are left out.
+func copyLive(to, from string) error {
+	return fs.WalkDir(os.DirFS(from), ".", func(name string, d fs.DirEntry, err error) error {
+		var data []byte
+		if err == nil && d.Type().IsRegular() {
+			data, err = os.ReadFile(filepath.Join(from, name))
+		}
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return err
+		case d.IsDir():
+			return os.MkdirAll(filepath.Join(to, name), 0o700)
+		}
+		return os.WriteFile(filepath.Join(to, name), data, 0o600)
+	})
+}
+
+// hitStream moves or restores the stream. The caller has taken all seats.
+func (c *chaos) hitStream(ctx context.Context, f fault, prog *progress) {
+	defer func() {
+		for _, s := range c.fleet.seats {
+			c.give(s.name)
+		}
+	}()
+	c.count(f.role, f.kind)
+	c.say("%-5s stream, %v", f.kind, f.lasts.Round(10*time.Millisecond))
+	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Patient)
+	defer cancel()
+	var err error
+	if f.kind == faultMove {
+		err = c.moveStream(undo, f)
+	} else if _, err = c.backUp(undo); err == nil {
+		retry.Sleep(ctx, f.lasts) // what happens meanwhile is lost
+		_, err = c.restoreStream(undo, f.pick%2 == 0, prog)
+	}
+	if err != nil {
+		c.problem("%s of the stream: %v", f.kind, err)
+	}
+}
+
+// moveStream kills or stops the stream's node, and starts it at other addresses.
+func (c *chaos) moveStream(ctx context.Context, f fault) error {
+	s := c.fleet.seats[0]
+	if f.pick%2 == 0 {
+		s.kill()
+	} else if err := s.stop(ctx); err != nil {
+		return err
+	}
+	retry.Sleep(ctx, f.lasts/2)
+	return c.startStream(ctx, true)
+}
+
+// startStream starts the stream's node so that it joins the trainers, at new addresses if it has moved. It returns once a trainer
+// answers from that stream. The addresses at which this process reaches the node stay.
+func (c *chaos) startStream(ctx context.Context, moved bool) error {
+	f, s := c.fleet, c.fleet.seats[0]
+	if moved && f.net != nil {
+		rpc, err1 := f.net.Move(s.name, false, s.rpc)
+		gossip, err2 := f.net.Move(s.name, true, s.gossip)
+		stream, err3 := f.net.Move(s.name, false, s.stream)
+		if err := errors.Join(err1, err2, err3); err != nil {
+			return err
+		}
+		s.rpc.Outside, s.gossip.Outside, s.stream.Outside = rpc.Outside, gossip.Outside, stream.Outside
+		c.say("      the stream is at %s now", s.stream.Outside)
+	}
+	var seeds []string
+	for _, t := range f.of(node.RoleTrainer) {
+		seeds = append(seeds, t.gossip.Outside)
+	}
+	if err := f.launch(s, "--join", strings.Join(seeds, ",")); err != nil {
+		return err
+	}
+	if err := f.ready(ctx, s); err != nil {
+		return err
+	}
+	began := time.Now()
+	if _, err := c.status(ctx); err != nil {
+		return err
+	}
+	c.say("      a trainer answers %v after the stream was ready", time.Since(began).Round(10*time.Millisecond))
+	return nil
+}
+
+// status asks how the job stands until a trainer answers.
+func (c *chaos) status(ctx context.Context) (st jobs.Status, err error) {
+	for {
+		out, err := c.fleet.run(ctx, "job", countsJob, "--server", c.fleet.server())
+		if err == nil {
+			return st, json.Unmarshal(out, &st)
+		}
+		if !retry.Sleep(ctx, 500*time.Millisecond) {
+			return st, err
+		}
+	}
+}
+
+func (c *chaos) backupDir() string { return filepath.Join(c.cfg.Dir, "backup") }
+
+// backUp adds a backup to those of the run.
+func (c *chaos) backUp(ctx context.Context) (t backup.Taken, err error) {
+	out, err := c.fleet.run(ctx, "backup", c.backupDir(), "--server", c.fleet.seats[0].rpc.Inside, "--stream-url", c.fleet.streamURL())
+	if err != nil {
+		return t, err
+	}
+	return t, json.Unmarshal(out, &t)
+}
+
+// restoreStream kills the stream's node, replaces its directory by the last backup, starts it, and produces all rows again. The other nodes
+// run on. It returns how many snapshots were restored, each with the digest of its original.
+func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progress) (snapshots int, err error) {
+	f := c.fleet
+	defer c.load.excuse()()
+	f.seats[0].kill()
+	lost, published, err := readStore(ctx, f.storeDir())
+	if err != nil {
+		return 0, fmt.Errorf("the store that is lost: %w", err)
+	}
+	c.replaced = append(c.replaced, published...)
+	if err := empty(f.streamDir()); err != nil {
+		return 0, err
+	}
+	command := []string{f.binary, "restore", c.backupDir(), "--data-dir", f.dataDir(f.seats[0].name)}
+	if f.disk != nil {
+		command = append(f.disk.enter(), command...)
+	}
+	if _, err := process.Run(ctx, command[0], command[1:]...); err != nil {
+		return 0, err
+	}
+	restored, _, err := readStore(ctx, f.storeDir())
+	if err != nil {
+		return 0, fmt.Errorf("the restored store: %w", err)
+	}
+	for n, digest := range restored {
+		if digest != lost[n] {
+			return 0, fmt.Errorf("restored snapshot %d has digest %s, and had %s: %w", n, digest, lost[n], tidemill.ErrCorrupt)
+		}
+	}
+	c.say("      %d of %d snapshots are restored, with equal digests", len(restored), len(lost))
+	prog.rewind()
+	if err := c.startStream(ctx, moved); err != nil {
+		return 0, err
+	}
+	// The producer has run on until now, and must not have left a gap that this one cannot fill.
+	if err := c.produceAgain(); err != nil {
+		return 0, err
+	}
+	return len(restored), c.replicasAgree(ctx)
+}
+
+// produceAgain replaces the producer by one that reads its file from the beginning.
+func (c *chaos) produceAgain() error {
+	c.mu.Lock()
+	p := c.producer
+	c.busy[roleProducer] = true
+	c.mu.Unlock()
+	defer c.give(roleProducer)
+	p.Kill()
+	return c.produce()
+}
+
+// agreeFor is how long replicas have to answer before they count as settled: more than a replica takes to notice a restored store.
+const agreeFor = 5 * time.Second
+
+// replicasAgree waits until every replica has answered for agreeFor, and then with a version that is not newer than the store's champion.
+func (c *chaos) replicasAgree(ctx context.Context) error {
+	rows := c.load.ask.rows(rand.New(rand.NewPCG(0, 0)))
+	defer rows.Release()
+	for since := time.Now(); ; {
+		newest, err := int64(0), error(nil)
+		for i := range c.load.clients {
+			a, terr := c.load.try(ctx, i, rows)
+			newest, err = max(newest, a.Version), errors.Join(err, terr)
+		}
+		if err != nil {
+			since = time.Now()
+		} else if time.Since(since) >= agreeFor {
+			var st jobs.Status
+			if st, err = c.status(ctx); err == nil && (newest <= st.Champion || st.Constant != nil) {
+				c.say("      the replicas serve the restored store")
+				return nil
+			}
+		}
+		if !retry.Sleep(ctx, 250*time.Millisecond) {
+			return fmt.Errorf("the replicas do not serve the restored store; one answered as version %d: %w", newest, errors.Join(err, ctx.Err()))
+		}
+	}
+}
+
+// readStore returns the digests of the counting job's snapshots by number, and its champions, from a store that no process uses.
+// It verifies the files of the newest snapshot.
+func readStore(ctx context.Context, dir string) (map[int64]string, []tidemill.Champion, error) {
+	b, err := fileblob.Open(dir, fileblob.Options{})
+	if err != nil {
+		return nil, nil, err
+	}
+	defer b.Close()
+	chain, err := snapshot.Snapshots(b, countsJob)
+	if err != nil {
+		return nil, nil, err
+	}
+	numbers, err := chain.List(ctx, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	digests := map[int64]string{}
+	var newest *snapshot.Manifest
+	for _, n := range numbers {
+		m, err := snapshot.ReadManifest(ctx, chain, n)
+		if err != nil {
+			return nil, nil, err
+		}
+		if m.Fence == nil {
+			digests[n], newest = m.Digest.String(), m
+		}
+	}
+	if newest != nil {
+		if err := snapshot.Verify(ctx, b, newest); err != nil {
+			return nil, nil, err
+		}
+	}
+	published, err := champions(ctx, b)
+	return digests, published, err
+}
+
+// empty deletes the contents of a directory, which may be a mount point.
+func empty(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	return err
+}
