@@ -86,12 +86,13 @@ clients-full: ## KServe's and MLServer's clients against serving; pip fetches th
 lint: ## gofmt, vet and the linters of the checks that every change has to pass
 	bash .ci/run format vet lint
 
+# The linker drops debug information (-w), so the compiler need not write it.
 release: ## dist/tidemill-VERSION-OS-ARCH for linux and darwin, with checksums
 	rm -rf $(DIST) && mkdir -p $(DIST)
 	@for p in $(PLATFORMS); do \
 		out=$(DIST)/tidemill-$(VERSION)-$${p%/*}-$${p#*/}; \
 		echo "$$out"; \
-		CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -tags '$(RELEASE_TAGS)' -ldflags '$(LDFLAGS)' -o "$$out" ./cmd/tidemill; \
+		CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -gcflags=all=-dwarf=false -tags '$(RELEASE_TAGS)' -ldflags '$(LDFLAGS)' -o "$$out" ./cmd/tidemill; \
 	done
 	@cd $(DIST) && if command -v sha256sum >/dev/null; then sha256sum tidemill-*; else shasum -a 256 tidemill-*; fi >SHA256SUMS
 
