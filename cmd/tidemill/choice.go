@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"regexp"
@@ -71,12 +72,12 @@ func (j *wanted) given() bool {
 	return j.topic != "" || j.label != "" || j.model != "" || j.task != "" || len(j.ignore) > 0
 }
 
-// yaml writes the job.
+// yaml writes the job. It names no rules: the trainer picks the newest edition that all nodes know.
 func (j *wanted) yaml() []byte {
-	return spec.Write(&tidemill.Spec{
+	text := spec.Write(&tidemill.Spec{
 		Model: j.model, Stream: tidemill.StreamSpec{Topic: j.topic, From: j.from}, Label: tidemill.LabelSpec{Column: j.label, Type: j.task}, Ignore: j.ignore,
-		Rules: tidemill.RulesNow,
 	})
+	return bytes.Replace(text, []byte("\nrules: 0\n"), []byte("\n"), 1)
 }
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9_.-]+`)
