@@ -25,9 +25,40 @@ func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkRules refuses a job whose rules some member does not know.
+// newerPart reports whether a feature is a part of a time that programs before tidemill.RulesTrees do not know.
+func newerPart(f tidemill.FeatureSpec) bool {
+	return f.Part == tidemill.PartWeek || f.Part == tidemill.PartMonth
+}
+
+// newerKey returns a key that those programs would refuse or ignore, of the keys that a job can get without its file naming them; else "".
+func newerKey(s *tidemill.Spec) string {
+	if s.Label.Offset != 0 {
+		return "label.offset"
+	}
+	for i, f := range s.Features {
+		switch {
+		case newerPart(f):
+			return fmt.Sprintf("features[%d].part", i)
+		case f.MultiHot != nil && f.MultiHot.Words:
+			return fmt.Sprintf("features[%d].multi_hot.words", i)
+		}
+	}
+	return ""
+}
+
+// checkRules refuses a job whose rules or keys some member does not know.
 func (j *newJob) checkRules(context.Context) error {
-	if rules := j.doc.Spec.Rules; rules > j.oldest.Rules && len(j.oldest.Members) > 0 {
+	if len(j.oldest.Members) == 0 {
+		return nil
+	}
+	if key := newerKey(j.doc.Spec); key != "" && j.oldest.Rules < tidemill.RulesTrees {
+		return &tidemill.InputError{
+			Place:  j.doc.Place(key),
+			What:   fmt.Sprintf("the job needs %s, which the older programs on %s do not know", key, strings.Join(j.oldest.Members, ", ")),
+			Remedy: "upgrade these nodes first",
+		}
+	}
+	if rules := j.doc.Spec.Rules; rules > j.oldest.Rules {
 		return &tidemill.InputError{
 			Place:  j.doc.Place("rules"),
 			What:   fmt.Sprintf("the job has rules: %d, and the older programs on %s could not read its snapshots and versions", rules, strings.Join(j.oldest.Members, ", ")),

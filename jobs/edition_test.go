@@ -27,6 +27,7 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 		{"one is older", open + written, 0, tidemill.RulesStart, false},
 		{"the features are open", open, 0, tidemill.RulesStart, false},
 		{"the file names old rules", open + written + "rules: 0\n", 0, tidemill.RulesBare, false},
+		{"a part of a time is new", open + "features: [{column: t, part: week}]\narchitecture: {kind: logistic}\n", 0, tidemill.RulesStart, true},
 		{"the file names new rules", open + written + "rules: 2\n", 0, tidemill.RulesTrees, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -91,6 +92,9 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	return doc.Fill(func(s *tidemill.Spec) error {
 		if err := autospec.Choose(s, schema, sample, labels); err != nil {
 			return err
+		}
+		if j.oldest.Rules < tidemill.RulesTrees && len(j.oldest.Members) > 0 {
+			s.Features = slices.DeleteFunc(s.Features, newerPart)
 		}
 		for _, m := range s.Columns { // they are there to be used
 			if m.Expr == "" && !schema.HasField(m.Name) {
