@@ -223,7 +223,7 @@ func (s *scale) remember(ctx context.Context, version int64) error {
 // add adds the losses of rows that a version answered, or the constant (0).
 func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) error {
 	labels := tableload.Numbers(s.label, rows)
-	var answer []float32
+	var answer []float64
 	if version > 0 {
 		var err error
 		if answer, err = s.ask(ctx, version, rows); err != nil {
@@ -240,10 +240,7 @@ func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) 
 		}
 		p := s.constant
 		if version > 0 {
-			p = nil
-			for _, x := range answer[i*outputs : (i+1)*outputs] {
-				p = append(p, float64(x))
-			}
+			p = answer[i*outputs : (i+1)*outputs]
 		}
 		s.sum, s.n = s.sum+demo.Loss(s.label.Type, y, p), s.n+1
 	}
@@ -251,7 +248,7 @@ func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) 
 }
 
 // ask returns what a version says about rows: from the node that serves it, or as that node did, where it has let go of it since.
-func (s *scale) ask(ctx context.Context, version int64, rows arrow.RecordBatch) ([]float32, error) {
+func (s *scale) ask(ctx context.Context, version int64, rows arrow.RecordBatch) ([]float64, error) {
 	name := strconv.FormatInt(version, 10)
 	for begun := time.Now(); s.columns[version] == nil && s.former[version] == nil; {
 		in, err := s.client.Describe(ctx, s.model, name)
@@ -287,8 +284,21 @@ func (s *scale) ask(ctx context.Context, version int64, rows arrow.RecordBatch) 
 		}
 	}
 	if f := s.former[version]; f != nil {
-		return f.Predict(nil, rows)
+		values, err := f.Predict(nil, rows)
+		return widened(values, f.Model().Spec().Label.Offset), err
 	}
 	answer, err := s.client.Predict(ctx, s.model, name, s.columns[version], rows)
-	return answer.Predictions, err
+	if answer.Wide != nil {
+		return answer.Wide, err
+	}
+	return widened(answer.Predictions, 0), err
+}
+
+// widened returns predictions with the label's offset added, which float32 has too few digits for.
+func widened(values []float32, offset float64) []float64 {
+	out := make([]float64, len(values))
+	for i, x := range values {
+		out[i] = offset + float64(x)
+	}
+	return out
 }

@@ -134,7 +134,7 @@ def later(table, task, first):
             values = f[c].astype(str).where(f[c].notna()).astype("category")
             f[c] = values if len(values.cat.categories) <= 255 else values.cat.codes
     kind = HistGradientBoostingRegressor if task == "regression" else HistGradientBoostingClassifier
-    model = kind(categorical_features="from_dtype").fit(f[:first], y[:first])
+    model = kind(categorical_features="from_dtype", random_state=0).fit(f[:first], y[:first])
     rest = y[first:]
     if task == "regression":
         return {"boosting": np.mean((model.predict(f[first:]) - rest) ** 2) / 2, "constant": np.mean((y[:first].mean() - rest) ** 2) / 2}
