@@ -5,6 +5,7 @@ import "github.com/tidemill/tidemill"
 // Scratch is the memory that BuildLookup works in. The zero value is ready; one goroutine at
 // a time may use it, for any number of tables and batches.
 type Scratch struct {
+	runs []int // fields at which uses changes, from 0 to their number
 	// slots is open addressing by linear probing: 0, or 1 and the index into Unique. It is kept as small
 	// as the distinct ids allow, so that it stays in the processor's caches: size is what they need next,
 	// if they are as many as in the call before.
@@ -27,11 +28,16 @@ func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int
 		return
 	}
 	scratch.uses = Sized(scratch.uses, in.Fields)
+	scratch.runs = scratch.runs[:0]
 	every := true
 	for f := range scratch.uses {
 		scratch.uses[f] = uses(f)
 		every = every && scratch.uses[f]
+		if f == 0 || scratch.uses[f] != scratch.uses[f-1] {
+			scratch.runs = append(scratch.runs, f)
+		}
 	}
+	scratch.runs = append(scratch.runs, in.Fields)
 	scratch.begin(len(in.IDs))
 	defer scratch.end(look)
 	if every {
@@ -39,10 +45,10 @@ func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int
 		return
 	}
 	for i := range in.N {
-		for f, used := range scratch.uses {
-			at := i*in.Fields + f
-			lo, hi := in.Offsets[at], in.Offsets[at+1]
-			if used {
+		at := in.Offsets[i*in.Fields:]
+		for r, f := range scratch.runs[:len(scratch.runs)-1] {
+			lo, hi := at[f], at[scratch.runs[r+1]]
+			if scratch.uses[f] {
 				scratch.add(look, in.IDs[lo:hi], look.Index[lo:hi])
 				continue
 			}
