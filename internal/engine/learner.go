@@ -54,4 +54,6 @@ type Deriver interface {
 	// Derive returns the inputs with the ids that they have under the state in use: what Lookups and the other methods
 	// are then called with. Their slices are in's or the Stepper's, and valid until its next Derive.
 	Derive(in *Inputs) *Inputs
+	// Final says whether the batch of the Steps that follow is the last of its partition, in a job that ends (TrainSpec.End).
+	Final(last bool)
 }

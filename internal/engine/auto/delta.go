@@ -4,6 +4,7 @@ package auto
 type delta struct {
 	rows    int
 	unset   bool // made before a regression had a label: of its rows only what they are counts
+	final   bool // the last batch of a partition, in a job with trees that ends
 	choice  int64
 	total   float64   // of the rows' own weights
 	numbers []float32 // [rows × numbers]
@@ -59,6 +60,9 @@ func (d *delta) walk(p *plan, c *codec) {
 	}
 	c.sized(&d.gains, n)
 	c.sizedWords(&d.codes, d.rows*len(p.told))
+	if p.parts > boosted {
+		c.flag(&d.final)
+	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return
 	}

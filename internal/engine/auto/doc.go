@@ -9,7 +9,7 @@
 //	pairs    slow, corrected by what pairs of the most useful columns leave unexplained (table pairs)
 //	fast     the sum of the fast weights, which follow sudden change
 //	network  32 rectified units over x and the pairs
-//	boosted  50 small trees, grown of the last rows
+//	boosted  up to 100 small trees, grown of the last rows
 //	worded   the sum of the weights of a text's words, learned as rows come
 //
 // Two mixes of these predict. One is for the row that comes next, and makes progressive predictions; the other leaves the
@@ -18,7 +18,8 @@
 //
 // Counts live in tables, the network in tensors. What is solved, and what decides which bucket a number falls into, is a
 // Learned in the job's home shard, to which every batch sends sums. A Stepper works on the public part of it. The home shard also keeps
-// the last rows (lastrows.go), grows trees of them now and then (seasons.go, grow.go) and names those in force by a number (grown.go).
+// the last rows (lastrows.go), grows trees of them now and then (seasons.go, effort.go, grow.go, boost.go) and names those in force
+// by a number (grown.go). A job that ends grows them once more (final.go), and a long one drops pairs that do not help (prune.go).
 //
 // plan.go lays out a model, view.go is the public part of the state and learned.go the whole, inputs.go makes x, stepper.go
 // computes a batch, delta.go is what it sends.

@@ -1,12 +1,32 @@
 package auto
 
 import (
+	"math"
+	"slices"
+
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
 // logit returns ln(p/(1-p)).
 func logit(p float64) float64 { return kernel.Log(p / (1 - p)) }
+
+// logSteps has 1/c and ln c for the middles c of 256 even steps from 1 to 2.
+var logSteps = func() (steps [256][2]float64) {
+	for i := range steps {
+		c := 1 + (float64(i)+0.5)/256
+		steps[i] = [2]float64{1 / c, kernel.Log(c)}
+	}
+	return steps
+}()
+
+// quickLog returns ln x within 10⁻¹¹, of a positive normal number.
+func quickLog(x float64) float64 {
+	bits := math.Float64bits(x)
+	step := &logSteps[uint8(bits>>44)]
+	r := math.Float64frombits(bits&(1<<52-1)|1023<<52)*step[0] - 1
+	return float64(int(bits>>52)-1023)*math.Ln2 + step[1] + r*(1+r*(r*(1./3)-0.5))
+}
 
 // Derive implements engine.Deriver. The fields of what it returns are the columns, numbers first, then as many pairs as
 // there can be.
@@ -19,7 +39,12 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	}
 	s.places = grow(s.places, in.N*p.numbers)
 	s.codes = grow(s.codes, p.columns)
-	s.told = s.told[:0]
+	s.told, s.mixes, s.paired = s.told[:0], grow(s.mixes, p.columns), s.paired[:0]
+	for _, pair := range v.pairs[:v.chosen] {
+		s.paired = append(s.paired, pair[:]...)
+	}
+	slices.Sort(s.paired)
+	s.paired = slices.Compact(s.paired)
 	for i := range in.N {
 		for j := range p.numbers {
 			at := v.locate(j, in.Dense[i*p.numbers+j])
@@ -45,9 +70,13 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 			code := s.codes[p.numbers+g]
 			s.told = append(s.told, uint32(code>>32^code))
 		}
+		for _, c := range s.paired {
+			s.mixes[c] = p.pairHalf(c, s.codes[c])
+		}
 		for _, pair := range v.pairs[:v.chosen] {
-			a, b := pair[0], pair[1]
-			out.IDs = append(out.IDs, p.pairID(a, b, s.codes[a], s.codes[b]))
+			if !dropped(pair) {
+				out.IDs = append(out.IDs, p.pairID(s.mixes[pair[0]], s.mixes[pair[1]]))
+			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
 		}
 		for range mostPairs - v.chosen {
@@ -71,6 +100,10 @@ func (h *head) average(p *plan, n, sum float64) float64 {
 		return (sum - n*h.prior) / ((n + 1) * h.sd)
 	}
 	shrink := 1 / h.info
+	if p.parts > boosted { // the same within 10⁻¹⁰, in a third of the time
+		yes := sum + shrink*h.prior
+		return quickLog(min(max(yes/max(n+shrink-yes, 1e-9), 1e-9), 1e9)) - h.odds
+	}
 	q := (sum + shrink*h.prior) / (n + shrink)
 	return logit(min(max(q, 1e-9), 1-1e-9)) - h.odds
 }
@@ -125,8 +158,12 @@ func (s *stepper) residuals(k int, in *engine.Inputs, look []engine.Lookup, para
 		clear(z)
 		z[0], z[1] = 1, s.scores[i][slow]/h.sd
 		at := in.Offsets[i*in.Fields+s.plan.columns]
-		for pair := range s.view.chosen {
-			row := params.Rows[pairs][int(look[pairs].Index[int(at)+pair])*stride+k*pairDim:]
+		for pair, columns := range s.view.pairs[:s.view.chosen] {
+			if dropped(columns) {
+				continue
+			}
+			row := params.Rows[pairs][int(look[pairs].Index[at])*stride+k*pairDim:]
+			at++
 			z[2+pair] = float64(row[1]) / (float64(row[0]) + 1) / h.sd
 		}
 	}

@@ -39,6 +39,7 @@ type class struct {
 	m2          float64 // regression: of deviations from the mean label
 	slow, pairs solver
 	served      solver
+	lean        float64 // share of served that goes to the trees: 0 but at the end of a job
 }
 
 func newLearned(p *plan) *learned {
@@ -87,6 +88,9 @@ func (l *learned) walk(c *codec) {
 		s.slow.walk(c)
 		s.pairs.walk(c)
 		s.served.walk(c)
+		if l.plan.parts > boosted {
+			c.float(&s.lean)
+		}
 	}
 	c.floats(l.gains)
 	c.whole(&l.next)
@@ -241,6 +245,7 @@ func (l *learned) Merge(data []byte) error {
 		l.gains[j] += g
 	}
 	for k := range l.classes {
+		l.classes[k].lean = 0
 		l.count(k, d)
 		l.publish(k)
 		if !d.unset {
@@ -256,8 +261,16 @@ func (l *learned) Merge(data []byte) error {
 	if l.next > 0 && l.rows >= l.next {
 		l.choose()
 	}
+	if l.plan.parts > boosted && l.rows >= pruneAt && l.rows-int64(d.rows) < pruneAt {
+		l.prune()
+	}
 	if l.plan.parts > boosted && !d.unset {
 		l.seasons.add(d)
+	}
+	if d.final {
+		l.end()
+	}
+	if l.plan.parts > boosted {
 		l.begin()
 	}
 	return nil
@@ -345,6 +358,9 @@ func (l *learned) count(k int, d *delta) {
 func (l *learned) publish(k int) {
 	c, h := &l.classes[k], &l.heads[k]
 	h.slow, h.pairs, h.served = c.slow.w, c.pairs.w, c.served.w
+	if c.lean > 0 {
+		h.served = leaning(c.served.w, c.lean)
+	}
 	if !l.plan.regression {
 		h.prior = (c.sum + 0.5) / (c.weight + 1)
 		h.odds, h.info, h.sd = logit(h.prior), h.prior*(1-h.prior), 1
@@ -362,8 +378,9 @@ func (l *learned) publish(k int) {
 
 // How much a solver forgets: the slow part and the pairs, and the mixes.
 const (
-	forget    = 1e-4
-	forgetMix = 1e-3
+	forget       = 1e-4
+	forgetMix    = 1e-3
+	forgetServed = 2e-4 // the served mix, in jobs with trees
 )
 
 // solve takes what a batch says of a class.
@@ -383,12 +400,19 @@ func (l *learned) solve(k int, d *delta) {
 		})
 	}
 	var now, served [mostParts + 1]float64
-	unit := 1 / (said.sd * said.sd)
+	unit, forgets := 1/(said.sd*said.sd), forgetMix
+	if p.parts > boosted {
+		forgets = forgetServed
+	}
 	for i := range d.rows {
 		now = [...]float64{said.sd, at(i, slow), at(i, paired), at(i, fast), at(i, network), 0, 0}
 		served = [...]float64{said.sd, at(i, slow), at(i, paired), at(i, network), 0, 0, 0}
 		for part := boosted; part < p.parts; part++ {
 			now[part+1], served[part] = at(i, part), at(i, part)
+		}
+		if l.grown.of(k) != nil {
+			g, _ := p.miss(at(i, boosted), y(i))
+			l.seasons.echoes[k].add(clip(g/said.sd, 3))
 		}
 		w := d.weights[i] * unit
 		score := dot(h.now.w, now[:p.nowSize])
@@ -400,7 +424,7 @@ func (l *learned) solve(k int, d *delta) {
 		h.trusts[1] = h.trusts[1].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
 		g, info = p.miss(score, y(i))
 		g = p.bound(g, said.sd, l.rows, mixReach)
-		c.served.step(served[:p.servedSize], w*g, w*info, forgetMix, said.info*unit, l.scratch[:p.servedSize])
+		c.served.step(served[:p.servedSize], w*g, w*info, forgets, said.info*unit, l.scratch[:p.servedSize])
 	}
 }
 

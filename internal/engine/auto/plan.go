@@ -44,10 +44,10 @@ type plan struct {
 	// parts are how many scores there are: boosted is one in jobs with tidemill.RulesTrees, worded where these have texts too. A mix has a
 	// constant and the parts, that which versions serve all but fast.
 	parts, nowSize, servedSize int
-	trees                      int      // of each class
+	ends                       int      // partitions with rows to learn, of a job that ends; else 0
 	told                       []int    // groups that trees are told of
 	texts                      []int    // groups whose rows have several ids
-	fold                       uint64   // how many ids pairs have
+	fold                       uint64   // how many ids pairs have, a power of two
 	seeds                      []uint64 // by column, of its name
 	bucketIDs                  []uint64 // [numbers × codes]
 	// plain leaves out what keeps few or odd rows from turning the weights too far, which the program that tests compare with
@@ -85,9 +85,14 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 	if most := mostSolved / (p.inputs * p.inputs); p.classes > max(2, most) {
 		return nil, tidemill.Invalid("architecture auto learns each of the %d classes by itself, and with %d inputs takes up to %d", "use architecture: {kind: softmax}", p.classes, p.inputs, max(2, most))
 	}
-	p.parts, p.trees = boosted, max(fewTrees, 2*mostTrees/(p.classes+1))
+	p.parts = boosted
 	if s.Rules >= tidemill.RulesTrees {
 		p.parts++
+		for i, end := range s.Train.End {
+			if end > 0 && (i >= len(s.Stream.Offsets) || end > s.Stream.Offsets[i]) {
+				p.ends++
+			}
+		}
 		for g, name := range shape.FieldNames {
 			// Trees see a number's order, which says all that it does as a category too.
 			if !slices.Contains(shape.DenseNames, strings.TrimSuffix(name, "=")) {
@@ -129,11 +134,13 @@ const golden = 0x9e3779b97f4a7c15
 // pairIDs is how many ids pairs have: those of two columns of ids would grow without end.
 const pairIDs = 1 << 21
 
-// pairID is the id of two columns' codes together.
-func (p *plan) pairID(a, b int32, codeA, codeB uint64) uint64 {
-	h := tidemill.Mix(p.seeds[a]+codeA*golden)*golden + tidemill.Mix(p.seeds[b]+codeB*golden)
-	return tidemill.Mix(h) % p.fold
+// pairHalf is what a column's code adds to the ids of its pairs.
+func (p *plan) pairHalf(column int32, code uint64) uint64 {
+	return tidemill.Mix(p.seeds[column] + code*golden)
 }
+
+// pairID is the id of two columns' halves together.
+func (p *plan) pairID(a, b uint64) uint64 { return tidemill.Mix(a*golden+b) & (p.fold - 1) }
 
 // Tables and tensors, by their place in the model.
 const (

@@ -5,7 +5,7 @@ import "slices"
 // Trees are made when there are so many rows, and again whenever there are the fourth root of two times as many, or the root once more
 // rows came than are kept: all are grown anew, and the next time they only get new leaves.
 const (
-	firstTrees = 500
+	firstTrees = 200
 	everyStep  = 1.189207115002721
 )
 
@@ -18,21 +18,31 @@ type seasons struct {
 	due   int64 // row, as recent counts them, from which trees are made next
 	steps int64 // how often they were
 	begun int64 // rows that those which are being made are made of the last of; 0: none are
+	made  int64 // the same of the trees in force; 0: it is not known
+	ended int64 // partitions whose last batch came
 
+	echoes []echo  // by class
 	growth *growth // that makes them
 }
 
-func newSeasons(p *plan) seasons { return seasons{lastRows: *newLastRows(p), due: firstTrees} }
+func newSeasons(p *plan) seasons {
+	return seasons{lastRows: *newLastRows(p), due: firstTrees, echoes: make([]echo, p.classes)}
+}
 
 func (s *seasons) walk(c *codec) {
 	c.whole(&s.due)
 	c.whole(&s.steps)
 	c.whole(&s.begun)
+	c.whole(&s.made)
+	c.whole(&s.ended)
+	for k := range s.echoes {
+		s.echoes[k].walk(c)
+	}
 	s.lastRows.walk(c)
 	if c.err == nil && (s.due > mostSeen || s.seen > mostSeen) {
 		c.err = corrupt("there were more rows than there can be")
 	}
-	if c.err == nil && (s.begun < 0 || s.begun > s.seen || s.begun > 0 && s.seen-s.begun > int64(s.lag()) || s.steps < 0 || s.due <= 0) {
+	if c.err == nil && (s.begun < 0 || s.begun > s.seen || s.begun > 0 && s.seen-s.begun > int64(s.lag()) || s.made < 0 || s.made > s.seen || s.steps < 0 || s.due <= 0) {
 		c.err = corrupt("trees of rows that are not there")
 	}
 }
@@ -49,18 +59,45 @@ func (l *learned) begin() {
 	if s.begun == 0 || s.growth != nil {
 		return
 	}
-	g := &growth{lastRows: s.lastRows, first: max(0, s.begun-int64(s.window())), next: s.begun, anew: s.steps%2 == 0, done: make(chan struct{})}
-	if g.old = l.grown.forests; g.old == nil {
-		g.old = make([]forest, l.plan.classes)
-	}
-	for k := range l.heads {
-		g.offs = append(g.offs, l.heads[k].off)
-	}
+	g := l.newGrowth(s.begun, s.window(), l.plan.usual)
+	g.anew, g.done = s.steps%2 == 0, make(chan struct{})
 	s.growth = g
 	go func() {
 		defer close(g.done)
 		g.run()
 	}()
+}
+
+// newGrowth prepares growing trees anew of up to most rows before next.
+func (l *learned) newGrowth(next int64, most int, by func(rows int) effort) *growth {
+	n := min(next, int64(most))
+	g := &growth{lastRows: l.seasons.lastRows, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
+	if made := l.seasons.made; made > 0 {
+		g.unseen = int(min(n, next-made))
+	}
+	if g.old == nil {
+		g.old = make([]forest, l.plan.classes)
+	}
+	for k := range l.heads {
+		g.offs = append(g.offs, l.heads[k].off)
+	}
+	return g
+}
+
+// adopt puts forests in force. With relearn, the mixes become less sure of their weights.
+func (l *learned) adopt(forests []forest, relearn bool) {
+	for k := range forests {
+		if len(forests[k].leaves) == 0 {
+			continue
+		}
+		if first := l.grown.of(k) == nil; first || relearn {
+			l.heads[k].now.meet(first, boosted+1)
+			l.classes[k].served.meet(first, boosted)
+		}
+	}
+	if slices.ContainsFunc(forests, func(f forest) bool { return len(f.leaves) > 0 }) {
+		l.grown.set(l.plan, forests)
+	}
 }
 
 // before puts trees in force whose time has come once so many rows are added.
@@ -71,21 +108,14 @@ func (l *learned) before(rows int) {
 	}
 	l.begin()
 	<-s.growth.done
-	forests := s.growth.forests
-	for k := range forests {
-		if len(forests[k].leaves) == 0 {
-			continue
-		}
-		if first := l.grown.of(k) == nil; first || s.steps%4 == 0 {
-			l.heads[k].now.meet(first, boosted+1)
-			l.classes[k].served.meet(first, boosted)
-		}
-	}
-	if slices.ContainsFunc(forests, func(f forest) bool { return len(f.leaves) > 0 }) {
-		l.grown.set(l.plan, forests)
-	}
-	s.growth, s.begun = nil, 0
+	l.adopt(s.growth.forests, s.steps%4 == 0)
+	s.growth, s.begun, s.made = nil, 0, s.begun
 	s.steps++
+	s.schedule()
+}
+
+// schedule sets the row at which trees are made next.
+func (s *seasons) schedule() {
 	by := everyStep
 	if s.seen > int64(s.window()) {
 		by *= everyStep

@@ -47,7 +47,7 @@ const settled = lastChoice + inBatch
 func (s *stepper) begin(in *engine.Inputs) {
 	p, v, d := s.plan, s.view, &s.delta
 	d.rows, d.choice, d.unset, d.total = in.N, v.choice, p.regression && v.rows == 0, 0
-	d.numbers, d.labels, d.codes = in.Dense, in.Labels, s.told
+	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.told, s.final
 	s.weights = grow(s.weights, in.N)
 	for i := range s.weights {
 		w := 1.0

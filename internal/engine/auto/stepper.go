@@ -15,6 +15,8 @@ type stepper struct {
 	derived  engine.Inputs
 	places   []place  // [N × numbers]
 	codes    []uint64 // [columns], of one row
+	mixes    []uint64 // [columns], what the codes of paired columns add to a pair's id
+	paired   []int32  // those columns
 	averages []float64
 	x        []float64 // [N × inputs]
 	alone    []float64 // [N × columns]
@@ -23,6 +25,7 @@ type stepper struct {
 	told     []uint32  // [N × told], categories that trees see
 	averaged []float32 // [N × told], the label averages of those
 	seen     []order   // what trees see of one row
+	fallen   []uint8   // its leaf of each tree
 	isText   []bool    // by group; nil: none is
 	word     []float64 // words' weights by unique id, as the rows before have left them
 	terms    []float64 // how much each word of a row counts
@@ -36,6 +39,7 @@ type stepper struct {
 	mix     solver    // the worker's own copy
 	px      []float64
 
+	final bool // the next batch is the last of its partition
 	delta delta
 	res   engine.Result
 }
@@ -50,6 +54,9 @@ func (s *stepper) Use(data []byte) error {
 
 // Frozen implements engine.Deriver.
 func (s *stepper) Frozen() uint64 { return s.view.grown.number }
+
+// Final implements engine.Deriver.
+func (s *stepper) Final(last bool) { s.final = last }
 
 // Err implements engine.Stepper.
 func (s *stepper) Err() error { return nil }
@@ -85,10 +92,11 @@ func (s *stepper) boosted(k int, in *engine.Inputs) {
 	if f == nil {
 		return
 	}
-	s.seen = grow(s.seen, p.numbers+n)
+	s.seen, s.fallen = grow(s.seen, p.sees()), grow(s.fallen, f.trees())
 	for i := range in.N {
 		f.see(s.seen, seen{in.Dense[i*p.numbers : (i+1)*p.numbers], s.told[i*n : (i+1)*n], s.averaged[i*n : (i+1)*n]})
-		s.scores[i][boosted] = float64(float32(clip(f.score(s.seen), p.reach())))
+		f.fall(s.fallen, s.seen)
+		s.scores[i][boosted] = float64(float32(clip(f.score(s.fallen), p.reach())))
 	}
 }
 

@@ -2,10 +2,9 @@ package auto
 
 import "math"
 
-// What trees are made of. A label of one class has mostTrees, and each of several fewer: with 15 instead of 50 losses are up to 4 % higher.
+// What trees are made of.
 const (
-	mostTrees = 50
-	fewTrees  = 15
+	mostTrees = 1000 // of a class, that a state may have
 	depth     = 6
 	splits    = 1<<depth - 1
 	leaves    = 1 << depth
@@ -16,6 +15,7 @@ const (
 // forest is what boosted trees say of one class. It is immutable once made.
 type forest struct {
 	base   float64   // where scores start
+	rate   float64   // that the leaves were made with
 	splits []split   // [trees × splits], a tree's by level
 	leaves []float32 // [trees × leaves]
 	ranks  []ranks   // by the plan's groups
@@ -84,7 +84,11 @@ type seen struct {
 	averages []float32
 }
 
-// see writes to v what they do see: of each group the category's rank, or the label average.
+// sees is how many values trees see of a row.
+func (p *plan) sees() int { return 2 * (p.numbers + len(p.told)) }
+
+// see writes to v what they do see: the numbers, and of each group the category's rank or the label average. Then all of it follows once
+// more, with missing values as the least instead of the greatest.
 func (f *forest) see(v []order, row seen) {
 	for j, x := range row.numbers {
 		if x-x != 0 {
@@ -92,52 +96,73 @@ func (f *forest) see(v []order, row seen) {
 		}
 		v[j] = orderOf(x)
 	}
-	v = v[len(row.numbers):]
+	groups := v[len(row.numbers):]
 	for g := range f.ranks {
 		if r := &f.ranks[g]; len(r.codes) > 0 {
-			v[g] = orderOf(r.of(row.codes[g]))
+			groups[g] = orderOf(r.of(row.codes[g]))
 		} else {
-			v[g] = orderOf(row.averages[g])
+			groups[g] = orderOf(row.averages[g])
+		}
+	}
+	low := v[len(v)/2:]
+	for j, x := range v[:len(low)] {
+		if low[j] = x; x == orderOf(missing) {
+			low[j] = math.MinInt32
 		}
 	}
 }
 
-// leaf returns the leaf of tree t that a row falls into.
-func (f *forest) leaf(t int, v []order) int {
-	tree := (*[splits]split)(f.splits[t*splits:])
-	at := 0
-	for range depth {
-		s := &tree[at]
-		at = 2*at + 1 + greater(v[s.column], s.at)
+func (f *forest) trees() int { return len(f.leaves) / leaves }
+
+// fall writes the leaf of each tree that a row falls into. Four trees go down side by side, since each step waits for the one before.
+func (f *forest) fall(dst []uint8, v []order) {
+	down := func(tree []split, at int) int { return 2*at + 1 + greater(v[tree[at].column], tree[at].at) }
+	t := 0
+	for ; t+4 <= len(dst); t += 4 {
+		four := f.splits[t*splits:][:4*splits]
+		var a, b, c, d int
+		for range depth {
+			a, b, c, d = down(four, a), down(four[splits:], b), down(four[2*splits:], c), down(four[3*splits:], d)
+		}
+		dst[t], dst[t+1], dst[t+2], dst[t+3] = uint8(a-splits), uint8(b-splits), uint8(c-splits), uint8(d-splits)
 	}
-	return at - splits
+	for ; t < len(dst); t++ {
+		at := 0
+		for range depth {
+			at = down(f.splits[t*splits:], at)
+		}
+		dst[t] = uint8(at - splits)
+	}
 }
 
-// score returns what all trees say together.
-func (f *forest) score(v []order) float64 {
+// score returns what all trees say together of a row that fell into these leaves.
+func (f *forest) score(fallen []uint8) float64 {
 	sum := f.base
-	for t := range len(f.leaves) / leaves {
-		sum += float64(f.leaves[t*leaves+f.leaf(t, v)])
+	for t, leaf := range fallen {
+		sum += float64(f.leaves[t*leaves+int(leaf)])
 	}
 	return sum
 }
 
 // walk reads or writes a forest of p; of one without trees that is all.
 func (f *forest) walk(p *plan, c *codec) {
-	there := len(f.leaves) > 0
-	if c.flag(&there); !there || c.err != nil {
+	trees := f.trees()
+	if c.count(&trees, mostTrees); trees == 0 || c.err != nil {
 		return
 	}
 	if !c.writing {
-		f.splits, f.leaves, f.ranks = make([]split, p.trees*splits), make([]float32, p.trees*leaves), make([]ranks, len(p.told))
+		f.splits, f.leaves, f.ranks = make([]split, trees*splits), make([]float32, trees*leaves), make([]ranks, len(p.told))
 	}
 	c.float(&f.base)
+	if c.float(&f.rate); c.err == nil && !(f.rate > 0 && f.rate <= 1) {
+		c.err = corrupt("the rate of trees is not between 0 and 1")
+	}
 	for i := range f.splits {
 		s := &f.splits[i]
 		at := s.at.float()
 		c.float32(&at)
 		s.at = orderOf(at)
-		if c.word16(&s.column); int(s.column) >= p.numbers+len(p.told) {
+		if c.word16(&s.column); int(s.column) >= p.sees() {
 			c.err = corrupt("a tree sees a column that there is not")
 			return
 		}

@@ -143,18 +143,12 @@ func TestTreesAfterRestarts(t *testing.T) {
 func TestTreesForOldJobs(t *testing.T) {
 	r := wide(4000, 4, 4, 8)
 	g := newRigBy(t, tidemill.RulesStart, tidemill.Binary, r, 1, 1)
-	at := func(from, to int) (at []int) {
-		for i := from; i < to; i++ {
-			at = append(at, i)
-		}
-		return at
-	}
 	for b := 0; b < 1500; b += inBatch {
-		g.round(t, r, [][]int{at(b, b+inBatch)})
+		g.round(t, r, [][]int{span(b, b+inBatch)})
 	}
 	predict := func() []float32 {
 		s := g.m.NewStepper().(engine.Deriver)
-		in, look, params := g.prepare(t, s, r.inputs(at(3900, 4000)))
+		in, look, params := g.prepare(t, s, r.inputs(span(3900, 4000)))
 		out := make([]float32, 100)
 		s.Predict(out, in, look, params)
 		return out
@@ -171,7 +165,7 @@ func TestTreesForOldJobs(t *testing.T) {
 		t.Error("the first predictions are others")
 	}
 	for b := 1504; b < 3904; b += inBatch {
-		if g.round(t, r, [][]int{at(b, b+inBatch)}); b < 2900 && g.learned.(*learned).Frozen() != 0 {
+		if g.round(t, r, [][]int{span(b, b+inBatch)}); b < 2900 && g.learned.(*learned).Frozen() != 0 {
 			t.Fatalf("trees after %d rows, fewer than were learned of before", b-1504)
 		}
 	}
@@ -197,7 +191,7 @@ func TestTreesAreSentOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(whole)-len(rest) < 50*leaves*4 {
+	if len(whole)-len(rest) < g.learned.(*learned).grown.of(0).trees()*leaves*4 {
 		t.Errorf("%d bytes without the trees, %d with them", len(rest), len(whole))
 	}
 	fresh := g.m.NewStepper().(engine.Deriver)
@@ -256,7 +250,7 @@ func FuzzState(f *testing.F) {
 func BenchmarkGrow(b *testing.B) {
 	const n = 32768
 	r := wide(n, 13, 26, 1)
-	p := &plan{numbers: 13, groups: 26, columns: 39, classes: 1, parts: boosted + 1, trees: 50}
+	p := &plan{numbers: 13, groups: 26, columns: 39, classes: 1, parts: boosted + 1}
 	for g := range 26 {
 		p.told = append(p.told, g)
 	}
@@ -270,7 +264,7 @@ func BenchmarkGrow(b *testing.B) {
 		d.heads[0].averages = append(d.heads[0].averages, float32(id%7)+float32(id)/1e6)
 	}
 	l.add(&d)
-	g := growth{lastRows: *l, next: n, anew: true, old: make([]forest, 1), offs: make([]float64, 1)}
+	g := growth{lastRows: *l, next: n, anew: true, effort: p.usual(n), old: make([]forest, 1), offs: make([]float64, 1)}
 	b.Run("anew", func(b *testing.B) {
 		for b.Loop() {
 			g.run()
