@@ -59,7 +59,7 @@ and how much memory each process needs.`,
 
 func printManyJobs(w io.Writer, r *bench.ManyJobsResult) {
 	fmt.Fprintf(w, "%s jobs, median of %d rounds\n", count(int64(r.Jobs)), r.ListSeconds.Count)
-	fmt.Fprintf(w, "  tidemill jobs  %.2f s, at most %.2f s; %.2f s of CPU\n", r.ListSeconds.Median, r.ListSeconds.Max, r.ListCPU.Median)
+	fmt.Fprintf(w, "  listing        %.2f s, at most %.2f s; %.2f s of CPU\n", r.ListSeconds.Median, r.ListSeconds.Max, r.ListCPU.Median)
 	fmt.Fprintf(w, "  training       %.2f s, at most %.2f s; %.2f s of CPU, for %s new rows in each topic\n",
 		r.TrainSeconds.Median, r.TrainSeconds.Max, r.TrainCPU.Median, count(int64(r.Rows)))
 	for _, role := range slices.Sorted(maps.Keys(r.Bytes)) {
