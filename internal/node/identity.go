@@ -214,8 +214,8 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 		}
 		return false, n.belong(identity{ID: id, Epoch: own.Epoch})
 	}
-	if v.jobs, err = n.hasJobs(ctx); err != nil {
-		return false, err
+	if v.jobs, err = n.hasJobs(ctx); err != nil { // a NATS cluster cannot list a bucket that another node has only just created
+		return n.cfg.StreamURL != "" && errors.Is(err, tidemill.ErrUnavailable), err
 	}
 	anew := n.cfg.BeginAnew
 	if own.Begins && anew == "" && v.store != "" && v.store != own.ID {

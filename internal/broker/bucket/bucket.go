@@ -53,13 +53,20 @@ func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *sl
 		case code == streamTooLarge && maxBytes > least:
 			maxBytes = max(least, maxBytes/4)
 		// One that is only away for now is worth waiting for.
-		case own && replicas > 1 && (code == noReplicas || code == noPeers && !strings.Contains(err.Error(), "offline")):
+		case own && replicas > 1 && (code == noReplicas || code == noPeers && !Away(err)):
 			log.Warn("the NATS cluster has no three servers with room; one keeps everything, and must not be lost", "why", err)
 			replicas = 1
 		default:
 			return err
 		}
 	}
+}
+
+// Away reports that a stream could not be placed because a server is offline. Servers that have just started count as
+// offline for a moment, while they set up their routes.
+func Away(err error) bool {
+	var api *jetstream.APIError
+	return errors.As(err, &api) && api.ErrorCode == noPeers && strings.Contains(api.Description, "offline")
 }
 
 // share is a small part of what the account may store.

@@ -15,13 +15,19 @@ import (
 // ensure makes the bucket's stream if it does not exist, and refuses one that others made
 // with other settings.
 func (s *Store) ensure(ctx context.Context) error {
-	for {
+	for told := false; ; {
 		actx, cancel := context.WithTimeout(ctx, attempt)
 		err := s.ensureOnce(actx)
 		cancel()
 		var api *jetstream.APIError
-		if err == nil || errors.Is(err, tidemill.ErrInvalid) || errors.As(err, &api) && api.Code < 500 {
+		// In a cluster, a stream that another node is creating exists before any server describes it.
+		creating := errors.Is(err, jetstream.ErrStreamNotFound)
+		if err == nil || errors.Is(err, tidemill.ErrInvalid) || errors.As(err, &api) && api.Code < 500 && !creating && !bucket.Away(err) {
 			return err
+		}
+		if bucket.Away(err) && !told {
+			s.opts.Logger.Warn("waiting for a NATS server that is offline, to create a bucket on it", "bucket", s.bucket, "err", err)
+			told = true
 		}
 		if err := s.pause(ctx, err); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
@@ -21,16 +22,20 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 	}
 	pctx, cancel := s.patience(ctx)
 	defer cancel()
+	var st jetstream.Stream
 	err := s.persist(pctx, func(ctx context.Context) (err error) {
 		if kv, err = s.js.KeyValue(ctx, TopicsBucket); errors.Is(err, jetstream.ErrBucketNotFound) {
 			kv, err = s.makeBucket(ctx)
 		}
+		if err == nil {
+			st, err = s.js.Stream(ctx, bucketStream)
+		}
+		// In a cluster, a bucket that another node is creating exists before any server describes it.
+		if errors.Is(err, jetstream.ErrBucketNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
+			return fmt.Errorf("it is being created (%v): %w", err, nats.ErrNoResponders)
+		}
 		return err
 	})
-	if err != nil {
-		return nil, wrap(err, "open the bucket of topics")
-	}
-	st, err := s.log(ctx, bucketStream)
 	if err == nil {
 		err = bucket.Raise(ctx, s.js, st, s.cfg.Replicas)
 	}
@@ -87,7 +92,7 @@ func (s *Stream) room(ctx context.Context, cfg jetstream.StreamConfig) error {
 		})
 		cancel()
 		switch {
-		case isFull(err) && s.cfg.MaxPartitionBytes == 0 && cfg.MaxBytes > minReserve:
+		case isFull(err) && !bucket.Away(err) && s.cfg.MaxPartitionBytes == 0 && cfg.MaxBytes > minReserve:
 			cfg.MaxBytes = max(minReserve, cfg.MaxBytes/4)
 		case apiCode(err) == codeNoLeader:
 			return fmt.Errorf("%w: no server takes a new stream: they have no room, or too few of them run; start them, or free space on their disks: %w", tidemill.ErrFull, err)

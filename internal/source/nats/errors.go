@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker/bucket"
 )
 
 // Server error codes that nats.go does not name.
@@ -77,7 +78,7 @@ func isTransient(err error) bool {
 		}
 	}
 	var op *net.OpError
-	return errors.As(err, &op) || apiCode(err) == codeNoLeader
+	return errors.As(err, &op) || apiCode(err) == codeNoLeader || bucket.Away(err)
 }
 
 // isTooLarge reports that a message is larger than the server, or the partition's stream, takes.
