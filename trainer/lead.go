@@ -59,8 +59,10 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 		l.runs.Wait()
 		t.mu.Lock()
 		clear(t.runs)
-		for link := range t.links {
-			link.close()
+		for _, links := range t.links {
+			for _, link := range links {
+				link.close()
+			}
 		}
 		clear(t.links)
 		t.lease = nil

@@ -3,6 +3,7 @@ package trainer
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/tidemill/tidemill"
@@ -35,7 +36,7 @@ func (t *Trainer) Connect(ctx context.Context, member string) (wire.Link, error)
 		return nil, fmt.Errorf("trainer: another one leads: %w", tidemill.ErrNotReady)
 	}
 	l := &localLink{t: t, member: member, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	t.links[l] = true
+	t.links[member] = append(t.links[member], l)
 	context.AfterFunc(ctx, l.Close)
 	return l, nil
 }
@@ -93,7 +94,7 @@ func (l *localLink) put(g wire.Grant) bool {
 // Close ends the link.
 func (l *localLink) Close() {
 	l.t.mu.Lock()
-	delete(l.t.links, l)
+	l.t.unlink(l.member, func(o *localLink) bool { return o == l })
 	l.t.mu.Unlock()
 	l.close()
 }
@@ -104,10 +105,18 @@ func (l *localLink) close() { l.once.Do(func() { close(l.done) }) }
 func (t *Trainer) grant(member string, g wire.Grant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for l := range t.links {
-		if l.member == member && (l.job == "" || l.job == g.Job) && !l.put(g) {
-			delete(t.links, l)
+	t.unlink(member, func(l *localLink) bool {
+		full := (l.job == "" || l.job == g.Job) && !l.put(g)
+		if full {
 			l.close()
 		}
+		return full
+	})
+}
+
+// unlink forgets the links of a member for which gone returns true. mu is held.
+func (t *Trainer) unlink(member string, gone func(*localLink) bool) {
+	if t.links[member] = slices.DeleteFunc(t.links[member], gone); len(t.links[member]) == 0 {
+		delete(t.links, member)
 	}
 }

@@ -1,6 +1,7 @@
 package trainer
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -23,17 +24,17 @@ func (r *run) members() *core.Event {
 	// Of more than the job wants, those that own something stay.
 	a := r.core.Assignment()
 	if n := r.spec.Train.PS; n > 0 && len(ps) > n {
-		ps = chosen(ps, n, a.Shards)
+		ps = chosen(r.job, ps, n, a.Shards)
 	}
 	if n := r.spec.Train.Parallelism; n > 0 && len(workers) > n {
-		keep := chosen(slices.Sorted(maps.Keys(workers)), n, a.Partitions)
+		keep := chosen(r.job, slices.Sorted(maps.Keys(workers)), n, a.Partitions)
 		maps.DeleteFunc(workers, func(w string, _ int) bool { return !slices.Contains(keep, w) })
 	}
 	return &core.Event{Kind: core.Members, Workers: workers, PS: ps, Profiles: profiles, Leaving: leaving}
 }
 
-// chosen returns n of names, which are sorted: owners before others, and by name among equals.
-func chosen(names []string, n int, owners []tidemill.Owner) []string {
+// chosen returns n of names, which are sorted: owners before others, and by the job's lot among equals.
+func chosen(job string, names []string, n int, owners []tidemill.Owner) []string {
 	owns := func(name string) bool {
 		return slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return o.Member == name })
 	}
@@ -44,7 +45,7 @@ func chosen(names []string, n int, owners []tidemill.Owner) []string {
 		case y && !x:
 			return 1
 		}
-		return 0
+		return cmp.Compare(core.Lot(job, b, 1), core.Lot(job, a, 1))
 	})
 	names = names[:n]
 	slices.Sort(names)

@@ -80,13 +80,13 @@ type Trainer struct {
 	mu      sync.Mutex
 	leading bool
 	runs    map[string]*run
-	known   map[string]uint64 // revision of each job's record that lead has dealt with
-	looked  bool              // lead has dealt with every record that was there when it began
-	states  map[string]string // of jobs, as their records say, while this trainer leads
-	aliens  map[string]string // jobs that this program does not know, and why
-	unclear map[string]bool   // jobs that are over, of which the store has yet to say what is left to do
-	links   map[*localLink]bool
-	changed chan struct{} // closed and replaced when any of these but members changes
+	known   map[string]uint64       // revision of each job's record that lead has dealt with
+	looked  bool                    // lead has dealt with every record that was there when it began
+	states  map[string]string       // of jobs, as their records say, while this trainer leads
+	aliens  map[string]string       // jobs that this program does not know, and why
+	unclear map[string]bool         // jobs that are over, of which the store has yet to say what is left to do
+	links   map[string][]*localLink // by member
+	changed chan struct{}           // closed and replaced when any of these but members changes
 
 	lease  *lease.Session          // by which this trainer leads
 	coming map[string]tidemill.Cut // models of which versions may still come (wire.Leader)
@@ -97,7 +97,7 @@ func New(cfg Config) *Trainer {
 	return &Trainer{
 		cfg: cfg, log: cfg.Logger, members: &members{log: cfg.Logger, speaks: cfg.Protocols, all: map[string]wire.Session{}},
 		runs: map[string]*run{}, known: map[string]uint64{}, unclear: map[string]bool{}, aliens: map[string]string{}, states: map[string]string{},
-		links: map[*localLink]bool{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
+		links: map[string][]*localLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
 	}
 }
 

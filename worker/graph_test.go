@@ -34,7 +34,7 @@ func TestGraphFileComesLate(t *testing.T) {
 		news := make(chan tidemill.Assignment)
 		done := make(chan error, 1)
 		go func() { done <- w.Run(t.Context(), news) }()
-		a := tidemill.Assignment{Job: "g", Seq: 1, State: tidemill.JobRunning, Schema: schema}
+		a := tidemill.Assignment{Job: "g", Seq: 1, State: tidemill.JobRunning, Schema: schema, Partitions: []tidemill.Owner{{Member: "w"}}}
 		a.Spec.Architecture = tidemill.Architecture{Kind: tidemill.Graph, Graph: "sum"}
 		news <- a
 		retry.Sleep(t.Context(), time.Minute)

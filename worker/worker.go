@@ -198,6 +198,11 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		delete(j.loops, p)
 	}
 	end(over)
+	// A worker without a partition needs neither the model nor a link: there would be workers × jobs of each.
+	if !slices.ContainsFunc(a.Partitions, func(o tidemill.Owner) bool { return o.Member == j.w.cfg.Member }) {
+		j.stop()
+		return true
+	}
 	if h := a.Spec.Hash() + a.Profile + string(a.Schema); j.model == nil || j.spec != h {
 		schema, err := model.DecodeSchema(a.Schema)
 		if err == nil {

@@ -121,7 +121,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		return err
 	}
 	n.local.member.Store(&m)
-	var fans []chan tidemill.Assignment
+	var fans []chan<- tidemill.Assignment
 	fan := func() <-chan tidemill.Assignment {
 		c := make(chan tidemill.Assignment, 64)
 		fans = append(fans, c)
@@ -192,31 +192,8 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		})
 	}
 	g.Go(func() error {
-		for {
-			select {
-			case <-gctx.Done():
-				return nil
-			case e, ok := <-entries:
-				if !ok {
-					return nil
-				}
-				if e.Deleted || e.Key == "" {
-					continue
-				}
-				var a tidemill.Assignment
-				if err := json.Unmarshal(e.Value, &a); err != nil {
-					n.log.Error("a job record cannot be read", "key", e.Key, "err", err)
-					continue
-				}
-				for _, c := range fans {
-					select {
-					case c <- a:
-					case <-gctx.Done():
-						return nil
-					}
-				}
-			}
-		}
+		jobrecord.Follow(gctx, entries, m.ID, n.cfg.has(RolePS), n.log, fans...)
+		return nil
 	})
 	started()
 	err = g.Wait()

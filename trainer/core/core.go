@@ -422,7 +422,7 @@ func (c *Core) place(fresh bool) {
 	changed := fresh
 	seq := a.Seq + 1
 	if a.Shards == nil {
-		owners := Place(c.cfg.Shards, c.ps, nil, nil)
+		owners := Place(c.asg.Job, c.cfg.Shards, c.ps, nil, nil)
 		a.Shards = make([]tidemill.Owner, len(owners))
 		for i, m := range owners {
 			a.Shards[i] = tidemill.Owner{Member: m, Epoch: seq}
@@ -459,7 +459,7 @@ func (c *Core) partitionOwners() []string {
 	for w := range c.workers {
 		names = append(names, w)
 	}
-	return Place(len(prev), names, c.workers, prev)
+	return Place(c.asg.Job, len(prev), names, c.workers, prev)
 }
 
 // parked gives partitions of dead workers to nobody, so that a returning worker of the same

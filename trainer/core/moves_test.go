@@ -34,7 +34,7 @@ func TestTrainingGoesOnBetweenMoves(t *testing.T) {
 			return n
 		}
 		var want int
-		for _, m := range Place(shards, []string{"p1", "p2"}, nil, nil) {
+		for _, m := range Place("job", shards, []string{"p1", "p2"}, nil, nil) {
 			if m == "p2" {
 				want++
 			}

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tidemill/tidemill"
@@ -9,8 +10,10 @@ import (
 // Place assigns items 0…n−1 to members by rendezvous hashing (Thaler, Ravishankar 1998) with
 // bounded loads: nobody gets more than one item above anybody else's share. An item stays with
 // its previous owner while that owner lives and has room, so only what must move moves. weight
-// is a member's share (slots; nil means 1 each). The result depends on its arguments alone.
-func Place(n int, members []string, weight map[string]int, prev []string) []string {
+// is a member's share (slots; nil means 1 each). With fewer items than members, the job's name
+// decides which members get one, so that jobs spread over a large cluster. The result depends
+// on its arguments alone.
+func Place(job string, n int, members []string, weight map[string]int, prev []string) []string {
 	out := make([]string, n)
 	if len(members) == 0 {
 		return out
@@ -26,7 +29,7 @@ func Place(n int, members []string, weight map[string]int, prev []string) []stri
 	quota := map[string]int{}
 	type rem struct {
 		member string
-		frac   int
+		claim  uint64
 	}
 	var rems []rem
 	left := n
@@ -34,7 +37,11 @@ func Place(n int, members []string, weight map[string]int, prev []string) []stri
 		q := n * w(m) / total
 		quota[m] = q
 		left -= q
-		rems = append(rems, rem{m, n * w(m) % total})
+		claim := uint64(n * w(m) % total)
+		if n < len(members) {
+			claim = Lot(job, m, w(m))
+		}
+		rems = append(rems, rem{m, claim})
 	}
 	// A previous owner keeps the extra seat if it needs it; then the largest remainders.
 	held := map[string]int{}
@@ -51,7 +58,7 @@ func Place(n int, members []string, weight map[string]int, prev []string) []stri
 			}
 			return 1
 		}
-		return b.frac - a.frac
+		return cmp.Compare(b.claim, a.claim)
 	})
 	for i := 0; i < left; i++ {
 		quota[rems[i%len(rems)].member]++
@@ -85,4 +92,14 @@ func Place(n int, members []string, weight map[string]int, prev []string) []stri
 		used[best]++
 	}
 	return out
+}
+
+// Lot is a member's pseudo-random score for a job: the best of weight draws. A member therefore has the highest score for a
+// share of all jobs that equals its share of the weights.
+func Lot(job, member string, weight int) (best uint64) {
+	seed := tidemill.Hash(member) ^ tidemill.Mix(tidemill.Hash(job))
+	for i := range uint64(weight) {
+		best = max(best, tidemill.Mix(seed+i))
+	}
+	return best
 }

@@ -42,7 +42,7 @@ func TestRelieveConverges(t *testing.T) {
 			weight[m] = rapid.IntRange(1, 3).Draw(t, "weight")
 		}
 		load := drawLoads(t, shards)
-		owners := Place(shards, members, weight, nil)
+		owners := Place("job", shards, members, weight, nil)
 		seen := map[string]bool{}
 		for round := 0; ; round++ {
 			if at := fmt.Sprint(owners); seen[at] {

@@ -14,4 +14,6 @@
 // at staleness 0 with the same bits whatever happened, and every replica serves its last version, and
 // never one that was not published. Where the store has lost what it had acknowledged, the job may
 // fail instead, if it says that something stored is corrupt.
+//
+// TestScale runs the same roles without faults, on up to a thousand nodes, and counts their messages.
 package roles

@@ -1,0 +1,53 @@
+package jobrecord
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"log/slog"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/lease"
+)
+
+// Follow decodes the job records that a watch delivers, and sends each to all channels, until the watch or ctx ends.
+//
+// Unless all is set, it skips a job's records until one of them names member. In a large cluster most jobs run on other
+// nodes, and decoding their records would cost nodes × jobs. A parameter server needs all of them: it is asked to adopt a shard
+// before the record names it.
+func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all bool, log *slog.Logger, to ...chan<- tidemill.Assignment) {
+	name := []byte(member) // part of a lease's key, so JSON escapes none of its characters
+	named := map[string]bool{}
+	for {
+		var e lease.Entry
+		select {
+		case <-ctx.Done():
+			return
+		case next, ok := <-entries:
+			if e = next; !ok {
+				return
+			}
+		}
+		if e.Deleted || e.Key == "" {
+			continue
+		}
+		if !all && !named[e.Key] && !bytes.Contains(e.Value, name) {
+			continue
+		}
+		var a tidemill.Assignment
+		if err := json.Unmarshal(e.Value, &a); err != nil {
+			log.Error("a job record cannot be read", "key", e.Key, "err", err)
+			continue
+		}
+		if named[e.Key] = true; tidemill.JobOver(a.State) {
+			delete(named, e.Key)
+		}
+		for _, c := range to {
+			select {
+			case c <- a:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
