@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rights"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
@@ -28,11 +30,15 @@ Without --role, the command creates the set for a whole cluster: one certificate
 for clients that request predictions. With --role, it creates one certificate per given role.
 Add --name to get a single certificate for all of these roles.
 
+With --name and --right, it creates a certificate for a producer or a team, limited to the topics,
+jobs and models that the rights name. A right is VERB:NAME, and * in NAME matches any text.
+
 Pass NAME.pem to --tls-cert, NAME-key.pem to --tls-key and ca.pem to --tls-ca. Key files are
 readable only by their owner. Existing files are never overwritten. Keep ca-key.pem off the nodes:
 this key can sign a certificate for any role.`,
 		Example: `  tidemill certs --dir certs --host 10.0.0.5 --host ps1.example
-  tidemill certs --dir certs --role worker --name worker7 --host 10.0.0.7`,
+  tidemill certs --dir certs --role worker --name worker7 --host 10.0.0.7
+  tidemill certs --dir certs --name shop --right 'produce:shop-*,train:shop-*,manage:shop-*'`,
 		Args: args(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if days < 1 || days > 36500 {
@@ -61,6 +67,7 @@ this key can sign a certificate for any role.`,
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.Dir, "dir", "certs", "output directory, created if missing")
 	fl.StringSliceVar(&cfg.Roles, "role", nil, "roles to make certificates for: "+strings.Join(rpc.Roles(), ", ")+" (default: the whole set)")
+	fl.StringSliceVar(&cfg.Rights, "right", nil, "rights of the certificate, each VERB:NAME; the verbs are "+strings.Join(rights.Verbs(), ", "))
 	fl.StringVar(&cfg.Name, "name", "", "file name of a single certificate for all the roles given")
 	fl.StringSliceVar(&cfg.Hosts, "host", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
 	fl.IntVar(&days, "days", 365, "how long the certificates are valid")
@@ -72,8 +79,8 @@ this key can sign a certificate for any role.`,
 func showCerts(w io.Writer, made []rpc.Certificate) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, c := range made {
-		roles := strings.Join(c.Roles, ", ")
-		if len(c.Roles) == 0 {
+		roles := strings.Join(slices.Concat(c.Roles, c.Rights), ", ")
+		if roles == "" {
 			roles = "the authority"
 		}
 		fmt.Fprintf(tw, "%s\t%s\tuntil %s\t%s\n", c.Cert, c.Key, c.Expires.Format("2006-01-02"), roles)

@@ -341,6 +341,9 @@ func (p *peer) dialStream(ctx context.Context, url string) (*nats.Conn, error) {
 	if errors.Is(err, tidemill.ErrInvalid) {
 		return nil, err
 	}
+	if own := p.onlyRights(); errors.Is(err, tidemill.ErrDenied) && len(own) > 0 && access == (broker.Access{}) {
+		return nil, own.Lacks("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
+	}
 	if errors.Is(err, tidemill.ErrDenied) {
 		return nil, fmt.Errorf("%w; see --stream-user and the flags beside it", err)
 	}

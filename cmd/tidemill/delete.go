@@ -138,7 +138,7 @@ Models that were trained on the topic keep serving, but they can no longer be re
 }
 
 func (a *app) deleteTopic(ctx context.Context, p *peer, url, name string, yes bool) error {
-	stream, hangUp, err := p.openStream(ctx, url)
+	stream, hangUp, err := p.openTopics(ctx, url)
 	if err != nil {
 		return err
 	}

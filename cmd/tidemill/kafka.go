@@ -9,7 +9,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/kafka"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
@@ -69,17 +68,5 @@ func openProduce(ctx context.Context, p *peer, url string, f *kafkaFlags) (strea
 		}
 		return k, func() { _ = k.Close() }, nil
 	}
-	nc, err := p.dialStream(ctx, url)
-	if err != nil {
-		return nil, nil, err
-	}
-	s, err := natsource.New(nc, natsource.Config{FullWait: fullWait})
-	if err != nil {
-		nc.Close()
-		return nil, nil, err
-	}
-	return s, func() {
-		_ = s.Close()
-		nc.Close()
-	}, nil
+	return p.openTopics(ctx, url)
 }

@@ -121,6 +121,9 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 				cfg.DeadLetter = w
 				defer func() { err = errors.Join(err, w.Flush(), f.Close()) }()
 			}
+			if p.server != "" && (url != "" || len(p.onlyRights()) == 0) {
+				return tidemill.Invalid("--server is for certificates with rights, and replaces --stream-url", "with other certificates, or none, give --stream-url or --data-dir")
+			}
 			p.waits = dialTimeout
 			if cmd.Flags().Changed("timeout") {
 				p.waits = cmp.Or(cfg.Timeout, math.MaxInt64)
@@ -137,6 +140,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	p.streamFlags(cmd, &url)
 	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
 	securityFlags(cmd, &p.security)
+	fl.StringVar(&p.server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
 	kafka.add(cmd)
 	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions if the topic has to be created (default 1; tidemill topic adds partitions to an existing one)")
 	fl.StringVar(&cfg.KeyColumn, "key", "", "column to partition by (default: round robin)")

@@ -192,7 +192,7 @@ func TestPureCodeIsPure(t *testing.T) {
 }
 
 // edges are the only files that see generated messages.
-var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_parts.go", "grpc_delta.go", "register.go"}
+var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_parts.go", "grpc_delta.go", "grpc_append.go", "grpc_rights.go", "register.go"}
 
 // elsewhere lists the other places, each with its reason.
 var elsewhere = map[string]string{

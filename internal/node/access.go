@@ -27,12 +27,16 @@ func (n *Node) openAccess() (err error) {
 	return err
 }
 
-// mayUse says whether the sender of a request may do something with a model, nil where no rules are set: certificates alone decide.
+// mayUse says whether the sender of a request may do something with a model: by the rules for access, or by its certificate's
+// rights. It is nil where neither can exist.
 func (n *Node) mayUse() func(context.Context, serving.Verb, string) error {
-	if n.access == nil {
-		return nil
+	switch {
+	case n.access != nil:
+		return n.ruled
+	case n.cfg.Security.TLS():
+		return n.mayPredict
 	}
-	return n.ruled
+	return nil
 }
 
 // ruled decides by the rules for access.
@@ -49,16 +53,16 @@ func (n *Node) ruled(ctx context.Context, v serving.Verb, model string) error {
 // authorize decides on a gRPC method on the port of predictions: by the rules for access, or by certificates.
 func (n *Node) authorize(s *serving.Server) func(context.Context, string) error {
 	policy := n.predictionPolicy()
-	if n.access == nil {
-		return policy.Authorize
-	}
 	verbs := map[string]serving.Verb{}
 	for _, p := range protocols(s) {
 		maps.Copy(verbs, p.Methods)
 	}
 	return func(ctx context.Context, method string) error {
-		if v, known := verbs[method]; known {
+		switch v, known := verbs[method]; {
+		case known && n.access != nil:
 			return n.ruled(ctx, v, "")
+		case known && n.predictionRights(rpc.PeerTLS(ctx), v) != nil:
+			return n.mayPredict(ctx, v, "")
 		}
 		return policy.Authorize(ctx, method)
 	}
@@ -69,15 +73,22 @@ func (n *Node) mayRoute(r *http.Request, v serving.Verb) error {
 	if n.access != nil {
 		return n.ruled(r.Context(), v, "")
 	}
+	if n.predictionRights(r.TLS, v) != nil {
+		return n.mayPredict(r.Context(), v, "")
+	}
 	return rpc.Policy{Plain: !n.cfg.Security.TLS()}.CheckTLS(r.TLS, r.URL.Path, n.clients(v))
 }
 
-// identified notes who sends a request, for the rules.
+// identified notes who sends a request, for the rules or for rights.
 func (n *Node) identified(h http.Handler) http.Handler {
-	if n.access == nil {
+	if n.access == nil && !n.cfg.Security.TLS() {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if n.access == nil {
+			h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), overTLS{}, r.TLS)))
+			return
+		}
 		h.ServeHTTP(w, r.WithContext(access.WithRequest(r.Context(), r)))
 	})
 }
@@ -107,6 +118,9 @@ func (n *Node) audit(ctx context.Context, job, verb string, args map[string]stri
 	from, roles := "this process", []string(nil)
 	if p, ok := peer.FromContext(ctx); ok {
 		from, roles = p.Addr.String(), rpc.PeerRoles(ctx)
+		if state := rpc.PeerTLS(ctx); len(rpc.StateRights(state)) > 0 {
+			roles = append(roles, state.PeerCertificates[0].Subject.CommonName)
+		}
 	}
 	outcome := "done"
 	if err != nil {

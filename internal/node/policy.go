@@ -17,7 +17,7 @@ import (
 )
 
 // policy says who may call what between nodes. What is not here is refused to everybody, and a
-// test walks all methods there are: one that is added comes with its line.
+// test walks all methods there are: one that is added comes with its line. A certificate without a fitting role may have rights (grpc_rights.go).
 func (n *Node) policy() rpc.Policy {
 	return rpc.Policy{
 		Plain: !n.cfg.Security.TLS(),
@@ -65,6 +65,10 @@ func (n *Node) policy() rpc.Policy {
 			"/tidemill.topics.v1.Topics/Describe": {rpc.RoleAdmin},
 			"/tidemill.topics.v1.Topics/Delete":   {rpc.RoleAdmin},
 			"/tidemill.topics.v1.Topics/Produce":  {rpc.RoleAdmin},
+			"/tidemill.topics.v1.Topics/Create":   {rpc.RoleAdmin},
+			"/tidemill.topics.v1.Topics/Evolve":   {rpc.RoleAdmin},
+			"/tidemill.topics.v1.Topics/Append":   {rpc.RoleAdmin},
+			"/tidemill.topics.v1.Topics/LastKey":  {rpc.RoleAdmin},
 
 			"/tidemill.judge.v1.Judge/Versions": {rpc.RoleAdmin, RoleTrainer}, // nodes pass on what they are asked
 			"/tidemill.judge.v1.Judge/Explain":  {rpc.RoleAdmin, RoleTrainer},

@@ -26,6 +26,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/rights"
 )
 
 // Roles of people and programs that are no nodes.
@@ -54,6 +55,8 @@ type CertConfig struct {
 	// Roles that certificates are for. None: the role that Name is, or, without a name, the whole
 	// set: one for each of the package's Roles, and "node" for nodes with all roles.
 	Roles []string
+	// Rights of the one certificate that Name names, each as VERB:PATTERN. With rights it needs no role.
+	Rights []string
 	// Hosts are the names and IP addresses that nodes are dialled by. localhost, 127.0.0.1 and
 	// ::1 are always among them.
 	Hosts []string
@@ -69,6 +72,7 @@ type Certificate struct {
 	Cert    string    `json:"cert"` // file names
 	Key     string    `json:"key"`
 	Roles   []string  `json:"roles,omitempty"` // none for the authority
+	Rights  []string  `json:"rights,omitempty"`
 	Hosts   []string  `json:"hosts,omitempty"`
 	Expires time.Time `json:"expires"`
 }
@@ -137,12 +141,20 @@ func (cfg CertConfig) wanted() ([]Certificate, error) {
 		}
 	}
 	one := func(name string, roles []string) Certificate {
-		return Certificate{Name: name, Cert: name + ".pem", Key: name + "-key.pem", Roles: roles, Hosts: hosts}
+		return Certificate{Name: name, Cert: name + ".pem", Key: name + "-key.pem", Roles: roles, Rights: cfg.Rights, Hosts: hosts}
 	}
 	for _, r := range cfg.Roles {
 		if err := checkRole(r); err != nil {
 			return nil, err
 		}
+	}
+	for _, r := range cfg.Rights {
+		if _, err := rights.Parse(r); err != nil {
+			return nil, err
+		}
+	}
+	if len(cfg.Rights) > 0 && (cfg.Name == "" || slices.Contains(cfg.Roles, RoleAdmin)) {
+		return nil, tidemill.Invalid("rights are for one named certificate without the role admin, which allows everything", "give --name, and leave --role out")
 	}
 	if cfg.Name == "" {
 		var all []Certificate
@@ -164,6 +176,7 @@ func (cfg CertConfig) wanted() ([]Certificate, error) {
 	}
 	roles := cfg.Roles
 	switch {
+	case len(cfg.Rights) > 0: // its name implies no role
 	case len(roles) == 0 && cfg.Name == NodeCert:
 		roles = NodeRoles()
 	case len(roles) == 0:
@@ -251,6 +264,13 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 	}
 	for _, r := range c.Roles {
 		t.URIs = append(t.URIs, &url.URL{Scheme: "tidemill", Host: "role", Path: "/" + r})
+	}
+	for _, s := range c.Rights {
+		r, err := rights.Parse(s)
+		if err != nil {
+			return time.Time{}, err
+		}
+		t.URIs = append(t.URIs, r.URI())
 	}
 	// Who is no node is never one to others.
 	if slices.ContainsFunc(c.Roles, func(r string) bool { return slices.Contains(NodeRoles(), r) }) {

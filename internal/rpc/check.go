@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rights"
 )
 
 // Soon is how long before its end a certificate is worth a warning.
@@ -19,6 +20,7 @@ const Soon = 14 * 24 * time.Hour
 // Standing says what a process's own certificate is good for.
 type Standing struct {
 	Roles   []string
+	Rights  rights.Set
 	Hosts   []string
 	Expires time.Time
 	Raw     []byte // the certificate itself, DER
@@ -38,7 +40,7 @@ func (s Security) Own() (Standing, bool, error) {
 	for _, ip := range leaf.IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
-	return Standing{Roles: certRoles(leaf), Hosts: hosts, Expires: leaf.NotAfter, Raw: leaf.Raw}, true, nil
+	return Standing{Roles: certRoles(leaf), Rights: rights.Of(leaf.URIs), Hosts: hosts, Expires: leaf.NotAfter, Raw: leaf.Raw}, true, nil
 }
 
 // CheckOwn reads the files and refuses a certificate that others would refuse at the moment

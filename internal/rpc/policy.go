@@ -8,9 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/peer"
-
 	"github.com/tidemill/tidemill"
 )
 
@@ -84,15 +81,11 @@ func PeerRoles(ctx context.Context) []string {
 
 // peerRoles also reports whether the connection has TLS at all.
 func peerRoles(ctx context.Context) (roles []string, secure bool) {
-	p, ok := peer.FromContext(ctx)
-	if !ok {
+	state := PeerTLS(ctx)
+	if state == nil {
 		return nil, false
 	}
-	info, ok := p.AuthInfo.(credentials.TLSInfo)
-	if !ok {
-		return nil, false
-	}
-	return StateRoles(info.State), true
+	return StateRoles(*state), true
 }
 
 // StateRoles returns the roles in the verified certificate of a connection's peer.

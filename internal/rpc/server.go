@@ -40,6 +40,8 @@ type ServerConfig struct {
 	// Authorize decides before each call, by the peer in ctx and the full method
 	// ("/package.Service/Method"). Nil refuses all. Policy.Authorize is the usual one.
 	Authorize func(ctx context.Context, fullMethod string) error
+	// Limit, when given, is asked about each call that Authorize refuses. It returns that refusal, or a Limit under which the call goes on.
+	Limit func(ctx context.Context, fullMethod string, refusal error) (Limit, error)
 	// Admit, when given, decides before any of a call's message is read, on the goroutine that reads the connection: it must not
 	// wait. Authorize is asked as well. The call goes on with the context that it returns.
 	Admit func(ctx context.Context, fullMethod string) (context.Context, error)
@@ -106,8 +108,12 @@ type guard struct{ cfg ServerConfig }
 func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	start := time.Now()
 	defer func() { err = g.finish(ctx, info.FullMethod, start, recover(), err) }()
-	if err := g.authorize(ctx, info.FullMethod); err != nil {
+	limit, err := g.authorize(ctx, info.FullMethod)
+	if err != nil {
 		return nil, err
+	}
+	if limit != nil {
+		handler = limitedHandler(handler, limit)
 	}
 	if g.cfg.Attend != nil {
 		return g.cfg.Attend(ctx, info.FullMethod, func(ctx context.Context) (any, error) { return handler(ctx, req) })
@@ -118,20 +124,27 @@ func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 func (g *guard) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	start := time.Now()
 	defer func() { err = g.finish(ss.Context(), info.FullMethod, start, recover(), err) }()
-	if err := g.authorize(ss.Context(), info.FullMethod); err != nil {
+	limit, err := g.authorize(ss.Context(), info.FullMethod)
+	if err != nil {
 		return err
+	}
+	if limit != nil {
+		ss = limitedStream{ss, limit}
 	}
 	return handler(srv, ss)
 }
 
-func (g *guard) authorize(ctx context.Context, method string) error {
+func (g *guard) authorize(ctx context.Context, method string) (limit Limit, err error) {
 	if g.cfg.Authorize == nil {
-		return fmt.Errorf("%s is not allowed to anyone on this server: %w", method, tidemill.ErrDenied)
+		return nil, fmt.Errorf("%s is not allowed to anyone on this server: %w", method, tidemill.ErrDenied)
 	}
-	if err := g.cfg.Authorize(ctx, method); err != nil {
-		return err
+	if err = g.cfg.Authorize(ctx, method); err != nil && g.cfg.Limit != nil {
+		limit, err = g.cfg.Limit(ctx, method, err)
 	}
-	return understand(ctx, g.cfg.Protocols)
+	if err != nil {
+		return nil, err
+	}
+	return limit, understand(ctx, g.cfg.Protocols)
 }
 
 func (g *guard) finish(ctx context.Context, method string, start time.Time, panicked any, err error) error {

@@ -37,10 +37,7 @@ func (s *grpcService) List(ctx context.Context, _ *topicspb.ListRequest) (*topic
 
 // Describe implements topicspb.TopicsServer.
 func (s *grpcService) Describe(ctx context.Context, m *topicspb.TopicRequest) (*topicspb.Topic, error) {
-	if err := source.CheckName("topic", m.GetTopic()); err != nil {
-		return nil, err
-	}
-	t, err := s.stream.Open(ctx, m.GetTopic())
+	t, err := s.open(ctx, m.GetTopic())
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +47,11 @@ func (s *grpcService) Describe(ctx context.Context, m *topicspb.TopicRequest) (*
 		return nil, err
 	}
 	schema, err := rows.EncodeSchema(info.Schema)
-	return &topicspb.Topic{Topic: info.Name, Partitions: int32(info.Partitions), Identity: info.Identity, Schema: schema, First: info.First, Next: info.Next}, err
+	var former []int32
+	for _, n := range info.Former {
+		former = append(former, int32(n))
+	}
+	return &topicspb.Topic{Topic: info.Name, Former: former, Partitions: int32(info.Partitions), Identity: info.Identity, Schema: schema, First: info.First, Next: info.Next}, err
 }
 
 // Delete implements topicspb.TopicsServer.

@@ -57,6 +57,29 @@ def test_everything_works_with_certificates(secured: tuple[Path, Path]) -> None:
             c.produce("t", clicks(1))
 
 
+def test_rights_limit_a_team_to_its_names(secured: tuple[Path, Path], binary: Path) -> None:
+    data, certs = secured
+    rights = ",".join(f"{verb}:shop-*" for verb in ("produce", "train", "manage", "predict"))
+    made = [str(binary), "certs", "--dir", str(certs), "--name", "shop", "--right", rights]
+    subprocess.run(made, check=True, capture_output=True, timeout=60)
+    with tidemill.connect(data, **files(certs, "admin")) as c:
+        c.produce("bank", clicks(10))
+    with tidemill.connect(data, **files(certs, "shop")) as c:
+        assert c.produce("shop-t", clicks(800)).rows == 800
+        assert c.topics() == ["shop-t"]
+        job = c.submit(spec("shop-m", "shop-t"), until_end=True)
+        job.wait(timeout=120)
+        job.wait(champion=1, timeout=120)
+        assert len(c.jobs()) == 1
+        assert len(c.predict("shop-m", clicks(10))) == 10
+        with pytest.raises(tidemill.DeniedError, match="the right produce:bank"):
+            c.append("bank", clicks(1))
+        with pytest.raises(tidemill.DeniedError, match="the right train:bank"):
+            c.submit(spec("shop-spy", "bank"))
+        with pytest.raises(tidemill.DeniedError, match="the right delete:shop-t"):
+            c.delete_topic("shop-t")
+
+
 def test_without_certificates_it_says_what_is_missing(secured: tuple[Path, Path], binary: Path, tmp_path: Path) -> None:
     data, _ = secured
     with tidemill.connect(data) as c:

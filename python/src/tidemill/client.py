@@ -615,7 +615,8 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
         low = text.lower()
         if "authorization" in low:
             raise DeniedError(
-                f"the stream does not let this certificate or these credentials in; its log says why: {text}"
+                "the stream does not let this certificate or these credentials in; a node's own stream needs the role admin, "
+                f"and its log says more: {text}"
             ) from e
         if tls or any(w in low for w in ("tls", "ssl", "certificate", "secure", "eof")):
             raise UnavailableError(f"the stream at {url} cannot be talked to: {text}; check tls_ca, tls_cert and tls_key") from e

@@ -23,20 +23,22 @@ class TopicRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ...) -> None: ...
 
 class Topic(_message.Message):
-    __slots__ = ("topic", "partitions", "identity", "schema", "first", "next")
+    __slots__ = ("topic", "partitions", "identity", "schema", "first", "next", "former")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     FIRST_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
+    FORMER_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partitions: int
     identity: str
     schema: bytes
     first: _containers.RepeatedScalarFieldContainer[int]
     next: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., identity: _Optional[str] = ..., schema: _Optional[bytes] = ..., first: _Optional[_Iterable[int]] = ..., next: _Optional[_Iterable[int]] = ...) -> None: ...
+    former: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., identity: _Optional[str] = ..., schema: _Optional[bytes] = ..., first: _Optional[_Iterable[int]] = ..., next: _Optional[_Iterable[int]] = ..., former: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Deleted(_message.Message):
     __slots__ = ()
@@ -75,3 +77,53 @@ class Stored(_message.Message):
     appends: int
     next: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, rows: _Optional[int] = ..., skipped: _Optional[int] = ..., appends: _Optional[int] = ..., next: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Shape(_message.Message):
+    __slots__ = ("topic", "partitions", "schema")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partitions: int
+    schema: bytes
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., schema: _Optional[bytes] = ...) -> None: ...
+
+class Shaped(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class Batch(_message.Message):
+    __slots__ = ("topic", "partition", "key", "rows")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    key: str
+    rows: bytes
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., key: _Optional[str] = ..., rows: _Optional[bytes] = ...) -> None: ...
+
+class Appended(_message.Message):
+    __slots__ = ("first", "next")
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    first: int
+    next: int
+    def __init__(self, first: _Optional[int] = ..., next: _Optional[int] = ...) -> None: ...
+
+class KeyRequest(_message.Message):
+    __slots__ = ("topic", "partition", "prefix")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    prefix: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., prefix: _Optional[str] = ...) -> None: ...
+
+class Key(_message.Message):
+    __slots__ = ("key",)
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    def __init__(self, key: _Optional[str] = ...) -> None: ...

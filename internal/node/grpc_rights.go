@@ -1,0 +1,252 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/rights"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/topics/topicspb"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/trainer/trainerpb"
+)
+
+// need decides whether a set of rights allows one request message.
+type need func(s rights.Set, m any) error
+
+// needs lists the methods that rights can allow. All others need a role (policy.go). The node that a caller reaches checks the
+// rights; it then forwards the call with its own certificate.
+func needs() map[string]need {
+	const (
+		jobsAPI   = "/tidemill.trainer.v1.Jobs/"
+		judgeAPI  = "/tidemill.judge.v1.Judge/"
+		topicsAPI = "/tidemill.topics.v1.Topics/"
+	)
+	filtered := func(rights.Set, any) error { return nil } // see Reply
+	anyJob := func(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }
+	return map[string]need{
+		commandMethod: mayCommand,
+
+		jobsAPI + "Submit":          maySubmit,
+		jobsAPI + "Import":          mayImport,
+		jobsAPI + "Needs":           anyJob,
+		jobsAPI + "Upload":          anyJob,
+		jobsAPI + "List":            filtered,
+		jobsAPI + "Get":             onJob(rights.View),
+		jobsAPI + "Watch":           onJob(rights.View),
+		jobsAPI + "Spec":            onJob(rights.View),
+		jobsAPI + "Events":          onJob(rights.View),
+		jobsAPI + "Savepoints":      onJob(rights.View),
+		jobsAPI + "Pause":           onJob(rights.Manage),
+		jobsAPI + "Resume":          onJob(rights.Manage),
+		jobsAPI + "Stop":            onJob(rights.Manage),
+		jobsAPI + "Replay":          onJob(rights.Manage),
+		jobsAPI + "Savepoint":       onJob(rights.Manage),
+		jobsAPI + "DeleteSavepoint": onJob(rights.Manage),
+		jobsAPI + "Delete":          on(rights.Manage, (*trainerpb.DeleteOrder).GetName),
+
+		judgeAPI + "Versions": onModel(rights.View),
+		judgeAPI + "Explain":  onModel(rights.View),
+		judgeAPI + "Watch":    onModel(rights.View),
+		judgeAPI + "Promote":  onModel(rights.Manage),
+		judgeAPI + "Rollback": onModel(rights.Manage),
+		judgeAPI + "Label":    onModel(rights.Manage),
+
+		topicsAPI + "List":     filtered,
+		topicsAPI + "Describe": typed(func(s rights.Set, m *topicspb.TopicRequest) error { return mayDescribe(s, m.GetTopic()) }),
+		topicsAPI + "Delete":   onTopic(rights.Delete),
+		topicsAPI + "Create":   onTopic(rights.Produce),
+		topicsAPI + "Evolve":   onTopic(rights.Produce),
+		topicsAPI + "Append":   onTopic(rights.Produce),
+		topicsAPI + "LastKey":  onTopic(rights.Produce),
+		topicsAPI + "Produce": typed(func(s rights.Set, m *topicspb.Rows) error {
+			if m.GetInput() == nil { // rows for the topic that the first message has named
+				return nil
+			}
+			return s.Check(rights.Produce, m.GetInput().GetTopic())
+		}),
+	}
+}
+
+const roleAdmin = "the role " + rpc.RoleAdmin
+
+// typed refuses messages of another type than M.
+func typed[M any](f func(rights.Set, M) error) need {
+	return func(s rights.Set, m any) error {
+		if m, ok := m.(M); ok {
+			return f(s, m)
+		}
+		return s.Lacks(roleAdmin)
+	}
+}
+
+// on needs verb on the name in a message.
+func on[M any](verb string, name func(M) string) need {
+	return typed(func(s rights.Set, m M) error { return s.Check(verb, name(m)) })
+}
+
+// Messages that name something.
+type (
+	namesJob   interface{ GetJob() string }
+	namesModel interface{ GetModel() string }
+	namesTopic interface{ GetTopic() string }
+)
+
+func onJob(verb string) need   { return on(verb, namesJob.GetJob) }
+func onModel(verb string) need { return on(verb, namesModel.GetModel) }
+func onTopic(verb string) need { return on(verb, namesTopic.GetTopic) }
+
+// mayDescribe allows a topic's columns and offsets with any right to the topic.
+func mayDescribe(s rights.Set, topic string) error {
+	if s.Allows(rights.Train, topic) || s.Allows(rights.Delete, topic) {
+		return nil
+	}
+	return s.Check(rights.Produce, topic)
+}
+
+func maySubmit(s rights.Set, m any) error {
+	return typed(func(s rights.Set, m *trainerpb.SubmitRequest) error {
+		if err := s.CheckAny(rights.Manage); err != nil { // before the file is parsed
+			return err
+		}
+		u, err := jobs.UsesOf(&jobs.Submission{YAML: m.GetYaml(), File: m.GetFile(), From: jobs.From{Name: m.GetFrom()}, RivalOf: m.GetRivalOf()})
+		if err != nil {
+			return err
+		}
+		if u.Kafka {
+			return s.Lacks(roleAdmin + " (a job on Kafka reads files on the nodes)")
+		}
+		return cmp.Or(each(s, rights.Manage, u.Jobs), each(s, rights.Train, u.Reads), each(s, rights.Produce, u.Fills), each(s, rights.Predict, u.Scores))
+	})(s, m)
+}
+
+func each(s rights.Set, verb string, names []string) error {
+	for _, name := range names {
+		if err := s.Check(verb, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func mayImport(s rights.Set, m any) error {
+	if err := onModel(rights.Manage)(s, m); err != nil {
+		return err
+	}
+	if m, ok := m.(*trainerpb.ImportRequest); ok && m.GetTopic() == "" { // the model's own topic
+		return nil
+	}
+	return onTopic(rights.Train)(s, m)
+}
+
+// mayCommand allows the verbs of Command that current clients use. They send the others as typed calls.
+func mayCommand(s rights.Set, m any) error {
+	return typed(func(s rights.Set, m *trainerpb.CommandRequest) error {
+		switch m.GetVerb() {
+		case jobs.VerbJobs: // see Reply
+			return nil
+		case jobs.VerbJob, jobs.VerbSpec, jobs.VerbEvents, jobs.VerbSavepoints, history.VerbLearned:
+			return s.Check(rights.View, m.GetJob())
+		case judge.VerbVersions, judge.VerbExplain, judge.VerbRivals, history.VerbJudged, history.VerbMatters:
+			return s.Check(rights.View, m.GetArgs()["model"])
+		case judge.VerbPromote, judge.VerbRollback, judge.VerbLabel:
+			return s.Check(rights.Manage, m.GetArgs()["model"])
+		}
+		return s.Lacks(roleAdmin)
+	})(s, m)
+}
+
+// limits returns the Limit of calls that roles do not allow. A caller without rights keeps that refusal.
+func limits() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
+	all := needs()
+	return func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
+		s := rpc.StateRights(rpc.PeerTLS(ctx))
+		if len(s) == 0 || all[method] == nil {
+			return nil, refusal
+		}
+		return &limited{rights: s, need: all[method]}, nil
+	}
+}
+
+// limited is one call that rights allow.
+type limited struct {
+	rights    rights.Set
+	need      need
+	listsJobs bool // it is a Command with that verb
+}
+
+// Request implements rpc.Limit.
+func (l *limited) Request(m any) error {
+	if c, ok := m.(*trainerpb.CommandRequest); ok {
+		l.listsJobs = c.GetVerb() == jobs.VerbJobs
+	}
+	return l.need(l.rights, m)
+}
+
+// Reply implements rpc.Limit: lists keep the entries that the caller has a right to.
+func (l *limited) Reply(m any) (err error) {
+	switch m := m.(type) {
+	case *trainerpb.JobList:
+		m.Jobs = slices.DeleteFunc(m.Jobs, func(j *trainerpb.Job) bool { return !l.rights.Allows(rights.View, j.GetJob()) })
+	case *topicspb.TopicList:
+		m.Topics = slices.DeleteFunc(m.Topics, func(name string) bool { return mayDescribe(l.rights, name) != nil })
+	case *trainerpb.CommandReply:
+		if l.listsJobs {
+			m.Json, err = l.visible(m.GetJson())
+		}
+	}
+	return err
+}
+
+// visible filters a JSON list of jobs.
+func (l *limited) visible(list []byte) ([]byte, error) {
+	var all []json.RawMessage
+	err := json.Unmarshal(list, &all)
+	out, merr := json.Marshal(slices.DeleteFunc(all, func(job json.RawMessage) bool {
+		var st struct {
+			Job string `json:"job"`
+		}
+		return json.Unmarshal(job, &st) != nil || !l.rights.Allows(rights.View, st.Job)
+	}))
+	return out, errors.Join(err, merr)
+}
+
+// predictionRights returns the rights that limit a client's requests to models. It returns none where the client's roles, or the
+// node's settings, decide alone.
+func (n *Node) predictionRights(state *tls.ConnectionState, v serving.Verb) rights.Set {
+	s := rpc.StateRights(state)
+	if len(s) == 0 || (rpc.Policy{}).CheckTLS(state, "", n.clients(v)) == nil {
+		return nil
+	}
+	return s
+}
+
+// mayPredict checks a limited client's right to a model; "" is any model.
+func (n *Node) mayPredict(ctx context.Context, v serving.Verb, model string) error {
+	s := n.predictionRights(connectionOf(ctx), v)
+	switch {
+	case s == nil:
+		return nil
+	case model == "":
+		return s.CheckAny(rights.Predict)
+	}
+	return s.Check(rights.Predict, model)
+}
+
+// overTLS is the key of an HTTP request's connection state.
+type overTLS struct{}
+
+// connectionOf returns the TLS state of a request over HTTP or gRPC.
+func connectionOf(ctx context.Context) *tls.ConnectionState {
+	if state, ok := ctx.Value(overTLS{}).(*tls.ConnectionState); ok {
+		return state
+	}
+	return rpc.PeerTLS(ctx)
+}

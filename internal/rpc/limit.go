@@ -1,0 +1,72 @@
+package rpc
+
+import (
+	"context"
+	"crypto/tls"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+
+	"github.com/tidemill/tidemill/internal/rights"
+)
+
+// Limit watches over one call whose caller may use the method for some names only. Its methods may run at the same time.
+type Limit interface {
+	// Request decides on each message of the caller, before the handler sees it.
+	Request(m any) error
+	// Reply removes from each answer what the caller may not see.
+	Reply(m any) error
+}
+
+// limitedStream applies a Limit to a streaming call.
+type limitedStream struct {
+	grpc.ServerStream
+	limit Limit
+}
+
+func (s limitedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	return s.limit.Request(m)
+}
+
+func (s limitedStream) SendMsg(m any) error {
+	if err := s.limit.Reply(m); err != nil {
+		return err
+	}
+	return s.ServerStream.SendMsg(m)
+}
+
+// limitedHandler applies a Limit to a call with one answer.
+func limitedHandler(handler grpc.UnaryHandler, limit Limit) grpc.UnaryHandler {
+	return func(ctx context.Context, req any) (any, error) {
+		if err := limit.Request(req); err != nil {
+			return nil, err
+		}
+		resp, err := handler(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return resp, limit.Reply(resp)
+	}
+}
+
+// PeerTLS returns the state of the call's connection; nil for plain text.
+func PeerTLS(ctx context.Context) *tls.ConnectionState {
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			return &info.State
+		}
+	}
+	return nil
+}
+
+// StateRights returns the rights in the verified certificate of a connection's peer; state is nil for plain text.
+func StateRights(state *tls.ConnectionState) rights.Set {
+	if state == nil || len(state.VerifiedChains) == 0 {
+		return nil
+	}
+	return rights.Of(state.PeerCertificates[0].URIs)
+}

@@ -1,0 +1,77 @@
+package jobs
+
+import (
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+)
+
+// Uses lists the names that a submission touches, so that its sender's rights can be checked.
+type Uses struct {
+	Jobs   []string // jobs, pipes and models that it creates, starts from or competes with
+	Reads  []string // topics
+	Fills  []string // topics
+	Scores []string // models whose predictions it stores
+	Kafka  bool     // it has nodes read files and dial brokers that it names
+}
+
+// UsesOf reads a submission as Accept does, and returns the same errors for a malformed one. It does no I/O.
+func UsesOf(s *Submission) (Uses, error) {
+	var u Uses
+	if sql.Fills(s.YAML) {
+		err := u.pipe(s.YAML, s.File)
+		return u, err
+	}
+	doc, rows, _, err := written(s.YAML, s.File)
+	if err != nil {
+		return u, err
+	}
+	u.Jobs = append(u.Jobs, doc.Spec.Model)
+	u.stream(&doc.Spec.Stream)
+	if s.RivalOf == doc.Spec.Model {
+		u.Jobs = append(u.Jobs, s.RivalOf+rivalSuffix)
+	} else if s.RivalOf != "" {
+		u.Jobs = append(u.Jobs, s.RivalOf)
+	}
+	// In the order of origin. A savepoint without a job is the new job's own.
+	if model, _, ok := strings.Cut(s.From.Name, "@"); ok {
+		u.Jobs = append(u.Jobs, model)
+	} else if job, _, ok := strings.Cut(s.From.Name, "/"); ok {
+		u.Jobs = append(u.Jobs, job)
+	}
+	if rows != nil {
+		err = rows.Located(u.pipe([]byte(rows.SQL), s.File))
+	}
+	return u, err
+}
+
+func (u *Uses) stream(s *tidemill.StreamSpec) {
+	u.Reads, u.Kafka = append(u.Reads, s.Topic), u.Kafka || s.Kafka != nil
+	if s.Follow != "" {
+		u.Reads = append(u.Reads, s.Follow)
+	}
+}
+
+func (u *Uses) pipe(text []byte, file string) error {
+	stmt, err := sql.TranslatePipe(text, file)
+	if err != nil {
+		return err
+	}
+	doc, err := spec.Parse(stmt.YAML, file)
+	if err != nil {
+		return stmt.Located(err)
+	}
+	u.Jobs, u.Fills = append(u.Jobs, stmt.Name), append(u.Fills, stmt.Into)
+	u.stream(&doc.Spec.Stream)
+	for _, item := range stmt.Items {
+		if item.Model != "" {
+			u.Scores = append(u.Scores, item.Model)
+		}
+		if item.Later != nil {
+			u.Reads = append(u.Reads, item.Later.Topic)
+		}
+	}
+	return nil
+}
