@@ -88,6 +88,7 @@ type release struct {
 	policies []*networkingv1.NetworkPolicy
 	secrets  []*corev1.Secret
 	accounts []*corev1.ServiceAccount
+	configs  []*corev1.ConfigMap
 }
 
 // add decodes a document strictly: a field that its kind does not have is an error.
@@ -110,6 +111,8 @@ func (r *release) add(doc []byte) error {
 		into = push(&r.policies)
 	case "v1 Secret":
 		into = push(&r.secrets)
+	case "v1 ConfigMap":
+		into = push(&r.configs)
 	case "v1 ServiceAccount":
 		into = push(&r.accounts)
 	default:
@@ -166,7 +169,7 @@ func TestObjects(t *testing.T) {
 				if !selects(s.Spec.Selector.MatchLabels, pod.Labels) {
 					t.Errorf("%s does not select its own pods", s.Name)
 				}
-				if pod.Spec.ServiceAccountName != r.accounts[0].Name {
+				if isNode(s) && pod.Spec.ServiceAccountName != r.accounts[0].Name {
 					t.Errorf("%s has the account %q", s.Name, pod.Spec.ServiceAccountName)
 				}
 				if !slices.ContainsFunc(r.services, func(x *corev1.Service) bool {
@@ -194,6 +197,9 @@ func TestObjects(t *testing.T) {
 		})
 	}
 }
+
+// isNode reports whether a set runs Tidemill, and not a server beside it.
+func isNode(s *appsv1.StatefulSet) bool { return s.Spec.Template.Spec.Containers[0].Name == "tidemill" }
 
 func selects(selector, of map[string]string) bool {
 	return len(selector) > 0 && labels.SelectorFromSet(selector).Matches(labels.Set(of))
@@ -223,6 +229,9 @@ func checkPod(t *testing.T, s *appsv1.StatefulSet, roles map[string]bool) {
 		if !ports[p.HTTPGet.Port.String()] {
 			t.Errorf("%s is probed at %s", s.Name, p.HTTPGet.Port.String())
 		}
+	}
+	if !isNode(s) {
+		return
 	}
 	known := flags(t)
 	for _, a := range c.Args[1:] {
@@ -285,6 +294,9 @@ func flags(t *testing.T) map[string]bool {
 // What would fail only once pods run is refused before, with the setting's name.
 func TestRefused(t *testing.T) {
 	for want, text := range map[string]string{
+		"set one or the other":      `{ha: {enabled: true}, nats: {url: "nats://n:4222"}}`,
+		"ha.enabled needs a bucket": `{ha: {enabled: true}, store: {url: "file:///data/store"}}`,
+		"rename that entry":         `{ha: {enabled: true}, nodes: {nats: {roles: [worker]}}}`,
 		"exactly one does":          `{nodes: {stream: {replicas: 2}}}`,
 		"no storage.size":           `{nodes: {stream: {storage: null}}}`,
 		"cannot be scaled":          `{nodes: {stream: {autoscaling: {enabled: true, min: 1, max: 2}}}}`,

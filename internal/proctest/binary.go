@@ -25,6 +25,9 @@ func Build(t testing.TB, pkg string) *Binary {
 	return b
 }
 
+// At returns a program that was built before.
+func At(path string) *Binary { return &Binary{path} }
+
 // Run runs a command to its end, or until ctx ends, and returns its standard output. The
 // error of one that failed has its standard error and unwraps to *exec.ExitError.
 func (b *Binary) Run(ctx context.Context, args ...string) ([]byte, error) {

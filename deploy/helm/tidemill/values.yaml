@@ -10,7 +10,7 @@ image:
 nodes:
   stream:
     roles: [stream]
-    replicas: 1           # one process carries the embedded stream; for more, see "nats"
+    replicas: 1           # one process carries the embedded stream; for more, see "ha"
     storage: {size: 50Gi, class: ""}
     args: [--max-store, 32GiB]
     resources:
@@ -62,7 +62,24 @@ tls:
 gossip:
   secret: ""              # a secret of yours with the key "key"; empty: one is made
 
-# A NATS cluster with JetStream instead of the embedded stream.
+# High availability: three NATS servers and a bucket replace the role stream. Choose this at installation: it moves no data.
+ha:
+  enabled: false
+  secret: ""              # a secret of yours with the passwords "nats" (letters and digits, a letter first) and "bucket"; empty: one is made
+  spreadBy: kubernetes.io/hostname  # NATS servers need three machines that differ in this label; empty: they may share one
+  nats:
+    image: nats:2.15.2
+    storage: {size: 50Gi, class: ""}
+    maxStore: 32GB        # of rows; every server stores every row
+    resources:
+      requests: {cpu: 500m, memory: 1Gi}
+  bucket:                 # one pod; left out if store.url names a bucket
+    image: minio/minio:RELEASE.2025-01-20T14-49-07Z
+    storage: {size: 50Gi, class: ""}
+    resources:
+      requests: {cpu: 250m, memory: 512Mi}
+
+# Your own NATS cluster with JetStream instead of the embedded stream.
 nats:
   url: ""                 # nats://HOST:4222, several with commas between them
   credsSecret: ""         # a secret with the credentials file "user.creds"

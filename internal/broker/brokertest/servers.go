@@ -57,7 +57,7 @@ type Servers struct {
 func Start(t testing.TB, n int, more string) *Servers {
 	t.Helper()
 	c := &Servers{t: t, running: make([]*exec.Cmd, n)}
-	ports := freePorts(t, 2*n)
+	ports := FreePorts(t, 2*n)
 	var routes []string
 	for _, p := range ports[n:] {
 		routes = append(routes, fmt.Sprintf("nats://127.0.0.1:%d", p))
@@ -137,11 +137,11 @@ const firstPort, lastPort = 20000, 29999
 // Address returns an address on the loopback for a server that is stopped and started again there.
 func Address(t testing.TB) string {
 	t.Helper()
-	return fmt.Sprintf("127.0.0.1:%d", freePorts(t, 1)[0])
+	return fmt.Sprintf("127.0.0.1:%d", FreePorts(t, 1)[0])
 }
 
-// freePorts returns ports of the loopback that nobody listens on.
-func freePorts(t testing.TB, n int) []int {
+// FreePorts returns ports of the loopback that nobody listens on.
+func FreePorts(t testing.TB, n int) []int {
 	t.Helper()
 	var ports []int
 	for tries := 0; len(ports) < n; tries++ {

@@ -8,5 +8,7 @@
 //	partition_test.go  nodes that are cut off
 //	elastic_test.go    nodes that join and leave while a job is trained
 //	secured_test.go    the same with certificates
+//	ha_test.go         three NATS servers from deploy/ha, each killed once
+//	joining_test.go    measures a cluster that grows to hundreds of processes
 //	kafka_test.go      a job from a real broker
 package fleet

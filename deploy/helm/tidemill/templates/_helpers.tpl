@@ -28,12 +28,28 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- .Values.gossip.secret | default (printf "%s-gossip" (include "tidemill.fullname" .)) -}}
 {{- end -}}
 
-{{- /* The entries of "nodes" that have pods, as a map. */ -}}
+{{- define "tidemill.haSecret" -}}
+{{- .Values.ha.secret | default (printf "%s-ha" (include "tidemill.fullname" .)) -}}
+{{- end -}}
+
+{{- /* The URLs of the chart's three NATS servers. Arguments: the root context, the text before each host, the port. */ -}}
+{{- define "tidemill.natsServers" -}}
+{{- $root := first . -}}
+{{- $set := printf "%s-nats" (include "tidemill.fullname" $root) -}}
+{{- range $i := until 3 -}}
+{{- if $i }},{{ end }}nats://{{ index $ 1 }}{{ $set }}-{{ $i }}.{{ $set }}.{{ $root.Release.Namespace }}.svc:{{ index $ 2 -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The entries of "nodes" that have pods, as a map. With ha.enabled no pod has role stream. */ -}}
 {{- define "tidemill.nodes" -}}
 {{- $out := dict -}}
 {{- range $name, $node := .Values.nodes -}}
 {{- if $node -}}
-{{- if or (gt (int $node.replicas) 0) (dig "autoscaling" "enabled" false $node) -}}
+{{- if $.Values.ha.enabled -}}
+{{- $node = set (deepCopy $node) "roles" (without $node.roles "stream") -}}
+{{- end -}}
+{{- if and $node.roles (or (gt (int $node.replicas) 0) (dig "autoscaling" "enabled" false $node)) -}}
 {{- $_ := set $out $name $node -}}
 {{- end -}}
 {{- end -}}
@@ -59,7 +75,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- /* With rows in NATS and models in a bucket, none of them is needed. */ -}}
 {{- $bucket := and .Values.store.url (not (hasPrefix "file:" .Values.store.url)) -}}
-{{- if not (or (eq (int $streams) 1) (and (eq (int $streams) 0) .Values.nats.url $bucket)) -}}
-{{- fail (printf "%d pods have role stream; exactly one does, and for a stream on several machines nats.url names a NATS cluster" (int $streams)) -}}
+{{- if .Values.ha.enabled -}}
+{{- if or .Values.nats.url .Values.nats.credsSecret -}}
+{{- fail "ha.enabled starts NATS servers, and nats.url or nats.credsSecret is for your own: set one or the other" -}}
+{{- end -}}
+{{- if and .Values.store.url (not $bucket) -}}
+{{- fail "ha.enabled needs a bucket, and store.url is a directory of one pod: name a bucket, or leave store.url empty" -}}
+{{- end -}}
+{{- if or (hasKey .Values.nodes "nats") (hasKey .Values.nodes "bucket") -}}
+{{- fail "ha.enabled uses the names nats and bucket for its own pods: rename that entry of nodes" -}}
+{{- end -}}
+{{- else if not (or (eq (int $streams) 1) (and (eq (int $streams) 0) .Values.nats.url $bucket)) -}}
+{{- fail (printf "%d pods have role stream; exactly one does, and for a stream on several machines set ha.enabled or nats.url" (int $streams)) -}}
 {{- end -}}
 {{- end -}}

@@ -1,6 +1,7 @@
 {{- include "tidemill.check" . -}}
 {{- $full := include "tidemill.fullname" . -}}
 {{- $service := printf "%s-nodes" $full -}}
+{{- $ownBucket := and .Values.ha.enabled (not .Values.store.url) -}}
 {{- range $name, $node := include "tidemill.nodes" . | fromJson }}
 {{- $tls := $node.tlsSecret | default $.Values.tls.secret }}
 {{- $scaled := dig "autoscaling" "enabled" false $node }}
@@ -88,6 +89,15 @@ spec:
             {{- with $.Values.nats.url }}
             - --stream={{ . }}
             {{- end }}
+            {{- if $.Values.ha.enabled }}
+            - --stream={{ include "tidemill.natsServers" (list $ "" 4222) }}
+            - --stream-replicas=3
+            - --stream-user=tidemill
+            - --stream-password-file=/nats/password
+            {{- end }}
+            {{- if $ownBucket }}
+            - --store=s3://models?endpoint=http://{{ $full }}-bucket.{{ $.Release.Namespace }}.svc:9000
+            {{- end }}
             {{- if $.Values.nats.credsSecret }}
             - --stream-creds=/nats/user.creds
             {{- end }}
@@ -108,6 +118,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: TIDEMILL_GOSSIP_KEY
               valueFrom: {secretKeyRef: {name: {{ include "tidemill.gossipSecret" $ }}, key: key}}
+            {{- if $ownBucket }}
+            - {name: AWS_ACCESS_KEY_ID, value: tidemill}
+            - name: AWS_SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: {{ include "tidemill.haSecret" $ }}, key: bucket}}
+            {{- end }}
           {{- with $.Values.store.secret }}
           envFrom:
             - secretRef: {name: {{ . }}}
@@ -150,7 +165,7 @@ spec:
             {{- if $tls }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
-            {{- if $.Values.nats.credsSecret }}
+            {{- if or $.Values.nats.credsSecret $.Values.ha.enabled }}
             - {name: nats, mountPath: /nats, readOnly: true}
             {{- end }}
             {{- if $.Values.kafka.secret }}
@@ -170,6 +185,10 @@ spec:
         {{- with $.Values.nats.credsSecret }}
         - name: nats
           secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
+        {{- if $.Values.ha.enabled }}
+        - name: nats
+          secret: {secretName: {{ include "tidemill.haSecret" $ }}, defaultMode: 0440, items: [{key: nats, path: password}]}
         {{- end }}
         {{- with $.Values.kafka.secret }}
         - name: kafka

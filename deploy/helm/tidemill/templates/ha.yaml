@@ -1,0 +1,219 @@
+{{- if .Values.ha.enabled }}
+{{- $full := include "tidemill.fullname" . }}
+{{- $secret := include "tidemill.haSecret" . }}
+{{- if not .Values.ha.secret }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $secret }}
+  labels:
+    {{- include "tidemill.labels" . | nindent 4 }}
+type: Opaque
+{{- /* Made once. NATS would read a password that begins with a digit as a number. */}}
+{{- $old := lookup "v1" "Secret" .Release.Namespace $secret }}
+data:
+  {{- range list "nats" "bucket" }}
+  {{ . }}: {{ if $old }}{{ index $old.data . }}{{ else }}{{ printf "p%s" (randAlphaNum 32) | b64enc }}{{ end }}
+  {{- end }}
+{{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $full }}-nats
+  labels:
+    {{- include "tidemill.labels" . | nindent 4 }}
+data:
+  nats.conf: |
+    {{- .Files.Get "files/nats.conf" | nindent 4 }}
+{{- range $name := ternary (list "nats") (list "nats" "bucket") (ne .Values.store.url "") }}
+{{- $of := get $.Values.ha $name }}
+{{- $nats := eq $name "nats" }}
+{{- /* Another name than the nodes have, whose services would select these pods too. */}}
+{{- $selector := dict "app.kubernetes.io/name" (printf "%s-%s" (include "tidemill.name" $) $name) "app.kubernetes.io/instance" $.Release.Name | toYaml }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $full }}-{{ $name }}
+  labels:
+    {{- include "tidemill.labels" $ | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- $selector | nindent 4 }}
+  ports:
+    - {name: clients, port: {{ ternary 4222 9000 $nats }}, targetPort: clients}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $full }}-{{ $name }}
+  labels:
+    {{- include "tidemill.labels" $ | nindent 4 }}
+    app.kubernetes.io/component: {{ $name }}
+spec:
+  serviceName: {{ $full }}-{{ $name }}
+  replicas: {{ ternary 3 1 $nats }}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- $selector | nindent 8 }}
+      {{- if $nats }}
+      annotations:
+        checksum/config: {{ $.Files.Get "files/nats.conf" | sha256sum | quote }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      {{- with $.Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ . }}
+        {{- end }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: {{ $name }}
+          image: {{ $of.image | quote }}
+          {{- if $nats }}
+          args: [--config, /etc/nats/nats.conf]
+          env:
+            - name: NATS_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: NATS_CLIENTS, value: "0.0.0.0:4222"}
+            - {name: NATS_CLUSTER, value: "0.0.0.0:6222"}
+            - {name: NATS_MONITOR, value: "0.0.0.0:8222"}
+            - {name: NATS_STORE, value: /data}
+            - {name: NATS_MAX_STORE, value: {{ $of.maxStore | quote }}}
+            - name: NATS_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: nats}}
+            - name: NATS_ROUTES
+              value: "[{{ include "tidemill.natsServers" (list $ "route:$(NATS_PASSWORD)@" 6222) }}]"
+          ports:
+            - {name: clients, containerPort: 4222}
+            - {name: routes, containerPort: 6222}
+            - {name: monitor, containerPort: 8222}
+          # A server has started once its replicas have caught up. Only then does an update go on to the next server.
+          startupProbe:
+            httpGet: {path: /healthz, port: monitor}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 360
+          livenessProbe:
+            httpGet: {path: "/healthz?js-enabled-only=true", port: monitor}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: "/healthz?js-server-only=true", port: monitor}
+            timeoutSeconds: 5
+          {{- else }}
+          # Each folder below /data/buckets is a bucket.
+          command: [sh, -c, "mkdir -p /data/buckets/models && exec minio server /data/buckets --address :9000 --certs-dir /data/certs"]
+          env:
+            - {name: MINIO_BROWSER, value: "off"}
+            - {name: MINIO_UPDATE, value: "off"}
+            - {name: MINIO_ROOT_USER, value: tidemill}
+            - name: MINIO_ROOT_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: bucket}}
+          ports:
+            - {name: clients, containerPort: 9000}
+          startupProbe:
+            httpGet: {path: /minio/health/live, port: clients}
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: {path: /minio/health/live, port: clients}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /minio/health/ready, port: clients}
+            timeoutSeconds: 5
+          {{- end }}
+          {{- with $of.resources }}
+          resources:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            {{- if $nats }}
+            - {name: config, mountPath: /etc/nats, readOnly: true}
+            {{- end }}
+      {{- if $nats }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $full }}-nats}
+      {{- with $.Values.ha.spreadBy }}
+      # Two servers in one place would fail together, and the third has no majority.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: {{ . }}
+              labelSelector:
+                matchLabels:
+                  {{- $selector | nindent 18 }}
+      {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $of.storage.class }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $of.storage.size }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $full }}-{{ $name }}
+  labels:
+    {{- include "tidemill.labels" $ | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+{{- if $.Values.networkPolicy.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $full }}-{{ $name }}
+  labels:
+    {{- include "tidemill.labels" $ | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "tidemill.selector" $ | nindent 14 }}
+        - podSelector:
+            matchLabels:
+              {{- $selector | nindent 14 }}
+{{- end }}
+{{- end }}
+{{- end }}
