@@ -210,7 +210,7 @@ func (r *run) queued(ctx context.Context) {
 func (r *run) lead(ctx context.Context) bool {
 	t := &r.spec.Train
 	r.core = core.New(core.Config{
-		Staleness: t.Staleness, Batch: int64(t.Batch), Window: wire.Window(t.Batch), Every: t.Snapshot.Rows, Proofs: proofs(&r.asg),
+		Job: r.job, Staleness: t.Staleness, Batch: int64(t.Batch), Window: wire.Window(t.Batch), Every: t.Snapshot.Rows, Proofs: proofs(&r.asg),
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows: t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 	})

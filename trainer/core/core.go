@@ -63,6 +63,8 @@ const (
 
 // Config is what the core needs to know of a job.
 type Config struct {
+	// Job is the job's name. It chooses the owners where there are more members than partitions or shards; "": members' names do.
+	Job        string
 	Staleness  int
 	Batch      int64
 	Window     int64   // rows granted ahead of what is acknowledged, at least two batches
@@ -422,7 +424,7 @@ func (c *Core) place(fresh bool) {
 	changed := fresh
 	seq := a.Seq + 1
 	if a.Shards == nil {
-		owners := Place(c.asg.Job, c.cfg.Shards, c.ps, nil, nil)
+		owners := Place(c.cfg.Job, c.cfg.Shards, c.ps, nil, nil)
 		a.Shards = make([]tidemill.Owner, len(owners))
 		for i, m := range owners {
 			a.Shards[i] = tidemill.Owner{Member: m, Epoch: seq}
@@ -459,7 +461,7 @@ func (c *Core) partitionOwners() []string {
 	for w := range c.workers {
 		names = append(names, w)
 	}
-	return Place(c.asg.Job, len(prev), names, c.workers, prev)
+	return Place(c.cfg.Job, len(prev), names, c.workers, prev)
 }
 
 // parked gives partitions of dead workers to nobody, so that a returning worker of the same

@@ -10,7 +10,7 @@ import (
 // Place assigns items 0…n−1 to members by rendezvous hashing (Thaler, Ravishankar 1998) with
 // bounded loads: nobody gets more than one item above anybody else's share. An item stays with
 // its previous owner while that owner lives and has room, so only what must move moves. weight
-// is a member's share (slots; nil means 1 each). With fewer items than members, the job's name
+// is a member's share (slots; nil means 1 each). With fewer items than members, the job's name, if given,
 // decides which members get one, so that jobs spread over a large cluster. The result depends
 // on its arguments alone.
 func Place(job string, n int, members []string, weight map[string]int, prev []string) []string {
@@ -38,7 +38,7 @@ func Place(job string, n int, members []string, weight map[string]int, prev []st
 		quota[m] = q
 		left -= q
 		claim := uint64(n * w(m) % total)
-		if n < len(members) {
+		if job != "" && n < len(members) {
 			claim = Lot(job, m, w(m))
 		}
 		rems = append(rems, rem{m, claim})

@@ -109,7 +109,6 @@ func runScale(t *testing.T, n int) *scale {
 		s.nodes.Wait()
 		s.stream.Close()
 		s.bucket.Close()
-		s.trainer, s.servers = nil, nil
 	}()
 	for _, phase := range []func(){
 		func() { s.submit(ctx, s.join(ctx, n), n) },
@@ -158,7 +157,7 @@ func (s *scale) join(ctx context.Context, n int) *jobs.Service {
 	}
 	s.start(ctx, lead, "trainer", func(ctx context.Context, in <-chan tidemill.Assignment) error {
 		s.nodes.Go(func() { _ = s.trainer.Run(ctx) })
-		for range in { //nolint:revive // as in a node, where these say whom the trainer has to reach
+		for range in { // a node decodes them to check that it reaches the job's servers
 		}
 		return nil
 	})
