@@ -67,6 +67,7 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 		j.readBack,
 		j.setPace,
 		j.writeRecord,
+		j.checkName,
 		j.holdRows,
 		j.seedSnapshot,
 		j.create,
@@ -242,13 +243,8 @@ func (j *newJob) writeRecord(context.Context) error {
 	return nil
 }
 
-// holdRows makes sure that the job's name is free. From then on no row that the job has not trained is dropped.
-func (j *newJob) holdRows(ctx context.Context) error {
-	if err := j.svc.free(ctx, j.a.Job); err != nil {
-		return err
-	}
-	return j.topic.Retain(ctx, j.a.Job, j.a.Cut)
-}
+// checkName makes sure that the job's name is free, since rows are held under it.
+func (j *newJob) checkName(ctx context.Context) error { return j.svc.free(ctx, j.a.Job) }
 
 // seedSnapshot writes the job's first snapshot from that of its origin.
 func (j *newJob) seedSnapshot(ctx context.Context) error {

@@ -1,0 +1,43 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// holdTries bounds how often a submission follows a topic's oldest row.
+const holdTries = 10
+
+// holdRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
+// since findBegin. A job that names no offsets and continues no other job then begins at the oldest row that is left.
+func (j *newJob) holdRows(ctx context.Context) error {
+	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second} // rows are refused before they are deleted
+	for try := 1; ; try++ {
+		err := j.topic.Retain(ctx, j.a.Job, j.a.Cut)
+		if !errors.Is(err, tidemill.ErrNotFound) || j.offsets || j.plan != nil || try == holdTries || !wait.Wait(ctx) {
+			return err
+		}
+		if err := j.skipDropped(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// skipDropped moves the job's begin behind the rows that the topic has dropped, and its end if that lies among them.
+func (j *newJob) skipDropped(ctx context.Context) error {
+	now, err := j.topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	s := j.doc.Spec
+	for _, cut := range []tidemill.Cut{s.Stream.Offsets, s.Train.End, j.info.Next} {
+		for p := range min(len(cut), len(now.First)) {
+			cut[p] = max(cut[p], now.First[p])
+		}
+	}
+	return j.writeRecord(ctx)
+}
