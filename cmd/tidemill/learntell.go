@@ -213,7 +213,9 @@ func (l *learner) served(ctx context.Context, w io.Writer, st jobs.Status, v *ju
 		return
 	case !v.Serves:
 		fmt.Fprintf(w, "\nNo version serves yet. Version %d is %s: %s\n", v.Number, v.Decision, v.Reason)
-		fmt.Fprintf(w, "To serve it all the same: tidemill promote %s@%d\n", st.Model, v.Number)
+		if !strings.Contains(v.Reason, "tidemill promote") {
+			fmt.Fprintf(w, "To serve it anyway: tidemill promote %s@%d\n", st.Model, v.Number)
+		}
 		return
 	}
 	fmt.Fprintf(w, "\nVersion %d serves: %s\n", v.Number, v.Reason)
