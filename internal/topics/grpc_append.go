@@ -3,6 +3,7 @@ package topics
 import (
 	"bytes"
 	"context"
+	"io"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
@@ -61,9 +62,12 @@ func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.
 		return nil, noArrow(err)
 	}
 	defer rec.Release()
-	if more, err := r.Read(); err == nil {
+	switch more, err := r.Read(); {
+	case err == nil:
 		more.Release()
 		return nil, tidemill.Invalid("an append of several record batches", "send one, or call Produce")
+	case err != io.EOF: // a wrapped EOF is a batch that is cut off
+		return nil, noArrow(err)
 	}
 	t, err := s.open(ctx, m.GetTopic())
 	if err != nil {

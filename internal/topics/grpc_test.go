@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 )
 
@@ -151,5 +152,33 @@ func TestProduceRefuses(t *testing.T) {
 	d, err := c.Describe(t.Context(), &topicspb.TopicRequest{Topic: "numbers"})
 	if err != nil || d.GetNext()[0] != 4 {
 		t.Errorf("rows that were refused are there: %v, %v", d, err)
+	}
+}
+
+// An append whose second record batch is cut off must not acknowledge the first alone.
+func TestAppendOfADamagedStream(t *testing.T) {
+	c, whole := client(t), table(t, 0, 10, "id")
+	r, err := ipc.NewReader(bytes.NewReader(whole))
+	must(t, err)
+	defer r.Release()
+	rec, err := r.Read()
+	must(t, err)
+	schema, err := rows.EncodeSchema(rec.Schema())
+	must(t, err)
+	_, err = c.Create(t.Context(), &topicspb.Shape{Topic: "t", Partitions: 1, Schema: schema})
+	must(t, err)
+	var b bytes.Buffer
+	w := ipc.NewWriter(&b, ipc.WithSchema(rec.Schema()))
+	must(t, w.Write(rec))
+	one := b.Len()
+	must(t, w.Write(rec))
+	for end := one + 1; end <= b.Len(); end++ {
+		if at, err := c.Append(t.Context(), &topicspb.Batch{Topic: "t", Rows: b.Bytes()[:end]}); !errors.Is(err, tidemill.ErrInvalid) {
+			t.Fatalf("with %d bytes of a second batch: appended %v, %v", end-one, at, err)
+		}
+	}
+	at, err := c.Append(t.Context(), &topicspb.Batch{Topic: "t", Rows: b.Bytes()[:one]})
+	if err != nil || at.GetFirst() != 0 || at.GetNext() != rec.NumRows() {
+		t.Errorf("one batch: appended %v, %v", at, err)
 	}
 }
