@@ -14,8 +14,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // This file types what pages tell a newcomer to type, word for word and one line after the other, on a machine that has Go and nothing
@@ -247,7 +245,7 @@ func (r *running) signal(s syscall.Signal) {
 	}
 }
 
-// answersWithin is how long after `submit` the first prediction may take that is asked for. Only the long run checks it.
+// answersWithin is how long after `submit` the first prediction may take that is asked for.
 const answersWithin = 3 * time.Second
 
 // What README.md and pages of the guide have a newcomer type works as they say.
@@ -295,7 +293,7 @@ func TestPagesWordForWord(t *testing.T) {
 				case c.submits() && submitted.IsZero():
 					submitted = time.Now()
 				case c.asks() && !submitted.IsZero():
-					if took := time.Since(submitted); took > answersWithin && testrun.Long() {
+					if took := time.Since(submitted); took > answersWithin {
 						t.Errorf("the first prediction came %v after submit, want %v at most", took, answersWithin)
 					}
 					submitted = time.Now().Add(time.Hour) // the first alone
