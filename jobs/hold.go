@@ -9,13 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// holdTries bounds how often a submission follows a topic's oldest row.
+// holdTries is how often a submission tries to hold the rows of a topic that keeps dropping them.
 const holdTries = 10
 
 // holdRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
 // since findBegin. A job that names no offsets and continues no other job then begins at the oldest row that is left.
 func (j *newJob) holdRows(ctx context.Context) error {
-	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second} // rows are refused before they are deleted
+	// The stream refuses to hold rows shortly before it deletes them, so Info may still list them at first.
+	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for try := 1; ; try++ {
 		err := j.topic.Retain(ctx, j.a.Job, j.a.Cut)
 		if !errors.Is(err, tidemill.ErrNotFound) || j.offsets || j.plan != nil || try == holdTries || !wait.Wait(ctx) {

@@ -35,7 +35,7 @@ func UsesOf(s *Submission) (Uses, error) {
 	} else if s.RivalOf != "" {
 		u.Jobs = append(u.Jobs, s.RivalOf)
 	}
-	// In the order of origin. A savepoint without a job is the new job's own.
+	// The name is split as Service.origin splits it. A bare name is a savepoint of the new job itself.
 	if model, _, ok := strings.Cut(s.From.Name, "@"); ok {
 		u.Jobs = append(u.Jobs, model)
 	} else if job, _, ok := strings.Cut(s.From.Name, "/"); ok {
