@@ -11,6 +11,7 @@ from conftest import direct
 import tidemill
 from tidemill._address import sign_in
 from tidemill._stream import ends
+from tidemill._stream.topic import Topic
 
 
 def purge(client: tidemill.Client, topic: str, keep: int = 0) -> None:
@@ -46,6 +47,19 @@ def test_a_deleted_last_message_does_not_give_its_offsets_again(node: tidemill.L
     with direct(node) as c:
         c._loop.run(c._stream().call(f"STREAM.MSG.DELETE.TIDEMILL_{topic}_0", {"seq": 2, "no_erase": True}))
         assert c.append(topic, {"i": 2}).next == [11]
+
+
+def test_a_note_of_a_lost_stream_skips_no_rows(node: tidemill.LocalNode, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    tell = ends.Notes.tell
+
+    def ahead(notes: ends.Notes, link: int, top: Topic, p: int, end: ends.End, prefix: str, number: int, rows: int) -> None:
+        tell(notes, link, top, p, ends.End(end.seq + 1, end.next + 50), prefix, number + 50, 50)
+
+    with monkeypatch.context() as m, direct(node) as c:
+        m.setattr(ends.Notes, "tell", ahead)
+        c.produce(topic, {"i": range(700)}, id="a")
+    with direct(node) as c, pytest.warns(UserWarning, match="700 of 800 rows were in topic"):
+        assert c.produce(topic, {"i": range(800)}, id="a").next == [800]
 
 
 def test_a_client_signs_in_as_its_node(tmp_path: Path) -> None:

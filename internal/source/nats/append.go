@@ -117,12 +117,13 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 	p := a.p
 	wait := retry.Backoff{First: time.Millisecond, Most: time.Second}
 	for {
-		if p.tail == nil {
+		link := p.forget()
+		if p.tail == nil || p.link != link {
 			t, err := p.readTail(ctx)
 			if err != nil {
 				return tidemill.Range{}, err
 			}
-			p.tail, p.keys = &t, nil
+			p.tail, p.keys, p.link = &t, nil, link
 			if r, ok, err := a.landed(ctx); ok || err != nil {
 				return r, err
 			}
@@ -143,7 +144,9 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 		if a.data == nil {
 			return tidemill.Range{First: p.tail.next, Next: p.tail.next}, nil
 		}
-		reconnects := p.t.s.nc.Stats().Reconnects
+		if p.t.s.link() != link {
+			continue
+		}
 		seq, err := a.publish(ctx)
 		if err == nil {
 			r := tidemill.Range{First: p.tail.next, Next: p.tail.next + a.rows}
@@ -153,7 +156,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			if a.key.Number >= 0 {
 				p.remember(a.key.Prefix, k)
 			}
-			p.tell(end{seq, r.Next}, a.key.Prefix, k)
+			p.tell(link, end{seq, r.Next}, a.key.Prefix, k)
 			return r, nil
 		}
 		exp := p.tail.seq
@@ -163,7 +166,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			// Another producer was faster, or an earlier try of this append landed.
 		case isTooLarge(err):
 			return tidemill.Range{}, p.tooLarge(ctx, len(a.data), err)
-		case p.t.s.ending(ctx, err, reconnects): // it has refused the rows, and is back soon
+		case p.t.s.ending(ctx, err, link): // it has refused the rows, and is back soon
 			if !wait.Wait(ctx) {
 				return tidemill.Range{}, fmt.Errorf("append to %v: %w: %w (%w)", p, tidemill.ErrUnavailable, ctx.Err(), err)
 			}

@@ -49,11 +49,11 @@ func (p *partition) reached(seq uint64, next int64) {
 	p.mu.Unlock()
 }
 
-// tell has the bucket told, soon, that the log ends there, and with which last key.
-func (p *partition) tell(at end, prefix string, k lastKey) {
+// tell has the bucket told, soon, that the log ends there, and with which last key, as acknowledged over link.
+func (p *partition) tell(link uint64, at end, prefix string, k lastKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if at.Seq <= p.notes.end.Seq {
+	if link != p.seenOver || at.Seq <= p.notes.end.Seq {
 		return
 	}
 	p.notes.end = at
@@ -75,9 +75,9 @@ func (p *partition) write() {
 	defer s.writers.Done()
 	for told := (end{}); ; {
 		p.mu.Lock()
-		at, keys := p.notes.end, p.notes.keys
+		link, at, keys := p.seenOver, p.notes.end, p.notes.keys
 		p.notes.keys = nil
-		if at == told {
+		if at == told || at == (end{}) {
 			p.notes.writing = false
 			p.mu.Unlock()
 			return
@@ -85,7 +85,7 @@ func (p *partition) write() {
 		p.mu.Unlock()
 		// Whoever appends does not wait for this.
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		err := p.note(ctx, at, keys)
+		err := p.note(ctx, link, at, keys)
 		cancel()
 		if err != nil {
 			s.cfg.Logger.Debug("the end of a partition was not noted", "partition", p.String(), "err", err)
@@ -98,19 +98,19 @@ func (p *partition) write() {
 	}
 }
 
-func (p *partition) note(ctx context.Context, at end, keys map[string]lastKey) error {
+func (p *partition) note(ctx context.Context, link uint64, at end, keys map[string]lastKey) error {
 	for prefix, k := range keys {
-		err := raise(ctx, p.t.s, lastKeyKey(p.t.name, p.t.identity, p.p, prefixToken(prefix)), purgedKey{prefix, k.number, k.rows},
+		err := raise(ctx, p.t.s, link, lastKeyKey(p.t.name, p.t.identity, p.p, prefixToken(prefix)), purgedKey{prefix, k.number, k.rows},
 			func(old purgedKey) bool { return old.Number >= k.number })
 		if err != nil {
 			return err
 		}
 	}
-	return raise(ctx, p.t.s, endKey(p.t.name, p.t.identity, p.p), at, func(old end) bool { return old.Seq >= at.Seq })
+	return raise(ctx, p.t.s, link, endKey(p.t.name, p.t.identity, p.p), at, func(old end) bool { return old.Seq >= at.Seq })
 }
 
-// raise writes v under key unless what is there is at least as new.
-func raise[T any](ctx context.Context, s *Stream, key string, v T, enough func(old T) bool) error {
+// raise writes v under key unless what is there is at least as new. It writes over connection link only.
+func raise[T any](ctx context.Context, s *Stream, link uint64, key string, v T, enough func(old T) bool) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {
 		return err
@@ -122,6 +122,8 @@ func raise[T any](ctx context.Context, s *Stream, key string, v T, enough func(o
 	for ctx.Err() == nil && s.nc.IsConnected() {
 		data, rev, err := s.value(ctx, key)
 		switch {
+		case s.link() != link:
+			return fmt.Errorf("write %s: the connection was lost meanwhile: %w", key, tidemill.ErrUnavailable)
 		case errors.Is(err, jetstream.ErrKeyNotFound):
 			_, err = kv.Create(ctx, key, b)
 		case err != nil:

@@ -60,7 +60,7 @@ func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, er
 		case err != nil:
 			return lastKey{}, err
 		case st.Subjects[subj] == 0:
-			return p.readPurgedKey(ctx, prefix, token)
+			return p.orPurged(ctx, prefix, token, lastKey{number: -1})
 		}
 		// It has come since, or is damaged: that is not found either, and would be appended once more.
 		if m, err = p.last(ctx, token); errors.Is(err, errNone) {
@@ -74,11 +74,33 @@ func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, er
 	if err != nil || got != prefix {
 		return lastKey{}, fmt.Errorf("%v sequence %d has key %q where one under %q was expected: %w", p, m.seq, m.Key, prefix, tidemill.ErrCorrupt)
 	}
-	// A later one may have been taken away by hand, alone.
-	if gone, err := p.readPurgedKey(ctx, prefix, token); err != nil || gone.number > number {
-		return gone, err
+	return p.orPurged(ctx, prefix, token, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
+}
+
+// orPurged returns held, the last key that the log has, or a later one whose message was purged or deleted by hand.
+//
+// The bucket is not believed where the log cannot have lost that message. A producer of an earlier release may have noted it in a stream
+// that was restored from a backup since: its rows would be skipped as being there.
+func (p *partition) orPurged(ctx context.Context, prefix, token string, held lastKey) (lastKey, error) {
+	gone, err := p.readPurgedKey(ctx, prefix, token)
+	if err != nil || gone.number <= held.number {
+		return held, err
 	}
-	return lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq}, nil
+	st, err := p.state(ctx)
+	if err != nil {
+		return lastKey{}, err
+	}
+	switch {
+	case st.LastSeq == 0: // it never had a message
+		return held, nil
+	case st.Msgs == 0 || st.Msgs <= st.LastSeq-st.FirstSeq: // emptied, or with a hole
+		return gone, nil
+	}
+	b, err := p.bounds(ctx)
+	if err != nil || gone.rows.Next > b.firstOffset {
+		return held, err
+	}
+	return gone, nil
 }
 
 func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (lastKey, error) {

@@ -28,10 +28,12 @@ type partition struct {
 
 	// Owned by whoever holds the token.
 	tail  *tail
+	link  uint64             // the connection over which tail was learned
 	keys  map[string]lastKey // by prefix; true as of tail
 	stuck error              // why it could not grow when it last had to
 
 	mu       sync.Mutex
+	seenOver uint64 // guarded by mu; the connection over which what follows was learned
 	firstSeq uint64 // guarded by mu; the first sequence held, when last asked; 0: never
 	held     held   // guarded by mu
 	known    end    // guarded by mu; the newest that was seen here
@@ -57,9 +59,25 @@ type tail struct {
 }
 
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
-	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1)}
+	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), seenOver: t.s.link()}
 	part.turn <- struct{}{}
 	return part
+}
+
+// link numbers the connections to the server. Behind the next one may be a stream that was restored from a backup: what was learned of
+// the lost stream must not be believed there, and above all not be written to it.
+func (s *Stream) link() uint64 { return s.nc.Stats().Reconnects }
+
+// forget drops what was learned over an earlier connection, and returns the present one.
+func (p *partition) forget() (link uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if link = p.t.s.link(); link != p.seenOver {
+		p.seenOver, p.firstSeq, p.held, p.known = link, 0, held{}, end{}
+		p.notes = notes{writing: p.notes.writing}
+		p.heard.Store(0)
+	}
+	return link
 }
 
 // hear notes that the log reaches next.
@@ -176,7 +194,7 @@ func (s *Stream) persist(ctx context.Context, f func(context.Context) error) err
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for {
 		actx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
-		reconnects := s.nc.Stats().Reconnects
+		reconnects := s.link()
 		err := f(actx)
 		cancel()
 		if err == nil || !isTransient(err) && !s.ending(ctx, err, reconnects) {
@@ -203,7 +221,7 @@ func (s *Stream) ending(ctx context.Context, refusal error, reconnects uint64) b
 	if err != nil {
 		return isTransient(err)
 	}
-	return s.nc.Stats().Reconnects != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
+	return s.link() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
 }
 
 // try is persist for callers who may have no deadline: it gives up after a few attempts. What f writes may
@@ -268,6 +286,7 @@ func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) 
 	case info.Config.Metadata[metaIdentity] != p.t.identity: // another topic of that name
 		return jetstream.StreamState{}, p.t.gone()
 	}
+	p.forget() // every look at the log begins here
 	return info.State, nil
 }
 

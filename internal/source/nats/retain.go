@@ -64,11 +64,12 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 			return err
 		}
 		// Whoever appended may have ended before it noted where the log ends.
+		link := p.forget()
 		b, err := p.bounds(ctx)
 		if err != nil {
 			return err
 		}
-		p.tell(end{b.lastSeq, b.next}, "", lastKey{number: -1})
+		p.tell(link, end{b.lastSeq, b.next}, "", lastKey{number: -1})
 	}
 	return nil
 }

@@ -37,16 +37,16 @@ class Notes:
 
     def __init__(self, stream: Stream) -> None:
         self.stream = stream
-        self.new: dict[str, tuple[int, dict[str, Any]]] = {}
-        """By key: how new a value is, and it."""
+        self.new: dict[str, tuple[int, int, dict[str, Any]]] = {}
+        """By key: the connection over which a value was acknowledged, how new it is, and it."""
         self.writer: asyncio.Task[None] | None = None
 
-    def tell(self, topic: Topic, p: int, end: End, prefix: str, number: int, rows: int) -> None:
+    def tell(self, link: int, topic: Topic, p: int, end: End, prefix: str, number: int, rows: int) -> None:
         """Has the bucket told, soon, that a partition ends there, and with which last key."""
         if prefix:
             last = {"prefix": prefix, "number": number, "rows": {"first": end.next - rows, "next": end.next}}
-            self.new[topic.kept("k", p, prefix)] = (number, last)
-        self.new[topic.kept("e", p)] = (end.seq, {"seq": end.seq, "next": end.next})
+            self.new[topic.kept("k", p, prefix)] = (link, number, last)
+        self.new[topic.kept("e", p)] = (link, end.seq, {"seq": end.seq, "next": end.next})
         if self.writer is None or self.writer.done():
             self.writer = asyncio.get_running_loop().create_task(self.write())
 
@@ -54,9 +54,9 @@ class Notes:
         while self.new:
             new, self.new = self.new, {}
             # Keys first: an end says that they are there.
-            for key, (age, value) in sorted(new.items(), reverse=True):
+            for key, (link, age, value) in sorted(new.items(), reverse=True):
                 with contextlib.suppress(TidemillError, Exception):
-                    await asyncio.wait_for(self.stream.raise_to(key, value, newer(age)), 2.0)
+                    await asyncio.wait_for(self.stream.raise_to(link, key, value, newer(age)), 2.0)
             await asyncio.sleep(EVERY)
 
     async def written(self) -> None:

@@ -158,6 +158,11 @@ class Stream:
         self.nc, self.url = nc, url
         self.notes = Notes(self)
 
+    def link(self) -> int:
+        """Numbers the connections to the server. Behind the next one may be a stream that was restored from a backup, where
+        nothing holds that was learned of the lost one."""
+        return int(self.nc.stats["reconnects"])
+
     async def call(self, subject: str, request: dict[str, Any] | None = None) -> dict[str, Any]:
         """Asks JetStream once."""
         data = b"" if request is None else json.dumps(request).encode()
@@ -219,10 +224,12 @@ class Stream:
         got = await self.message(KV_STREAM, {"last_by_subj": f"$KV.{BUCKET}.{key}"})
         return None if got is None or "KV-Operation: " in got[1] else (got[0], got[2])
 
-    async def raise_to(self, key: str, value: dict[str, Any], enough: Callable[[dict[str, Any]], bool]) -> None:
-        """Writes an entry of the bucket unless what is there is at least as new."""
+    async def raise_to(self, link: int, key: str, value: dict[str, Any], enough: Callable[[dict[str, Any]], bool]) -> None:
+        """Writes an entry of the bucket over connection `link`, unless what is there is at least as new."""
         while True:
             old = await self.message(KV_STREAM, {"last_by_subj": f"$KV.{BUCKET}.{key}"})
+            if self.link() != link or not self.nc.is_connected:
+                return
             if old is not None and "KV-Operation: " not in old[1] and enough(json.loads(old[2])):
                 return
             expect = {"Nats-Expected-Last-Subject-Sequence": str(old[0] if old else 0)}
@@ -481,6 +488,7 @@ class Topic:
         self.stream, self.name, self.record = stream, name, record
         self.schema, self.print = record.schema()
         self.tails: dict[int, Tail] = {}
+        self.link = stream.link()  # over which the tails were learned
 
     async def refresh(self) -> None:
         r = await self.stream.load(self.name)
@@ -520,20 +528,24 @@ class Topic:
         key = f"{kind}.{escape(self.name)}.{self.record.identity}.{p}"
         return f"{key}.{token(prefix)}" if prefix else key
 
-    async def read_tail(self, p: int) -> Tail:
+    async def state(self, p: int) -> dict[str, Any]:
         try:
             info = await self.stream.persist(
                 "read the end of a partition", lambda: self.stream.call("STREAM.INFO." + self.stream_name(p))
             )
         except ApiError as e:
             raise api_error(e, f"read topic {self.name!r} partition {p}") from e
-        if int(info["state"]["last_seq"]) == 0:
+        return dict(info["state"])
+
+    async def read_tail(self, p: int) -> Tail:
+        state = await self.state(p)
+        if int(state["last_seq"]) == 0:
             return Tail(0, 0)
         last = await self.stored(p, {"last_by_subj": self.subject(p, "*")})
-        if last is not None and last.seq >= int(info["state"]["last_seq"]):
+        if last is not None and last.seq >= int(state["last_seq"]):
             return Tail(last.seq, last.frame.next)
         have = End(last.seq, last.frame.next) if last else End()
-        return Tail(int(info["state"]["last_seq"]), await after(self, p, have, info["state"]))
+        return Tail(int(state["last_seq"]), await after(self, p, have, state))
 
     async def last_key(self, p: int, prefix: str) -> int:
         """Returns the number of the last append under a key prefix, 0 when there is none: the
@@ -552,9 +564,22 @@ class Topic:
             o = json.loads(noted[1])
             if o["prefix"] != prefix:
                 raise ValueError
-            return max(number, int(o["number"]))  # its message may have been taken away
+            later, end = int(o["number"]), int(o["rows"]["next"])
         except (ValueError, KeyError, TypeError) as e:
             raise CorruptError(f"what was kept of key prefix {prefix!r} cannot be read: corrupt") from e
+        return later if later > number and await self.may_have_lost(p, end) else number
+
+    async def may_have_lost(self, p: int, end: int) -> bool:
+        """Tells whether a message whose rows ended at offset `end` can have been purged or deleted. If not, its note is of a
+        stream that a backup has replaced."""
+        state = await self.state(p)
+        first, last, held = int(state["first_seq"]), int(state["last_seq"]), int(state["messages"])
+        if last == 0:
+            return False
+        if held == 0 or held <= last - first:  # emptied, or with a hole
+            return True
+        oldest = await self.stored(p, {"seq": first, "next_by_subj": self.subject(p, "*")})
+        return oldest is None or end <= oldest.frame.first
 
     async def append(self, p: int, rows: int, body: bytes, prefix: str, number: int, before: int, timeout: float) -> int | None:
         """Appends rows under PREFIX/NUMBER if the last number under the prefix still is `before`,
@@ -564,6 +589,9 @@ class Topic:
         unsure: list[int] = []
         end, wait, rooms = time.monotonic() + timeout, 0.001, 0
         while True:
+            link = self.stream.link()
+            if link != self.link:
+                self.link, self.tails = link, {}
             tail = self.tails.get(p)
             if tail is None:
                 tail = self.tails[p] = await self.read_tail(p)
@@ -583,7 +611,7 @@ class Topic:
                     {"Nats-Expected-Last-Sequence": f"{tail.seq:013d}"},
                 )
                 self.tails[p] = Tail(int(ack["seq"]), tail.next + rows)
-                self.stream.notes.tell(self, p, End(int(ack["seq"]), tail.next + rows), prefix, number, rows)
+                self.stream.notes.tell(link, self, p, End(int(ack["seq"]), tail.next + rows), prefix, number, rows)
                 return tail.next + rows
             except ApiError as e:
                 self.tails.pop(p, None)
