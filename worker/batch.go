@@ -36,7 +36,6 @@ type batcher struct {
 	state     *feature.State
 	ws        *feature.Workspace
 	others    []*feature.Workspace // of the processors that help to make numbers
-	scratch   engine.Scratch
 	params    engine.Params
 	step      engine.Stepper
 	onGPU     bool           // where step computes
@@ -130,6 +129,9 @@ func (b *batcher) begin(ctx context.Context, cur core.Batch) error {
 	if b.rng == cur.Range && (b.ready || b.err != nil) {
 		return b.err
 	}
+	if b.o.crowded() {
+		b.inherit(b.spare)
+	}
 	return b.prepare(ctx, cur.Range)
 }
 
@@ -149,6 +151,14 @@ func (b *batcher) ahead(ctx context.Context, rng tidemill.Range) {
 		}
 	}
 	b.prepared = current
+}
+
+// inherit takes over those buffers of the batch before that no push refers to, so that a partition has only one set of them.
+func (p *prepared) inherit(before *prepared) {
+	p.own, before.own = before.own, p.own
+	for t := range min(len(p.look), len(before.look)) {
+		p.look[t].Index, before.look[t].Index = before.look[t].Index, nil
+	}
 }
 
 func (p *prepared) release() {

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
@@ -78,6 +79,9 @@ func (b *batcher) separate() (err error) {
 	return nil
 }
 
+// scratches are shared by all partitions: only as many are in use as there are processors, and they stay in the caches.
+var scratches = sync.Pool{New: func() any { return new(engine.Scratch) }}
+
 // identify fills in the ids of the inputs, and who is asked for which rows.
 func (b *batcher) identify() error {
 	if !b.made {
@@ -94,10 +98,12 @@ func (b *batcher) identify() error {
 	if b.deriver != nil {
 		b.derived = b.deriver.Derive(b.in)
 	}
-	b.look = engine.Lookups(b.look, &b.scratch, b.derived, b.m.Engine)
+	scratch, _ := scratches.Get().(*engine.Scratch)
+	b.look = engine.Lookups(b.look, scratch, b.derived, b.m.Engine)
 	for t := range b.look {
-		b.scratch.Sort(&b.look[t], len(b.shards))
+		scratch.Sort(&b.look[t], len(b.shards))
 	}
+	scratches.Put(scratch)
 	b.sparse = true
 	for t := range b.look {
 		b.deal(b.asks, t, b.look[t].Unique)

@@ -492,7 +492,7 @@ func (o *loop) ask(ctx context.Context, es []core.Effect) []core.Event {
 	}
 	evs := make([]core.Event, len(es))
 	if es[0].Kind == core.SendPush {
-		if rng, ok := o.core.Ahead(); ok && (o.step >= worthAhead || len(o.peers) > 1) {
+		if rng, ok := o.core.Ahead(); ok && !o.crowded() && (o.step >= worthAhead || len(o.peers) > 1) {
 			// The next batch is read and transformed while this one is pushed.
 			ready := make(chan struct{})
 			go func() {
@@ -526,6 +526,12 @@ func (o *loop) ask(ctx context.Context, es []core.Effect) []core.Event {
 // worthAhead is how many rows a batch has at least for a second goroutine to be worth its cost
 // when the parameter server is this very process.
 const worthAhead = 64
+
+// manyPartitions is from how many partitions on a worker has others to compute while one is pushed.
+const manyPartitions = 64
+
+// crowded reports whether preparing a batch ahead would only take memory.
+func (o *loop) crowded() bool { return o.partitions >= max(manyPartitions, 4*cap(o.w.slots)) }
 
 func (o *loop) answer(e core.Effect, held wire.Held, err error) core.Event {
 	kind := core.Pushed

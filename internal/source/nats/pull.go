@@ -131,11 +131,12 @@ func (r *reader) beginLoad(ctx context.Context) (done func(), err error) {
 	return r.p.t.s.loads.begin(ctx)
 }
 
-// drain takes the messages of one request until it is used up, and returns how many came. It calls answered when it has waited for one.
+// drain takes the messages of one request until it is used up, and returns how many came. It calls answered with the first
+// of them. A status is no such answer: it may still be about the request before.
 func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
+	defer answered()
 	for got < batch {
 		m, err := sub.NextMsg(2*heartbeat + time.Second)
-		answered()
 		if err != nil {
 			return got, wrap(err, "read %v", r.p)
 		}
@@ -162,6 +163,7 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 				return got, fmt.Errorf("read %v: status %s %s", r.p, code, m.Header.Get("Description"))
 			}
 		}
+		answered()
 		meta, err := m.Metadata()
 		if err != nil {
 			return got, wrap(err, "read %v", r.p)
