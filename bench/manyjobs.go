@@ -44,7 +44,7 @@ type ManyJobsResult struct {
 }
 
 const (
-	manyFirstRows = 1000 // of each topic, before the rounds
+	manyFirstRows = 3000 // of each topic, before the rounds
 	manySnapshots = 5 * time.Second
 	manyAtOnce    = 16 // topics or jobs that are being made or filled
 	// With gate.every, a new job makes no extra early versions, which would dominate a short run.

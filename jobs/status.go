@@ -96,19 +96,23 @@ func (st *Status) damaged(err error) error {
 
 // Statuses returns how all jobs stand. One that cannot be asked about is listed with that.
 func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
-	names, err := svc.Names(ctx)
+	records, err := jobrecord.List(ctx, svc.cfg.Records)
 	if err != nil {
 		return nil, err
 	}
 	// Each takes some questions to the store and to parameter servers, which are mostly waited for.
-	list := make([]Status, len(names))
+	list := make([]Status, len(records))
 	var all errgroup.Group
 	all.SetLimit(statusesAtOnce)
-	for i, n := range names {
+	for i := range records {
 		all.Go(func() error {
-			st, err := svc.Status(ctx, n)
+			var st Status
+			a, err := records[i].Decode()
+			if err == nil {
+				st, err = svc.statusOf(ctx, &a)
+			}
 			if err != nil {
-				st.Job, st.Trouble = n, err.Error()
+				st.Job, st.Trouble = records[i].Job(), err.Error()
 			}
 			st.ShardLoads, st.Choice = nil, nil // a list of jobs is read as a whole
 			list[i] = st
@@ -132,6 +136,12 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
+	return svc.statusOf(ctx, &a)
+}
+
+// statusOf returns how the job of a record stands.
+func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment) (Status, error) {
+	job := a.Job
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice,
@@ -172,10 +182,11 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 			st.Champion, st.Provisional = c.Version, c.Provisional
 		}
 	}
-	st.Gate = svc.verdicts(ctx, a.Spec.Model, c, !tidemill.JobOver(a.State))
+	judging, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model) // the rest is said without it
+	st.Gate = svc.verdicts(ctx, a.Spec.Model, c, judging, !tidemill.JobOver(a.State))
 	var drift []wire.Notice
-	if s, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model); s != nil {
-		st.Live, drift = s.Live, s.Drift
+	if judging != nil {
+		st.Live, drift = judging.Live, judging.Drift
 	}
 	if a.State == tidemill.JobRunning || a.State == tidemill.JobPaused {
 		asked := false
@@ -184,8 +195,8 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 			if ps, err := svc.cfg.PS(ctx, home); err == nil {
 				if s, err := ps.Status(ctx, job); err == nil && s.Ready && s.Generation == a.Generation {
 					st.Examples, asked = s.Examples, true
-					st.Behind = source.Behind(ctx, &a, s.Cut, func(ctx context.Context, topic string) (source.Info, error) {
-						return source.InfoOf(ctx, svc.cfg.Source, &a, topic)
+					st.Behind = source.Behind(ctx, a, s.Cut, func(ctx context.Context, topic string) (source.Info, error) {
+						return source.InfoOf(ctx, svc.cfg.Source, a, topic)
 					})
 					st.BadRows, st.Bad.Counts = 0, s.BadCounts
 					for cause, n := range s.BadCounts {
@@ -203,8 +214,8 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 			return svc.Status(ctx, job) // it has ended meanwhile, and the snapshot above was not its last one
 		}
 	}
-	svc.badStatus(ctx, &st, &a, live)
-	st.Gradients = svc.gradients(ctx, &a)
+	svc.badStatus(ctx, &st, a, live)
+	st.Gradients = svc.gradients(ctx, a)
 	if live != nil {
 		st.Notices, st.Lag, st.Waits, st.Blocked = live.Notices, live.Lag, live.Waits, live.Blocked
 		if live.ShardsOf == a.Generation && (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) {

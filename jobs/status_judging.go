@@ -6,14 +6,13 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // verdicts says in sentences how judging a job's model stands: what serves unproven, what the newest version waits for, and what
-// to do about it. trains: the job is not over.
-func (svc *Service) verdicts(ctx context.Context, model string, serves *tidemill.Champion, trains bool) []string {
+// to do about it. s is what its judge says, or nil. trains: the job is not over.
+func (svc *Service) verdicts(ctx context.Context, model string, serves *tidemill.Champion, s *wire.Judging, trains bool) []string {
 	var out []string
 	switch {
 	case serves == nil:
@@ -26,7 +25,6 @@ func (svc *Service) verdicts(ctx context.Context, model string, serves *tidemill
 	case serves.Provisional:
 		out = append(out, fmt.Sprintf("version %d serves provisionally: proof needs more rows", serves.Version))
 	}
-	s, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, model) // the rest is said without it
 	if s != nil && s.Watch != "" {
 		out = append(out, s.Watch)
 	}

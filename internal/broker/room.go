@@ -25,7 +25,7 @@ type Use struct {
 	Reserved int64 // by topics
 }
 
-// Use returns what the streams take now. It is cheap.
+// Use returns what the streams take now. It visits each of them, in memory.
 func (b *Broker) Use() (Use, error) {
 	info, err := b.srv.Jsz(nil)
 	if err != nil {

@@ -49,18 +49,40 @@ func decode(e *lease.Entry, a *tidemill.Assignment) error {
 	return nil
 }
 
-// Names lists the jobs that have a record, sorted.
-func Names(ctx context.Context, records lease.Store) ([]string, error) {
+// Stored is a job's record before it is decoded.
+type Stored struct{ entry lease.Entry }
+
+// Job returns the job's name, which is known even if the record is damaged.
+func (s *Stored) Job() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
+
+// Decode returns the record, or tidemill.ErrCorrupt.
+func (s *Stored) Decode() (a tidemill.Assignment, err error) {
+	err = decode(&s.entry, &a)
+	return a, err
+}
+
+// List returns the records of all jobs, sorted by name. Unlike All, it does not fail on a damaged one.
+func List(ctx context.Context, records lease.Store) ([]Stored, error) {
 	entries, err := records.List(ctx, wire.JobPrefix)
 	if err != nil {
 		return nil, err
 	}
-	var names []string
-	for _, e := range entries {
-		names = append(names, strings.TrimPrefix(e.Key, wire.JobPrefix))
+	all := make([]Stored, len(entries))
+	for i, e := range entries {
+		all[i].entry = e
 	}
-	slices.Sort(names)
-	return names, nil
+	slices.SortFunc(all, func(a, b Stored) int { return strings.Compare(a.entry.Key, b.entry.Key) })
+	return all, nil
+}
+
+// Names lists the jobs that have a record, sorted.
+func Names(ctx context.Context, records lease.Store) ([]string, error) {
+	all, err := List(ctx, records)
+	var names []string
+	for i := range all {
+		names = append(names, all[i].Job())
+	}
+	return names, err
 }
 
 // Delete removes a job's record with its copy.

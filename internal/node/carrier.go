@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,8 +21,10 @@ import (
 type carrier struct {
 	n *Node
 
-	mu   sync.Mutex
-	last cluster.Member // guarded by mu
+	mu      sync.Mutex
+	last    cluster.Member   // guarded by mu
+	members []cluster.Member // guarded by mu: those that carry a store, until changed is closed
+	changed <-chan struct{}  // guarded by mu
 }
 
 // carries reports whether others reach the object store through a member, and as which role it then shows its certificate.
@@ -101,7 +104,13 @@ func nextCarrier(members []cluster.Member, last cluster.Member, stream string) c
 func (c *carrier) conn() (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next := nextCarrier(c.n.cluster.Members(), c.last, c.n.upstream.followed().Stream)
+	if changed := c.n.cluster.Watch(); changed != c.changed {
+		c.changed, c.members = changed, slices.DeleteFunc(c.n.cluster.Members(), func(m cluster.Member) bool {
+			_, ok := carries(m)
+			return !ok
+		})
+	}
+	next := nextCarrier(c.members, c.last, c.n.upstream.followed().Stream)
 	if next.ID != c.last.ID {
 		c.n.log.Info("another node carries the object store", "member", next.ID, "before", c.last.ID)
 	}

@@ -86,8 +86,12 @@ func (n *Node) crowded() bool {
 		free, total, _ := n.disk.Disk(0)
 		return diskspace.State{Free: free, Total: total}.Crowds(diskspace.Roomy)
 	}
+	level := diskspace.Level(n.level.Load())
+	if level == diskspace.Roomy {
+		return false // every listing of the store asks, and measuring takes time for each topic
+	}
 	st, err := n.roomState()
-	return err == nil && st.Crowds(diskspace.Level(n.level.Load()))
+	return err == nil && st.Crowds(level)
 }
 
 // look measures once and does what has to be done. It returns how long to wait.

@@ -343,10 +343,13 @@ func (n *Node) hangUp() {
 	n.conns = nil
 }
 
+// rpcHandlers is how many goroutines wait for the calls of other nodes.
+const rpcHandlers = 128
+
 // serveRPC starts the server that other nodes and commands talk to.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.policy()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Protocols: n.cfg.Protocols}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Protocols: n.cfg.Protocols, Handlers: rpcHandlers}
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
 		if err != nil {

@@ -56,6 +56,9 @@ type ServerConfig struct {
 	MaxMessage int
 	// MaxStreams is how many calls one connection may have open; 0 means 1024.
 	MaxStreams uint32
+	// Handlers is how many goroutines are kept to answer calls. A call that finds none idle gets a new one, whose stack has to grow
+	// first: for a pull or push of a few rows that is a fifth of the work.
+	Handlers uint32
 	// Logger receives panics and the errors whose text callers do not get. Default: discard.
 	Logger *slog.Logger
 	// Metrics may be nil.
@@ -76,6 +79,7 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		grpc.MaxRecvMsgSize(cfg.MaxMessage),
 		grpc.MaxSendMsgSize(cfg.MaxMessage),
 		grpc.MaxConcurrentStreams(cfg.MaxStreams),
+		grpc.NumStreamWorkers(cfg.Handlers),
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second, MaxConnectionAge: cfg.MaxAge}),
 		// Half of what clients made by Dial do.
