@@ -1,12 +1,17 @@
 package engine
 
-import "github.com/tidemill/tidemill"
+import (
+	"math/bits"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
 
 // Scratch is the memory that BuildLookup works in. The zero value is ready; one goroutine at
 // a time may use it, for any number of tables and batches.
 type Scratch struct {
 	runs []int // fields at which uses changes, from 0 to their number
-	// slots is open addressing by linear probing: 0, or 1 and the index into Unique. It is kept as small
+	// slots is open addressing by linear probing: 0, or the complement of an index into Unique. It is kept as small
 	// as the distinct ids allow, so that it stays in the processor's caches: size is what they need next,
 	// if they are as many as in the call before.
 	slots []uint32
@@ -78,24 +83,25 @@ func Lookups(look []Lookup, scratch *Scratch, in *Inputs, m Model) []Lookup {
 func (s *Scratch) Sort(look *Lookup, v int) {
 	n := len(look.Unique)
 	s.place, s.starts, s.ids = Sized(s.place, n), Sized(s.starts, v+1), Sized(s.ids, n)
-	clear(s.starts)
-	for k, id := range look.Unique {
+	unique, index, to, starts, sorted := look.Unique, look.Index, s.place[:n], s.starts, s.ids // in registers
+	clear(starts)
+	for k, id := range unique {
 		shard := tidemill.ShardOf(id, v)
-		s.place[k] = int32(shard)
-		s.starts[shard+1]++
+		to[k] = int32(shard)
+		starts[shard+1]++
 	}
 	for i := range v {
-		s.starts[i+1] += s.starts[i]
+		starts[i+1] += starts[i]
 	}
-	for k, id := range look.Unique {
-		at := s.starts[s.place[k]]
-		s.starts[s.place[k]]++
-		s.place[k], s.ids[at] = at, id
+	for k, id := range unique {
+		shard := to[k]
+		at := starts[shard]
+		starts[shard], to[k], sorted[at] = at+1, at, id
 	}
-	look.Unique, s.ids = s.ids, look.Unique
-	for j, k := range look.Index {
+	look.Unique, s.ids = sorted, unique
+	for j, k := range index {
 		if k >= 0 {
-			look.Index[j] = s.place[k]
+			index[j] = to[k]
 		}
 	}
 }
@@ -116,51 +122,71 @@ func (s *Scratch) begin(n int) {
 // end notes how many slots a call like this one needs.
 func (s *Scratch) end(look *Lookup) {
 	s.size = fewestSlots
-	for s.size < 2*len(look.Unique) {
+	for s.size < 2*(len(look.Unique)+addAtOnce) {
 		s.size *= 2
 	}
 }
 
+// addAtOnce is for how many ids add makes room at a time.
+const addAtOnce = 128
+
 // add writes the positions of ids in look.Unique to index, appending those that are new. At most half
 // of the slots are ever filled.
 func (s *Scratch) add(look *Lookup, ids []uint64, index []int32) {
-	unique, slots := look.Unique, s.slots
-	mask := uint64(len(slots) - 1)
-	for j, id := range ids {
-		for h := tidemill.Mix(id); ; h++ {
-			at := slots[h&mask]
-			if at == 0 {
-				index[j] = int32(len(unique))
-				unique = append(unique, id)
-				slots[h&mask] = uint32(len(unique))
-				if 2*len(unique) > len(slots) {
-					slots = s.double(unique)
-					mask = uint64(len(slots) - 1)
-				}
-				break
-			}
-			if unique[at-1] == id {
-				index[j] = int32(at - 1)
-				break
-			}
+	for len(ids) > 0 {
+		n, more := len(look.Unique), min(len(ids), addAtOnce)
+		for 2*(n+more) > len(s.slots) {
+			s.double(look.Unique)
 		}
+		unique := slices.Grow(look.Unique, more)[:n+more]
+		look.Unique = unique[:place(s.slots, unique, uint32(n), ids[:more], index)]
+		ids, index = ids[more:], index[more:]
 	}
-	look.Unique = unique
 }
 
-// double makes twice as many slots for the distinct ids so far, and returns them.
-func (s *Scratch) double(unique []uint64) []uint32 {
+// place is add where there is room: unique has n ids, and the result is how many it has afterwards.
+//
+// Whether an id is new cannot be predicted, so no branch depends on it. Each id is first written behind the
+// others, and an empty slot counts as pointing there: the search then ends at an equal id either way.
+func place(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int32) uint32 {
+	mask := uint64(len(slots) - 1)
+	shift := uint(bits.LeadingZeros64(mask))
+	index = index[:len(ids)]
+	for j, id := range ids {
+		unique[n] = id
+		h := home(id, shift)
+		at := position(slots[h], n)
+		for unique[at] != id {
+			h = (h + 1) & mask
+			at = position(slots[h], n)
+		}
+		slots[h], index[j] = ^at, int32(at)
+		n += 1 - (at-n)>>31 // one more if at is n
+	}
+	return n
+}
+
+// home returns the slot at which the search for an id begins, of 2⁶⁴ >> shift slots.
+func home(id uint64, shift uint) uint64 { return (id ^ id>>32) * 0x9e3779b97f4a7c15 >> (shift & 63) }
+
+// position returns the index that a slot holds, or n if it is empty. It is min(^slot, n), of which the compiler would make a branch.
+func position(slot, n uint32) uint32 {
+	return ^slot & (n | uint32(-int64(slot)>>63))
+}
+
+// double makes twice as many slots for the distinct ids so far.
+func (s *Scratch) double(unique []uint64) {
 	s.slots = Sized(s.slots, 2*len(s.slots))
 	clear(s.slots)
 	mask := uint64(len(s.slots) - 1)
+	shift := uint(bits.LeadingZeros64(mask))
 	for k, id := range unique {
-		h := tidemill.Mix(id)
-		for s.slots[h&mask] != 0 {
-			h++
+		h := home(id, shift)
+		for s.slots[h] != 0 {
+			h = (h + 1) & mask
 		}
-		s.slots[h&mask] = uint32(k + 1)
+		s.slots[h] = ^uint32(k)
 	}
-	return s.slots
 }
 
 // Sized returns a slice of length n, s itself where it is large enough. Its contents are

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -117,6 +118,26 @@ func BenchmarkBuildLookup(b *testing.B) {
 	for b.Loop() {
 		BuildLookup(&look, &scratch, in, func(int) bool { return true })
 	}
+}
+
+// BenchmarkLookupOfClicks has batches like those of a click log: about four in ten ids are new to their batch.
+func BenchmarkLookupOfClicks(b *testing.B) {
+	const rows, fields = 1024, 26
+	zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.2, 1, 1e7)
+	batches := make([]Inputs, 64) // more than a branch predictor learns
+	for i := range batches {
+		batches[i] = Inputs{N: rows, Fields: fields}
+		for j := range uint64(rows * fields) {
+			batches[i].IDs = append(batches[i].IDs, tidemill.Mix(zipf.Uint64()*fields+j%fields))
+		}
+	}
+	var look Lookup
+	var scratch Scratch
+	for i := 0; b.Loop(); i++ {
+		BuildLookup(&look, &scratch, &batches[i%len(batches)], func(int) bool { return true })
+		scratch.Sort(&look, 64)
+	}
+	b.ReportMetric(float64(len(look.Unique))/(rows*fields), "distinct/id")
 }
 
 // Sorting changes the order of the distinct ids, and neither which there are nor who uses them.

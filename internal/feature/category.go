@@ -121,13 +121,7 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 		}
 		c.blank(dst)
 	}
-	if bitmap, off := nulls(arr); bitmap != nil {
-		for i := range dst {
-			if bitutil.BitIsNotSet(bitmap, off+lo+i) {
-				dst[i] = c.null
-			}
-		}
-	}
+	fillNullsFrom(dst, arr, lo, c.null)
 	return nil
 }
 

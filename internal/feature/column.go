@@ -92,14 +92,20 @@ func nulls(arr arrow.Array) ([]byte, int) {
 }
 
 // fillNulls overwrites with v each element of dst whose row is null in arr.
-func fillNulls[T any](dst []T, arr arrow.Array, v T) {
-	bitmap, off := nulls(arr)
+func fillNulls[T any](dst []T, arr arrow.Array, v T) { fillNullsFrom(dst, arr, 0, v) }
+
+// fillNullsFrom is fillNulls for the elements of arr from lo on. It visits only the nulls.
+func fillNullsFrom[T any](dst []T, arr arrow.Array, lo int, v T) {
+	bitmap, first := nulls(arr)
 	if bitmap == nil {
 		return
 	}
-	for i := range dst {
-		if bitutil.BitIsNotSet(bitmap, off+i) {
-			dst[i] = v
+	first += lo
+	for at := first &^ 7; at < first+len(dst); at += 8 {
+		for missing := ^bitmap[at/8]; missing != 0; missing &= missing - 1 {
+			if i := at - first + bits.TrailingZeros8(missing); i >= 0 && i < len(dst) {
+				dst[i] = v
+			}
 		}
 	}
 }

@@ -202,11 +202,11 @@ func (w *Workspace) interleave(in *engine.Inputs) error {
 		return tooMany(in.N)
 	}
 	ids := grow(&in.IDs, total)
-	for f := range w.fields {
-		j := f
-		for _, id := range w.fields[f].ids[:in.N] {
-			ids[j] = id
-			j += in.Fields
+	const tile = 64 // rows whose ids stay in the nearest cache until all fields are written
+	for lo := 0; lo < in.N; lo += tile {
+		hi := min(lo+tile, in.N)
+		for f := range w.fields {
+			scatter(ids[lo*in.Fields+f:], w.fields[f].ids[lo:hi], in.Fields)
 		}
 	}
 	offs := grow(&in.Offsets, total+1)
@@ -214,6 +214,13 @@ func (w *Workspace) interleave(in *engine.Inputs) error {
 		offs[i] = int32(i)
 	}
 	return nil
+}
+
+// scatter writes src to every stride-th element of dst.
+func scatter(dst, src []uint64, stride int) {
+	for i, id := range src {
+		dst[i*stride] = id
+	}
 }
 
 // compress lays out fields of any number of ids per row.

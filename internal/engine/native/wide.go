@@ -8,6 +8,10 @@ func (s *stepper) wideForward(ln *lane, sp span, table, dense, dim int) {
 		rows, index := s.p.Rows[table], s.look[table].Index
 		for i := sp.lo; i < sp.hi; i++ {
 			lo, hi := in.Span(i)
+			if k == 1 && len(in.Values) == 0 {
+				s.scores[i] = sumAt(s.scores[i], rows, index[lo:hi], dim)
+				continue
+			}
 			if k == 1 {
 				z := s.scores[i]
 				for j := lo; j < hi; j++ {
@@ -43,6 +47,10 @@ func (s *stepper) wideGrad(ln *lane, table, dense, dim int) {
 func (s *stepper) linearGrad(i int, grads []float32, index []int32, dim int) {
 	in, k := s.in, s.plan.Outputs
 	lo, hi := in.Span(i)
+	if k == 1 && len(in.Values) == 0 {
+		addAt(grads, index[lo:hi], dim, s.dscores[i])
+		return
+	}
 	if k == 1 {
 		dz := s.dscores[i]
 		for j := lo; j < hi; j++ {
@@ -53,6 +61,21 @@ func (s *stepper) linearGrad(i int, grads []float32, index []int32, dim int) {
 	dz := s.dscores[i*k : (i+1)*k]
 	for j := lo; j < hi; j++ {
 		s.level.Axpy(grads[int(index[j])*dim:][:k], in.Value(j), dz)
+	}
+}
+
+// sumAt adds the first value of each indexed row to z, in order.
+func sumAt(z float32, rows []float32, index []int32, dim int) float32 {
+	for _, r := range index {
+		z += rows[int(r)*dim]
+	}
+	return z
+}
+
+// addAt adds dz to the first value of each indexed row.
+func addAt(rows []float32, index []int32, dim int, dz float32) {
+	for _, r := range index {
+		rows[int(r)*dim] += dz
 	}
 }
 
