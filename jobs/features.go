@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/source"
 )
 
@@ -69,7 +70,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		return err
 	}
 	labels := autospec.NewLabels(doc.Spec.Label.Column).Keeping()
-	if former, err := svc.record(ctx, doc.Spec.Model); err == nil {
+	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
 		labels.Former = &former.Spec.Label
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err

@@ -104,7 +104,7 @@ func (svc *Service) Members(ctx context.Context) ([]wire.Session, error) {
 	return jobrecord.Members(ctx, svc.cfg.Sessions)
 }
 
-// record reads a job's record.
+// record reads a job's record for somebody who expects one: if there is none, it reads all records to suggest a name.
 func (svc *Service) record(ctx context.Context, job string) (tidemill.Assignment, error) {
 	a, err := jobrecord.Read(ctx, svc.cfg.Records, job)
 	if !errors.Is(err, tidemill.ErrNotFound) {

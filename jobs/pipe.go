@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
@@ -149,7 +150,7 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
 	st, notes, err := svc.cfg.Pipes.Submit(ctx, &wire.PipeOrder{SQL: s.YAML, File: s.File, UntilEnd: s.UntilEnd}, func(ctx context.Context, name string) error {
-		a, err := svc.record(ctx, name)
+		a, err := jobrecord.Read(ctx, svc.cfg.Records, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil
 		}

@@ -333,7 +333,7 @@ const lastRites = 30 * time.Second
 
 // awaitCleanup waits until nothing is left to do of a job that is over.
 func (svc *Service) awaitCleanup(ctx context.Context, job string) {
-	if a, err := svc.record(ctx, job); err == nil && tidemill.JobOver(a.State) {
+	if a, err := jobrecord.Read(ctx, svc.cfg.Records, job); err == nil && tidemill.JobOver(a.State) {
 		svc.cfg.Leader.Idle(ctx, job, lastRites)
 	}
 }
@@ -343,7 +343,7 @@ func (svc *Service) free(ctx context.Context, job string) error {
 	if p, err := svc.pipe(ctx, job); err == nil {
 		return fmt.Errorf("there is a pipe %s, which is %s; choose another model name: %w", job, p.State, tidemill.ErrExists)
 	}
-	a, err := svc.record(ctx, job)
+	a, err := jobrecord.Read(ctx, svc.cfg.Records, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil
 	}

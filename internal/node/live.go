@@ -116,6 +116,12 @@ func (n *Node) session(ctx context.Context, s *lease.Session, m tidemill.Member,
 // parameter servers that they push to.
 func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, started func()) error {
 	alive := s.Valid
+	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // no job's record is of its concern
+		n.local.member.Store(&m)
+		started()
+		<-ctx.Done()
+		return nil
+	}
 	entries, err := n.records.Watch(ctx, wire.JobPrefix)
 	if err != nil {
 		return err
