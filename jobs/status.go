@@ -73,7 +73,7 @@ type Status struct {
 	Notices []wire.Notice `json:"notices,omitempty"`
 	// Blocked are nodes that cannot call each other, and so do not share the job's work.
 	Blocked []wire.Blocked `json:"blocked,omitempty"`
-	// Waits is the kind of node without which the job does not go on; "": all are there.
+	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
 	Waits string `json:"waits,omitempty"`
 	// Pipe: the job has no model, and fills a topic. Examples are then the rows that it has read.
 	Pipe *PipeStatus `json:"pipe,omitempty"`

@@ -20,6 +20,7 @@ import (
 func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.SnapshotRequest) {
 	ps, err := r.t.cfg.PS(ctx, m)
 	var w wire.Written
+	began := time.Now()
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); err == nil; {
 		w, err = ps.Snapshot(ctx, req, func() { r.post(ctx.Done(), core.Event{Kind: core.Marked, Number: req.Number, Member: m.ID}) })
 		if err == nil || !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) {
@@ -27,6 +28,9 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 		}
 		if !r.isAlive(m.ID) {
 			break // its shards go to others, in another generation
+		}
+		if time.Since(began) > stallAfter && ctx.Err() == nil {
+			r.log.Warn("will try again", "what", "have a snapshot written", "ps", m.ID, "err", err)
 		}
 		err = nil
 		if !wait.Wait(ctx) {

@@ -104,7 +104,7 @@ func (m *members) unreached() core.Unreached {
 	var u core.Unreached
 	for id, s := range m.all {
 		for _, to := range s.Unreached {
-			if _, ok := m.all[to]; ok && to != id {
+			if _, ok := m.all[to]; ok && to != id || to == wire.StoreNode {
 				if u == nil {
 					u = core.Unreached{}
 				}

@@ -1,6 +1,7 @@
 package trainer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -116,7 +117,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 		t.mu.Unlock()
 		return nil, unknown
 	}
-	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: r.waits}
+	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue)}
 	links, load := r.links, r.load
 	t.mu.Unlock()
 	live.Blocked = t.members.blocked(links)

@@ -83,6 +83,7 @@ type run struct {
 	notices []wire.Notice // of the newest rows
 	links   []core.Link   // nodes of the job that do not reach each other
 	waits   string        // which kind of node is missing; "": none
+	overdue string        // what the job has been waiting for; "": nothing
 }
 
 func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
@@ -224,6 +225,10 @@ func (r *run) lead(ctx context.Context) bool {
 		defer tick.Stop()
 		due = tick.C
 	}
+	var stall stall
+	looks := time.NewTicker(stallEvery)
+	defer looks.Stop()
+	defer r.stalled("")
 	for {
 		select {
 		case <-ctx.Done():
@@ -242,6 +247,8 @@ func (r *run) lead(ctx context.Context) bool {
 			r.step(ctx, ev)
 		case <-due:
 			r.step(ctx, &core.Event{Kind: core.Due})
+		case now := <-looks.C:
+			r.stalled(stall.look(r.core.Awaits(), now))
 		}
 		if r.core.Rested() {
 			r.rest()

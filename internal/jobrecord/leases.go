@@ -49,7 +49,9 @@ func Blocked(members []wire.Session) []wire.Blocked {
 	var out []wire.Blocked
 	for _, m := range members {
 		for _, to := range m.Unreached {
-			if i := slices.IndexFunc(members, func(o wire.Session) bool { return o.ID == to }); i >= 0 {
+			if to == wire.StoreNode {
+				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr})
+			} else if i := slices.IndexFunc(members, func(o wire.Session) bool { return o.ID == to }); i >= 0 {
 				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
 			}
 		}

@@ -62,7 +62,8 @@ func (n *Node) carriedStore(ctx context.Context) (*blob.Bucket, error) {
 	if at := n.upstream.followed(); at.Stream != "" && !at.NoStore && !m.Has(RoleStore) {
 		m = at // m may be a node on a copy of its directory
 	}
-	return remoteblob.Open(&carrier{n: n, last: m}), nil
+	n.carried = &carrier{n: n, last: m}
+	return remoteblob.Open(n.carried), nil
 }
 
 // forgetsWithin is how long gossip may go on naming a member that has died.
@@ -100,10 +101,8 @@ func nextCarrier(members []cluster.Member, last cluster.Member, stream string) c
 	return next
 }
 
-// conn returns a connection to the member that carries the store.
-func (c *carrier) conn() (*grpc.ClientConn, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// follow returns the member that carries the store, or did so last. The caller holds mu.
+func (c *carrier) follow() cluster.Member {
 	if changed := c.n.cluster.Watch(); changed != c.changed {
 		c.changed, c.members = changed, slices.DeleteFunc(c.n.cluster.Members(), func(m cluster.Member) bool {
 			_, ok := carries(m)
@@ -115,6 +114,25 @@ func (c *carrier) conn() (*grpc.ClientConn, error) {
 		c.n.log.Info("another node carries the object store", "member", next.ID, "before", c.last.ID)
 	}
 	c.last = next
+	return next
+}
+
+// living returns the address of the member that carries the store; "": gossip knows of none that lives.
+func (c *carrier) living() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m := c.follow()
+	if !slices.ContainsFunc(c.members, func(o cluster.Member) bool { return o.ID == m.ID }) {
+		return ""
+	}
+	return m.RPC
+}
+
+// conn returns a connection to the member that carries the store.
+func (c *carrier) conn() (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := c.follow()
 	role, _ := carries(next)
 	conn, err := c.n.dial(next.RPC, role)
 	if err != nil {

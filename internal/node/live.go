@@ -119,7 +119,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // no job's record is of its concern
 		n.local.member.Store(&m)
 		started()
-		<-ctx.Done()
+		n.watchReach(ctx, s, m, nil)
 		return nil
 	}
 	entries, err := n.records.Watch(ctx, wire.JobPrefix)
@@ -190,13 +190,14 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		in := fan()
 		g.Go(func() error { return w.Run(gctx, in) })
 	}
+	var calling <-chan tidemill.Assignment // a parameter server calls only the store
 	if n.cfg.has(RoleWorker) || n.cfg.has(RoleTrainer) {
-		in := fan()
-		g.Go(func() error {
-			n.watchReach(gctx, s, m, in)
-			return nil
-		})
+		calling = fan()
 	}
+	g.Go(func() error {
+		n.watchReach(gctx, s, m, calling)
+		return nil
+	})
 	g.Go(func() error {
 		jobrecord.Follow(gctx, entries, m.ID, n.cfg.has(RolePS), n.log, fans...)
 		return nil

@@ -84,6 +84,7 @@ type Node struct {
 	access    *access.File // nil: certificates alone decide
 	local     local        // what the present session runs
 	disk      *diskspace.Quota
+	carried   *carrier     // how the store is reached where another node carries it; else nil
 	level     atomic.Int32 // diskspace.Level that the diskMonitor found last
 	devices   devices
 	reach     reach

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // reach finds out which members this node has to call and cannot, and says so in the session lease: the leading trainer then
@@ -24,6 +25,8 @@ type reach struct {
 const (
 	// unreachedAfter is longer than a session lease lives on after its process has died.
 	unreachedAfter = leaseTTL + time.Second
+	// storeUnreachedAfter is longer than gossip goes on naming a node that has died.
+	storeUnreachedAfter = forgetsWithin
 	// reachedAfter is how long a connection has to stand before a member counts as reached again.
 	reachedAfter = 5 * time.Second
 	// forgotten is after how long a member that was never reached again is given up.
@@ -52,8 +55,9 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 	}
 	for id, addr := range wanted {
 		if c.peers[id] == nil {
-			c.peers[id] = &peerState{addr: addr, since: now, up: true}
+			c.peers[id] = &peerState{since: now, up: true}
 		}
+		c.peers[id].addr = addr // the store's may change
 	}
 	for id, p := range c.peers {
 		p.asked = wanted[id] != ""
@@ -64,11 +68,14 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 		if is := up(p.addr); is != p.up {
 			p.up, p.since = is, now
 		}
-		lasts := now.Sub(p.since)
+		lasts, patience := now.Sub(p.since), unreachedAfter
+		if id == wire.StoreNode {
+			patience = storeUnreachedAfter
+		}
 		switch {
 		case p.unreached && (p.up && lasts >= reachedAfter || !p.asked && lasts >= forgotten):
 			p.unreached, changed = false, true
-		case !p.unreached && !p.up && lasts >= unreachedAfter:
+		case !p.unreached && !p.up && lasts >= patience:
 			p.unreached, changed = true, true
 		}
 	}
@@ -112,6 +119,15 @@ func calls(m tidemill.Member, assignments map[string]tidemill.Assignment) map[st
 func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Member, in <-chan tidemill.Assignment) {
 	assignments := map[string]tidemill.Assignment{}
 	wanted := map[string]string{}
+	look := func() {
+		n.reach.mu.Lock()
+		changed := n.reach.core.step(time.Now(), wanted, n.connected)
+		n.reach.mu.Unlock()
+		if changed {
+			n.tellReach(s, m)
+		}
+	}
+	look() // with nobody wanted: the time without a session does not count
 	tick := time.NewTicker(reachTick)
 	defer tick.Stop()
 	for {
@@ -126,14 +142,21 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			}
 			wanted = calls(m, assignments)
 		case <-tick.C:
-			n.reach.mu.Lock()
-			changed := n.reach.core.step(time.Now(), wanted, n.connected)
-			n.reach.mu.Unlock()
-			if changed {
-				n.tellReach(s, m)
+			delete(wanted, wire.StoreNode)
+			if addr := n.storeAddress(); addr != "" {
+				wanted[wire.StoreNode] = addr
 			}
+			look()
 		}
 	}
+}
+
+// storeAddress returns where this node has to reach the object store of a living node; "": nowhere. Workers hardly use it.
+func (n *Node) storeAddress() string {
+	if n.carried == nil || !n.cfg.has(RolePS) && !n.cfg.has(RoleTrainer) && !n.cfg.has(RoleServing) {
+		return ""
+	}
+	return n.carried.living()
 }
 
 // tellReach has others know.
@@ -157,7 +180,7 @@ func (n *Node) tellReach(s *lease.Session, m tidemill.Member) {
 	}
 }
 
-// connected reports whether a connection to a parameter server's or trainer's address stands, and has one made.
+// connected reports whether a connection to another node's address stands, and has one made.
 func (n *Node) connected(addr string) bool {
 	n.mu.Lock()
 	var all []*grpc.ClientConn

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // A member is unreached once its connection has been missing for longer than a lease outlives its process, and reached again once
@@ -67,5 +68,20 @@ func TestCalls(t *testing.T) {
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("%s calls %v, want %v", id, got, want)
 		}
+	}
+}
+
+// The store counts as unreached only after gossip would have noticed that its node is dead, and is looked for where it is now.
+func TestReachOfTheStore(t *testing.T) {
+	var c reachCore
+	began := time.Unix(0, 0)
+	step := func(at time.Duration, addr string) bool {
+		return c.step(began.Add(at), map[string]string{wire.StoreNode: addr}, func(addr string) bool { return addr == "new" })
+	}
+	if step(0, "old") || step(unreachedAfter, "old") || !step(storeUnreachedAfter, "old") {
+		t.Fatal("the store counts as unreached at the wrong time")
+	}
+	if step(time.Minute, "new") || !step(time.Minute+reachedAfter, "new") {
+		t.Fatal("the store is not reached at its new address")
 	}
 }

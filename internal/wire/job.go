@@ -20,7 +20,7 @@ type Session struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Version of the program.
 	Version string `json:"version,omitempty"`
-	// Unreached are the ids of members that the process has to call, and has not reached for some seconds.
+	// Unreached are the ids of members that the process has to call, and has not reached for some seconds; StoreNode may be one.
 	Unreached []string `json:"unreached,omitempty"`
 }
 
@@ -78,7 +78,7 @@ type JobLive struct {
 	Lag     []Lag // by partition, as measured within the last seconds
 	// Blocked are nodes that cannot call each other, and so do not share the job's work.
 	Blocked []Blocked
-	// Waits is the kind of node without which the job does not go on; "": all are there.
+	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
 	Waits string
 	// DeadWaiting rows are listed in a manifest and not in the dead-letter topic yet; DeadTrouble says what is in the way.
 	DeadWaiting int
@@ -114,6 +114,9 @@ type ShardRate struct {
 	RowsPerSecond *float64 `json:"rows_per_second"`
 }
 
+// StoreNode stands for the node that carries the object store, where a member's id would be. No member has this id.
+const StoreNode = "store"
+
 // Blocked is a node that cannot call another one of the same job.
 type Blocked struct {
 	From     string `json:"from"`
@@ -124,5 +127,8 @@ type Blocked struct {
 
 // String says what is wrong and what to do.
 func (b Blocked) String() string {
+	if b.To == StoreNode {
+		return fmt.Sprintf("node %s (%s) cannot connect to the node that carries the object store: open its RPC port between the two machines", b.From, b.FromAddr)
+	}
 	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
 }

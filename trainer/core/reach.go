@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // Link is a pair of processes of which one has said that it cannot call the other.
@@ -23,7 +25,7 @@ func (u Unreached) apart(a, b string) bool {
 // Within returns those of a job's workers and parameter servers who can all work with each other and with the leader, as far
 // as processes say. A partition is pushed to every parameter server, so a worker that does not reach one of them is of no use
 // beside it: it goes as long as another worker reaches all, and else the parameter server does that fewest workers reach.
-// Where nobody would be left all stay, since waiting for the network is then all that can be done. links are the pairs that
+// A parameter server that does not reach the object store goes too. Where nobody would be left all stay, since waiting for the network is then all that can be done. links are the pairs that
 // this was decided by. It is a pure function; neither argument is changed.
 func Within(leader string, workers map[string]int, ps []string, u Unreached) (w map[string]int, p []string, links []Link) {
 	if len(u) == 0 {
@@ -33,7 +35,7 @@ func Within(leader string, workers map[string]int, ps []string, u Unreached) (w 
 	if len(links) == 0 {
 		return workers, ps, nil
 	}
-	p = slices.DeleteFunc(slices.Clone(ps), func(id string) bool { return u.apart(leader, id) })
+	p = slices.DeleteFunc(slices.Clone(ps), func(id string) bool { return u.apart(leader, id) || u.apart(id, wire.StoreNode) })
 	w = maps.Clone(workers)
 	maps.DeleteFunc(w, func(id string, _ int) bool { return u.apart(leader, id) })
 	if len(p) == 0 {
@@ -76,7 +78,7 @@ func (u Unreached) links(leader string, workers map[string]int, ps []string) []L
 		for _, to := range all {
 			_, worker := workers[to]
 			server := slices.Contains(ps, to)
-			if from != to && (works && (server || to == leader) || serves && worker || from == leader && (server || worker)) {
+			if from != to && (works && (server || to == leader) || serves && (worker || to == wire.StoreNode) || from == leader && (server || worker)) {
 				out = append(out, Link{from, to})
 			}
 		}

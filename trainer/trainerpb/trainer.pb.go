@@ -3023,7 +3023,7 @@ type Job struct {
 	Notices          []*Notice              `protobuf:"bytes,34,rep,name=notices,proto3" json:"notices,omitempty"`
 	Pipe             *Pipe                  `protobuf:"bytes,35,opt,name=pipe,proto3" json:"pipe,omitempty"`       // the job has no model, and fills a topic; examples are then the rows that it has read
 	Blocked          []*Blocked             `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"` // nodes that cannot call each other, and so do not share the job's work
-	Waits            string                 `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // the kind of node without which the job does not go on
+	Waits            string                 `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // what the job needs in order to go on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }

@@ -122,6 +122,10 @@ func (e *exam) members(members []wire.Session) {
 // reach names the members that cannot call each other.
 func (e *exam) reach(members []wire.Session) {
 	for _, b := range jobrecord.Blocked(members) {
+		if b.To == wire.StoreNode {
+			e.note("network", Warn, "node %s (%s) cannot connect to the node that carries the object store", "open its RPC port between the two machines; the log of the first one has the address", b.From, b.FromAddr)
+			continue
+		}
 		e.note("network", Warn, "node %s (%s) cannot connect to node %s at %s; others do the work that they would share", "open that port between the two machines: a firewall, a route or --advertise is in the way", b.From, b.FromAddr, b.To, b.ToAddr)
 	}
 }
@@ -174,6 +178,10 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 	slices.Sort(gone)
 	if len(gone) > 0 {
 		e.note(check, Warn, "owners are gone: %s", "they are placed again within seconds; if it stays so, start nodes with roles worker and ps", strings.Join(gone, ", "))
+		return
+	}
+	if j.Waits != "" {
+		e.note(check, Warn, "waits for %s", "the logs of these nodes say what they cannot reach", j.Waits)
 		return
 	}
 	e.note(check, OK, "running; all owners are alive", "")

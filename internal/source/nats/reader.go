@@ -164,6 +164,9 @@ func (r *reader) Close() error {
 	return nil
 }
 
+// warnAfter is how many pulls in a row fail before that is logged. They take ten seconds at least.
+const warnAfter = 16
+
 // run pulls until the reader is closed or can never go on.
 func (r *reader) run(ctx context.Context) {
 	defer close(r.done)
@@ -171,8 +174,9 @@ func (r *reader) run(ctx context.Context) {
 	defer r.decoders.Release()
 	wait := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
 	var since time.Time // of the first of several refusals
+	failures := 0       // in a row
 	for {
-		before := r.nextSeq
+		before, began := r.nextSeq, time.Now()
 		err := r.pull(ctx)
 		if ctx.Err() != nil {
 			return
@@ -193,6 +197,12 @@ func (r *reader) run(ctx context.Context) {
 		}
 		if r.nextSeq != before {
 			wait.Reset()
+		}
+		if failures++; r.nextSeq != before || time.Since(began) > pullExpiry {
+			failures = 0
+		}
+		if failures == warnAfter {
+			r.p.t.s.cfg.Logger.Warn("a partition cannot be read; trying on", "partition", r.p.String(), "err", err)
 		}
 		r.p.t.s.cfg.Logger.Debug("reader starts over", "partition", r.p.String(), "sequence", r.nextSeq, "err", err)
 		if !wait.Wait(ctx) {

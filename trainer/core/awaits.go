@@ -1,0 +1,80 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Wait is what a job needs from others in order to go on. If two looks find equal ones, the job has made no progress in between.
+type Wait struct {
+	What     string // completes "waits for"; "": nothing but new rows
+	progress int64
+}
+
+// Awaits returns what the job waits for at this moment. In a sound cluster each wait is over within moments.
+func (c *Core) Awaits() Wait {
+	switch {
+	case c.phase == phaseIdle || c.phase == phaseOver:
+		return Wait{}
+	case c.phase == phaseFencing:
+		return Wait{"the object store, to begin a generation", int64(c.asg.Generation)}
+	case c.writing:
+		return Wait{"the stream, to store the job's record", int64(c.asg.Generation)}
+	case c.phase != phaseRunning:
+		return Wait{}
+	}
+	if who := c.workersOf(func(p *part) bool { return !p.joined }); who != "" {
+		return Wait{fmt.Sprintf("%s to take up partitions, which needs the topic, and the shards restored on %s", who, some("ps", c.psIDs)), int64(c.asg.Generation)}
+	}
+	b := c.bar
+	switch {
+	case b != nil && b.commits:
+		return Wait{fmt.Sprintf("the object store, to commit snapshot %d", b.number), 0}
+	case b != nil && len(b.marked) == len(c.psIDs):
+		return Wait{fmt.Sprintf("%s to write snapshot %d to the object store", c.serversNotIn(b.written), b.number), 0}
+	}
+	var acked int64
+	for p := range c.parts {
+		acked += c.parts[p].acked
+	}
+	if who := c.workersOf(func(p *part) bool { return p.acked < p.next }); who != "" {
+		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, some("ps", c.psIDs)), acked}
+	}
+	if b != nil {
+		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.serversNotIn(b.marked), b.number), 0}
+	}
+	if who := c.workersOf(func(p *part) bool { return len(p.offers) == 0 && !p.atEnd }); who != "" && !c.paused {
+		return Wait{who + " to read the topic", acked}
+	}
+	return Wait{}
+}
+
+// workersOf names the owners of the partitions that match; "": none does.
+func (c *Core) workersOf(match func(*part) bool) string {
+	var names []string
+	for p := range c.parts {
+		if q := &c.parts[p]; q.owner.Member != "" && match(q) {
+			names = append(names, q.owner.Member)
+		}
+	}
+	slices.Sort(names)
+	return some("worker", slices.Compact(names))
+}
+
+// serversNotIn names the job's parameter servers that are not done.
+func (c *Core) serversNotIn(done map[string]bool) string {
+	return some("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
+}
+
+// some names the first few members of a role.
+func some(role string, names []string) string {
+	const most = 3
+	switch {
+	case len(names) == 0:
+		return ""
+	case len(names) > most:
+		return fmt.Sprintf("%s %s and %d more", role, strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return role + " " + strings.Join(names, ", ")
+}
