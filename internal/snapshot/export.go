@@ -168,11 +168,16 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	for i := range ids {
 		row := rows[i*width : (i+1)*width]
 		at := len(out.IDs) % most * t.Dim
-		if at == 0 {
-			*chunks = append(*chunks, make([]float32, most*t.Dim))
+		switch {
+		case len(out.IDs) == 0:
+			*chunks = append(*chunks, nil) // the first one grows: most tables of small jobs never fill it
+		case at == 0:
+			*chunks = append(*chunks, make([]float32, 0, most*t.Dim))
 		}
 		out.IDs = append(out.IDs, ids[i])
-		w := (*chunks)[len(*chunks)-1][at : at+t.Dim]
+		last := &(*chunks)[len(*chunks)-1]
+		*last = slices.Grow(*last, t.Dim)[:at+t.Dim]
+		w := (*last)[at:]
 		if !t.Average {
 			copy(w, t.Weight(row))
 			continue

@@ -299,17 +299,20 @@ func Finite(m map[string]float64) map[string]float64 {
 // DecodeManifest reads what Encode wrote. Any difference wraps tidemill.ErrCorrupt; another
 // format tidemill.ErrInvalid.
 func DecodeManifest(data []byte) (*Manifest, error) {
-	var head struct {
+	m := new(Manifest)
+	err := Unseal(data, m)
+	head := struct {
 		Format int `json:"format"`
-	}
-	if err := Unseal(data, &head); err != nil {
-		return nil, fmt.Errorf("manifest: %w", err)
+	}{m.Format}
+	if err != nil { // as a newer format may cause, which is no damage
+		if err := Unseal(data, &head); err != nil {
+			return nil, fmt.Errorf("manifest: %w", err)
+		}
 	}
 	if head.Format < 1 || head.Format > Format {
 		return nil, (&Manifest{Format: head.Format}).Validate()
 	}
-	m := new(Manifest)
-	if err := Unseal(data, m); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("manifest: %w", err)
 	}
 	if err := m.Validate(); err != nil {
