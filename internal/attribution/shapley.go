@@ -2,6 +2,7 @@ package attribution
 
 import (
 	"math/rand/v2"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -13,7 +14,7 @@ import (
 // This file computes Shapley values of the columns of one row. A column's value is what the score changes by when the column gets the row's
 // value instead of a background row's, averaged over background rows and over orders in which the columns change. Each order is
 // taken from both ends, which makes the average exact where a score is a sum of terms of one or two columns each, as those of linear models and
-// factorisation machines are.
+// factorisation machines are. Of up to four columns all orders are taken, so that it is exact for any score.
 
 const (
 	mostOrders = 16        // pairs of orders for each background row
@@ -29,7 +30,30 @@ func effort(columns, background int) (used, orders int) {
 	scored := min(mostScored, mostValues/max(1, columns))
 	each := 2 * max(1, columns-1) // rows for a pair of orders
 	used = min(background, max(1, scored/each))
-	return used, min(mostOrders, max(1, scored/(each*max(1, used))))
+	orders = min(mostOrders, max(1, scored/(each*max(1, used))))
+	if all := allOrders(columns); len(all) > 0 {
+		orders = min(orders, len(all))
+	}
+	return used, orders
+}
+
+// allOrders returns one of each pair of orders of a few columns; nil: there are too many.
+func allOrders(columns int) [][]int {
+	const few = 4 // 12 pairs; five columns have more than mostOrders
+	if columns < 2 || columns > few {
+		return nil
+	}
+	all := [][]int{{0, 1}}
+	for c := 2; c < columns; c++ {
+		var longer [][]int
+		for _, order := range all {
+			for at := range c + 1 {
+				longer = append(longer, slices.Insert(slices.Clone(order), at, c))
+			}
+		}
+		all = longer
+	}
+	return all
 }
 
 // Scored returns how many rows Contributions has scored for a row of so many columns.
@@ -63,10 +87,14 @@ func Contributions(row, background arrow.RecordBatch, score Scorer, next func(sc
 	}
 	chance, paths := rand.New(rand.NewPCG(1, 2)), make([][]int, 0, 2*orders)
 	var scores []float64
+	all := allOrders(columns)
 	for b := range used {
 		paths = paths[:0]
-		for range orders {
+		for k := range orders {
 			order := chance.Perm(columns)
+			if len(all) == orders {
+				order = all[k]
+			}
 			back := make([]int, columns)
 			for i, c := range order {
 				back[columns-1-i] = c

@@ -87,7 +87,6 @@ func shapley(row, background arrow.RecordBatch, f func(x []float64) []float64) [
 }
 
 func TestContributionsAreShapleyValues(t *testing.T) {
-	r := rand.New(rand.NewPCG(5, 5))
 	for name, test := range map[string]struct {
 		f       func(x []float64) []float64
 		within  float64
@@ -96,9 +95,12 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 		"one column":  {func(x []float64) []float64 { return []float64{3 * x[0]} }, 1e-12, 1},
 		"linear":      {func(x []float64) []float64 { return []float64{1 + 2*x[0] - x[2], x[1] * x[1]} }, 1e-12, 5},
 		"of pairs":    {func(x []float64) []float64 { return []float64{x[0]*x[1] + math.Abs(x[1]-x[3]) + x[2]} }, 1e-12, 4},
-		"of all four": {func(x []float64) []float64 { return []float64{math.Tanh(x[0]*x[1]*x[2] + x[3])} }, 0.03, 4},
+		"of all four": {func(x []float64) []float64 { return []float64{math.Tanh(x[0]*x[1]*x[2] + x[3])} }, 1e-12, 4},
+		// Sampled: 256 pairs of orders have a standard error of up to 0.03.
+		"of all five": {func(x []float64) []float64 { return []float64{math.Tanh(x[0]*x[1]*x[2] + x[3]*x[4])} }, 0.06, 5},
 	} {
 		t.Run(name, func(t *testing.T) {
+			r := rand.New(rand.NewPCG(5, 5)) // of its own: the cases come in any order
 			background := numbers(16, test.columns, r)
 			defer background.Release()
 			for range 5 {

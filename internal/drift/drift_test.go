@@ -146,8 +146,8 @@ func TestBreaksAreFound(t *testing.T) {
 
 // A loss that doubles is told, one that halves is not; an alarm ends once the new rows are the usual ones.
 func TestLoss(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 3))
 	for factor, want := range map[float32]int{2: 1, 0.5: 0} {
+		r := rand.New(rand.NewPCG(1, 3))
 		data := made(60_000, r)
 		losses := make([]float32, data.rows())
 		for i := range losses {
