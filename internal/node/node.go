@@ -369,7 +369,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	link.Register(srv, standInTrainer{n}, standInTrainer{n})
 	judge.Register(srv, standInJudge{n})
 	api.Register(srv, api.Server{Lead: n.leader, Own: n.Jobs, Done: n.auditOrder})
-	topics.Register(srv, n.stream)
+	topics.Register(srv, n.offeredStream())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil
 }

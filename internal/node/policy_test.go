@@ -150,7 +150,7 @@ func TestWhoReadsBlobs(t *testing.T) {
 // call calls a method with an empty message and returns how it ended. A call that is let
 // through may end in any way.
 func call(t *testing.T, conn *grpc.ClientConn, method string) error {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method)
 	if err != nil {
@@ -219,8 +219,11 @@ func TestWhoMayCallWhat(t *testing.T) {
 				var admitted []string
 				for _, role := range rpc.Roles() {
 					err := call(t, conns[role], m)
-					if err != nil && strings.Contains(err.Error(), "may not pass commands on") {
-						err = nil // the rule let the call in; this node may not ask the leader
+					if err != nil && strings.Contains(err.Error(), "give --server of") {
+						err = nil // the rule let the call in; this node may not ask the leader, or the stream
+					}
+					if errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("%s of %s, asked by %s, is not answered", m, of, role)
 					}
 					switch denied := errors.Is(err, tidemill.ErrDenied); {
 					case status.Code(err) == codes.Unimplemented && strings.Contains(err.Error(), "unknown service"):

@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// offeredStream returns the stream as callers of this node get it. What the node's own certificate may not do there
+// (streamPermissions) is refused at once: the server would not answer, and the caller would wait.
+func (n *Node) offeredStream() source.Stream {
+	own, ok, err := n.cfg.Security.Own()
+	has := func(role string) bool { return slices.Contains(own.Roles, role) }
+	if err != nil || !ok || n.cfg.StreamURL != "" || has(RoleStream) || has(RoleTrainer) || has(rpc.RoleAdmin) {
+		return n.stream
+	}
+	return limitedStream{Stream: n.stream, reads: has(RoleWorker)}
+}
+
+var errOtherNode = fmt.Errorf("this node's certificate does not allow that with topics; give --server of a node with role stream or trainer: %w", tidemill.ErrDenied)
+
+// limitedStream is a stream that cannot be changed, and perhaps not be read.
+type limitedStream struct {
+	source.Stream
+	reads bool
+}
+
+func (limitedStream) Create(context.Context, string, int, *arrow.Schema) (source.Topic, error) {
+	return nil, errOtherNode
+}
+
+func (limitedStream) Delete(context.Context, string) error { return errOtherNode }
+
+func (s limitedStream) Topics(ctx context.Context) ([]string, error) {
+	if !s.reads {
+		return nil, errOtherNode
+	}
+	return s.Stream.Topics(ctx)
+}
+
+func (s limitedStream) Open(ctx context.Context, name string) (source.Topic, error) {
+	if !s.reads {
+		return nil, errOtherNode
+	}
+	t, err := s.Stream.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return readOnlyTopic{t}, nil
+}
+
+// readOnlyTopic refuses the changes that callers can ask for.
+type readOnlyTopic struct{ source.Topic }
+
+func (readOnlyTopic) Evolve(context.Context, *arrow.Schema) error { return errOtherNode }
+
+func (readOnlyTopic) Append(context.Context, int, arrow.RecordBatch, string) (tidemill.Range, error) {
+	return tidemill.Range{}, errOtherNode
+}
