@@ -64,15 +64,16 @@ type Cluster struct {
 	calls     chan string // addresses that Run is to call; capacity 1
 
 	// mu is taken inside memberlist's callbacks, so memberlist is never called under it.
-	mu      sync.Mutex
-	self    Member
-	meta    []byte
-	list    *memberlist.Memberlist // while Run runs
-	others  map[string]Member
-	lost    map[string]lostMember
-	refused map[string]string // ID → metadata that was complained about
-	apart   error             // why the last merge with others was refused; nil when none was
-	changed chan struct{}     // closed at the next change
+	mu       sync.Mutex
+	self     Member
+	meta     []byte
+	list     *memberlist.Memberlist // while Run runs
+	others   map[string]Member
+	lost     map[string]lostMember
+	accepted map[string]string // ID → metadata that others has it by
+	refused  map[string]string // ID → metadata that was complained about
+	apart    error             // why the last merge with others was refused; nil when none was
+	changed  chan struct{}     // closed at the next change
 }
 
 type lostMember struct {
@@ -108,7 +109,8 @@ func New(cfg Config) (*Cluster, error) {
 
 	c := &Cluster{
 		cfg: cfg, logger: cfg.Logger, joined: make(chan struct{}), calls: make(chan string, 1),
-		others: map[string]Member{}, lost: map[string]lostMember{}, refused: map[string]string{}, changed: make(chan struct{}),
+		others: map[string]Member{}, lost: map[string]lostMember{}, accepted: map[string]string{}, refused: map[string]string{},
+		changed: make(chan struct{}),
 	}
 	lib := log.New(debugWriter{cfg.Logger}, "", 0)
 	tr, host, port, err := listen(cfg.Bind, cfg.BindDefault, lib)
@@ -147,6 +149,8 @@ func New(cfg Config) (*Cluster, error) {
 	ml.DisableTcpPings = false
 	ml.TCPTimeout = 3 * time.Second
 	ml.PushPullInterval = 10 * time.Second
+	// The library makes a new compressor for each packet, which costs more than all the rest of gossip. Every release reads both forms.
+	ml.EnableCompression = false
 	// A node that died may come back at another address at once.
 	ml.DeadNodeReclaimTime = time.Millisecond
 	c.ml = ml
@@ -258,6 +262,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	c.mu.Lock()
 	c.list = nil
 	clear(c.others)
+	clear(c.accepted)
 	c.signal()
 	c.mu.Unlock()
 	if serr := list.Shutdown(); err == nil && serr != nil {

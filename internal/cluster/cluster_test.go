@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"testing"
@@ -366,6 +367,21 @@ func TestNewRefuses(t *testing.T) {
 				t.Errorf("%s: listens on %s", name, got.Addr())
 			}
 			got.Close()
+		}
+	}
+}
+
+// However large the cluster is, a missing node is called by about as many members. In a small one all call it.
+func TestCallsAreShared(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	const rounds = 200
+	for _, members := range []int{1, 5, callers, 100, 1000} {
+		calls := 0
+		for range rounds * members {
+			calls += len(share([]string{"10.0.0.1:7946"}, members, r.IntN))
+		}
+		if want := rounds * min(members, callers); members <= callers && calls != want || calls < want*9/10 || calls > want*11/10 {
+			t.Errorf("%d members: %d calls in %d rounds, want about %d", members, calls, rounds, want)
 		}
 	}
 }

@@ -34,7 +34,10 @@ func (d *delegate) MergeRemoteState([]byte, bool) {}
 // NotifyAlive implements memberlist.AliveDelegate: a node whose description cannot be read, or
 // that speaks no version of the protocol that this one does, is no member.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
-	if n.Name == d.cfg.ID {
+	d.mu.Lock()
+	accepted, ok := d.accepted[n.Name]
+	d.mu.Unlock()
+	if n.Name == d.cfg.ID || ok && accepted == string(n.Meta) { // most gossip repeats what is known
 		return nil
 	}
 	m, err := decode(n.Name, n.Meta)
@@ -117,7 +120,7 @@ func (d *delegate) see(n *memberlist.Node) {
 	m.Gossip = n.Address()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.others[n.Name] = m
+	d.others[n.Name], d.accepted[n.Name] = m, string(n.Meta)
 	delete(d.lost, n.Name)
 	(*Cluster)(d).signal()
 }
@@ -132,6 +135,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.others, n.Name)
+	delete(d.accepted, n.Name)
 	if len(d.lost) >= lostMost {
 		oldest := n.Name
 		for id, l := range d.lost {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sort"
@@ -68,7 +69,7 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	if err != nil {
 		c.logger.Debug("seeds could not be resolved", "error", err)
 	}
-	targets := c.missing(seeds, time.Now())
+	targets := share(c.missing(seeds, time.Now()), len(c.Members()), rand.IntN)
 	if len(targets) == 0 {
 		return
 	}
@@ -81,6 +82,15 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	case err != nil:
 		c.logger.Debug("nodes are still away", "called", len(targets), "error", err)
 	}
+}
+
+// callers is about how many members call each missing node in one round. A call exchanges the whole list of members: if all called,
+// a busy node that was taken for dead would be buried, and others with it.
+const callers = 8
+
+// share returns those of targets that one of so many members calls this time. It reuses targets.
+func share(targets []string, members int, intN func(int) int) []string {
+	return slices.DeleteFunc(targets, func(string) bool { return intN(members) >= callers })
 }
 
 // missing returns which of seeds and of the lost members to call, sorted, and forgets those

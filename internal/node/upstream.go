@@ -160,8 +160,15 @@ func isCaller(members []cluster.Member, self string) bool {
 
 // callStream calls the gossip address of the stream's node whenever the stream is not connected, until ctx ends.
 func (n *Node) callStream(ctx context.Context, nc *nats.Conn) error {
+	lost := nc.StatusChanged(nats.DISCONNECTED, nats.RECONNECTING)
+	defer nc.RemoveStatusListener(lost)
 	for retry.Sleep(ctx, callEvery) {
-		if !nc.IsConnected() && isCaller(n.cluster.Members(), n.cluster.Self().ID) {
+		if nc.IsConnected() {
+			select {
+			case <-lost:
+			case <-ctx.Done():
+			}
+		} else if isCaller(n.cluster.Members(), n.cluster.Self().ID) {
 			n.cluster.Call(n.upstream.followed().Gossip)
 		}
 	}
