@@ -109,7 +109,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 			var st Status
 			a, err := records[i].Decode()
 			if err == nil {
-				st, err = svc.statusOf(ctx, &a)
+				st, err = svc.statusOf(ctx, &a, true)
 			}
 			if err != nil {
 				st.Job, st.Trouble = records[i].Job(), err.Error()
@@ -136,11 +136,11 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	return svc.statusOf(ctx, &a)
+	return svc.statusOf(ctx, &a, false)
 }
 
-// statusOf returns how the job of a record stands.
-func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment) (Status, error) {
+// statusOf returns how the job of a record stands. quick leaves out the search for gaps among the snapshots of a job that is led here.
+func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, quick bool) (Status, error) {
 	job := a.Job
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
@@ -160,6 +160,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment) (Statu
 	chain, err := snapshot.Snapshots(svc.cfg.Bucket, job)
 	if err != nil {
 		return st, err
+	}
+	if quick && live != nil {
+		chain.Saw(live.Snapshot)
 	}
 	_, m, err := snapshot.Latest(ctx, chain)
 	if err := st.damaged(err); err != nil {
@@ -210,8 +213,10 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment) (Statu
 				}
 			}
 		}
-		if now, err := svc.record(ctx, job); !asked && err == nil && now.State != a.State {
-			return svc.Status(ctx, job) // it has ended meanwhile, and the snapshot above was not its last one
+		if !asked {
+			if now, err := svc.record(ctx, job); err == nil && now.State != a.State {
+				return svc.Status(ctx, job) // it has ended meanwhile, and the snapshot above was not its last one
+			}
 		}
 	}
 	svc.badStatus(ctx, &st, a, live)

@@ -149,6 +149,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, home *wire.Home,
 		return
 	}
 	r.parent = m.Number
+	r.lastSnapshot.Store(m.Number)
 	r.log.Info("snapshot is committed", "number", m.Number, "examples", m.Examples, "took", took.Round(time.Millisecond), "stood_still", stall.Round(time.Millisecond))
 	if f := r.t.cfg.Events.Committed; f != nil {
 		f(r.job, m.Number, m.Cut, m.Examples, took, stall)

@@ -21,13 +21,13 @@ const (
 )
 
 // percent returns by how much a live heap may grow before the next collection, as a value of GOGC. scanned is the part of it that
-// the collector has to read.
-func percent(live, scanned uint64) int {
-	headroom := max(minHeadroom, 2*scanned)
-	if headroom >= live {
+// the collector has to read. Go applies the percentage to the goroutines' stacks too, which hundreds of jobs make as large as the heap.
+func percent(live, scanned, stacks uint64) int {
+	headroom := max(minHeadroom, min(live, 2*scanned))
+	if headroom >= live+stacks {
 		return goPercent
 	}
-	return max(minPercent, int(100*headroom/live))
+	return max(minPercent, int(100*headroom/(live+stacks)))
 }
 
 // Start adjusts the collector after each collection, for the life of the process. It does nothing if GOGC is set.
@@ -42,9 +42,9 @@ func Start() {
 func adjustAfterCollection(current int) {
 	// With a pointer in it, the runtime does not put the object into one allocation with others, which could keep it alive.
 	runtime.AddCleanup(new(*byte), func(current int) {
-		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+		samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 		metrics.Read(samples)
-		next := percent(samples[0].Value.Uint64(), samples[1].Value.Uint64())
+		next := percent(samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64())
 		if next != current { // setting it stops the world
 			debug.SetGCPercent(next)
 		}

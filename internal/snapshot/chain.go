@@ -64,7 +64,7 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 		}
 		data, err := c.Read(ctx, n)
 		if err == nil {
-			c.saw(n)
+			c.Saw(n)
 			return n, data, nil
 		}
 		if !errors.Is(err, tidemill.ErrNotFound) {
@@ -79,8 +79,8 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 	}
 }
 
-// saw moves the hint forward.
-func (c *Chain) saw(n int64) {
+// Saw tells the chain that record n exists, or did. Last then begins there instead of listing all records.
+func (c *Chain) Saw(n int64) {
 	c.mu.Lock()
 	c.last = max(c.last, n)
 	c.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 	if err := Create(ctx, c.bucket, c.Name(n), record); err != nil {
 		return err
 	}
-	c.saw(n)
+	c.Saw(n)
 	return nil
 }
 

@@ -80,6 +80,8 @@ type JobLive struct {
 	Blocked []Blocked
 	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
 	Waits string
+	// Snapshot is the number of the last snapshot that this leader has committed; 0: none yet.
+	Snapshot int64
 	// DeadWaiting rows are listed in a manifest and not in the dead-letter topic yet; DeadTrouble says what is in the way.
 	DeadWaiting int
 	DeadTrouble string
