@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -96,6 +97,11 @@ func (r *run) countRead(ctx context.Context, over []tidemill.Range, by int64, li
 		return nil
 	}
 	for i, b := range batches {
+		// The rows will be kept. As they are they would keep their whole message, which is fetched anew for each version.
+		if own, err := rows.Copy(b.Rows, nil); err == nil {
+			b.Rows.Release()
+			b.Rows = own
+		}
 		if err := r.count(ctx, b, by, live); err != nil {
 			release(batches[i+1:])
 			return err
