@@ -70,7 +70,7 @@ type Cluster struct {
 	list     *memberlist.Memberlist // while Run runs
 	others   map[string]Member
 	lost     map[string]lostMember
-	accepted map[string]string // ID → metadata that others has it by
+	accepted map[string]string // ID → metadata of each of others, as it came
 	refused  map[string]string // ID → metadata that was complained about
 	apart    error             // why the last merge with others was refused; nil when none was
 	changed  chan struct{}     // closed at the next change
@@ -149,7 +149,7 @@ func New(cfg Config) (*Cluster, error) {
 	ml.DisableTcpPings = false
 	ml.TCPTimeout = 3 * time.Second
 	ml.PushPullInterval = 10 * time.Second
-	// The library makes a new compressor for each packet, which costs more than all the rest of gossip. Every release reads both forms.
+	// The library makes a new compressor for each packet, which nearly doubles the cost of gossip. Every release reads both forms.
 	ml.EnableCompression = false
 	// A node that died may come back at another address at once.
 	ml.DeadNodeReclaimTime = time.Millisecond

@@ -49,6 +49,22 @@ func TestSameDigest(t *testing.T) {
 	}
 }
 
+// A worker with many partitions for each slot reuses buffers that it otherwise keeps apart. The model is the same.
+func TestSameDigestWithManyPartitions(t *testing.T) {
+	const partitions = 64
+	yaml, csv := power(t, powerRows)
+	digest := func(slots int) string {
+		s := start(t, t.TempDir(), node.Config{Slots: slots})
+		defer s.stop()
+		s.produce("power", partitions, csv)
+		s.submit(parse(t, yaml, nil))
+		return s.finish("power").Digest
+	}
+	if few, many := digest(2), digest(partitions); few != many {
+		t.Errorf("digest %s with 2 slots, and %s with one for each partition", few, many)
+	}
+}
+
 // stopped runs a job to its end on one data directory, stopping the node as soon as at least
 // so many examples are in a snapshot since it was started, once for each of rows.
 func stopped(t *testing.T, partitions int, csv []byte, topic string, doc *spec.Document, rows ...int64) jobs.Status {
