@@ -16,7 +16,7 @@ func IsCrowded(b *blob.Bucket) bool {
 // stream that says whether it lacks any, and others matter only if there are many.
 func (s State) Crowds(level Level) bool {
 	if s.Limit == 0 {
-		return s.Total > 0 && s.Free < 2*Spare(s.Total)
+		return s.Total > 0 && s.Free < 2*Spare(s.Total, s.Total)
 	}
 	return level > Roomy && s.Total-s.Free-s.Stored > s.Total/4
 }

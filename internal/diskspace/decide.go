@@ -45,17 +45,23 @@ const mostSpare = 8 << 30
 // leastSpare is what snapshots and versions need of a disk however small, if that is no more than a fifth of it.
 const leastSpare = 24 << 20
 
+// sharedSpare is the least that is left free of a large disk which other files have nearly filled.
+const sharedSpare = 512 << 20
+
 // Spare is how much of a disk topics leave free: a tenth, for snapshots, versions, and the records by
-// which rows are dropped.
-func Spare(total int64) int64 {
-	return max(min(total/10, mostSpare), min(total/5, leastSpare))
+// which rows are dropped. room is what other files have not taken of the disk. Where a tenth would be
+// most of that, as on many laptops, topics get half of it.
+func Spare(total, room int64) int64 {
+	tenth := max(min(total/10, mostSpare), min(total/5, leastSpare))
+	return min(tenth, max(room/2, sharedSpare))
 }
 
 // Decide returns what to do. It is a pure function.
 func Decide(s State) Plan {
 	p := Plan{Bound: s.Limit}
 	if s.Total > 0 {
-		p.Bound = max(0, min(p.Bound, s.Stored+s.Free-Spare(s.Total)))
+		room := s.Stored + s.Free
+		p.Bound = max(0, min(p.Bound, room-Spare(s.Total, room)))
 	}
 	switch {
 	case s.Stored >= p.Bound/100*fullAt:

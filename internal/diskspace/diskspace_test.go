@@ -18,6 +18,9 @@ func TestDecide(t *testing.T) {
 	}{
 		{"much room", State{Limit: 1000 * mb, Stored: 10 * mb, Reserved: 16 * mb, Free: 9000 * mb, Total: 10000 * mb}, Plan{Bound: 1000 * mb}},
 		{"a smaller disk than the limit", State{Limit: 8000 * mb, Stored: 10 * mb, Reserved: 16 * mb, Free: 50 * mb, Total: 60 * mb}, Plan{Bound: 48 * mb}},
+		{"a large disk that others have nearly filled", State{Limit: 8000 * mb, Stored: 10 * mb, Free: 5990 * mb, Total: 500_000 * mb}, Plan{Bound: 3000 * mb}},
+		{"the same, when rows have come", State{Limit: 8000 * mb, Stored: 2000 * mb, Free: 4000 * mb, Total: 500_000 * mb}, Plan{Bound: 3000 * mb}},
+		{"the same, with hardly anything left", State{Limit: 8000 * mb, Free: 600 * mb, Total: 500_000 * mb}, Plan{Bound: 88 * mb}},
 		{"no disk to ask", State{Limit: 100 * mb, Stored: 10 * mb, Free: 0}, Plan{Bound: 100 * mb}},
 	} {
 		if got := Decide(c.s); got != c.want {
@@ -54,7 +57,7 @@ func TestBoundLeavesRoom(t *testing.T) {
 		if p.Bound > s.Limit || p.Bound < 0 {
 			t.Fatalf("%+v: %+v", s, p)
 		}
-		if more := p.Bound - s.Stored; more > 0 && s.Free-more < Spare(s.Total) {
+		if more := p.Bound - s.Stored; more > 0 && s.Free-more < Spare(s.Total, s.Stored+s.Free) {
 			t.Fatalf("%+v: %+v leaves %d free", s, p, s.Free-more)
 		}
 		if (p.Drop > 0) != (p.Level > Roomy) && s.Stored > 100 {

@@ -66,7 +66,7 @@ func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 // Short reports whether so little is left that a node should not begin to write before something is dropped.
 func (q *Quota) Short() bool {
 	free, total, ok := q.Disk(0)
-	return ok && free < Spare(total)/2
+	return ok && free < Spare(total, free)/2
 }
 
 // Used returns how many bytes the files below dir take. Those that go meanwhile do not count.

@@ -234,7 +234,7 @@ func (n *Node) clear(ctx context.Context, cfg broker.Config) error {
 	}
 	defer s.Close()
 	free, total, _ := diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Disk(0)
-	freed, err := s.Relieve(ctx, 2*diskspace.Spare(total)-free, true)
+	freed, err := s.Relieve(ctx, 2*diskspace.Spare(total, free)-free, true)
 	n.log.Warn("the disk was nearly full; rows that no job needs were dropped", "dropped", mib(freed), "disk_free", mib(free))
 	return err
 }

@@ -136,7 +136,7 @@ func (e *exam) disk(ctx context.Context) {
 	}
 	if free, total, ok := diskspace.Disk(dir); ok {
 		gib := float64(free) / (1 << 30)
-		switch spare := diskspace.Spare(total); {
+		switch spare := diskspace.Spare(total, free); {
 		case free < spare/2:
 			e.note("disk space", Fail, "%.1f GiB free; a node needs some for snapshots and versions", "free some, or move --data-dir to another disk", gib)
 		case free < 2*spare:

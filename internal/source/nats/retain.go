@@ -156,7 +156,7 @@ func (p *partition) grow(ctx context.Context) (bool, error) {
 		}
 		p.stuck = err
 	}
-	return false, nil
+	return p.t.s.reclaim(ctx), nil
 }
 
 // tooLarge is the error for rows that the server would refuse however much room it had.

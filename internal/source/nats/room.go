@@ -69,41 +69,6 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, e
 	return freed, failed
 }
 
-// Settle takes back about so many bytes, or all there are, of what partitions have reserved and do not use, from each the
-// same part. It reports whether there were any.
-func (s *Stream) Settle(ctx context.Context, bytes int64) (bool, error) {
-	parts, err := s.Parts(ctx)
-	if err != nil {
-		return false, err
-	}
-	all := int64(0)
-	for _, at := range parts {
-		all += max(0, at.Reserved-at.Bytes)
-	}
-	keep, some := max(0, 1-float64(bytes)/float64(max(1, all))), false
-	for _, at := range parts {
-		unused := at.Reserved - at.Bytes
-		if unused <= minReserve {
-			continue
-		}
-		st, err := s.js.Stream(ctx, streamName(at.Topic, at.Partition))
-		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			continue
-		}
-		if err != nil {
-			return some, wrap(err, "settle topic %q", at.Topic)
-		}
-		cfg := st.CachedInfo().Config
-		// Who appends meanwhile finds too little, and asks for more.
-		cfg.MaxBytes = int64(st.CachedInfo().State.Bytes) + max(minReserve, int64(keep*float64(unused)))
-		if _, err := s.js.UpdateStream(ctx, cfg); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-			return some, wrap(err, "settle topic %q", at.Topic)
-		}
-		some = true
-	}
-	return some, nil
-}
-
 // dropping says what of a partition may go.
 type dropping struct {
 	bytes  int64 // about as many; 0: all that may go

@@ -257,3 +257,24 @@ func TestSettleBelowABound(t *testing.T) {
 		t.Fatalf("%d bytes are reserved of %d: %v", reserved(), bound, err)
 	}
 }
+
+// What empty partitions have reserved keeps no other topic from being made, or from growing.
+func TestEmptyPartitionsGiveWay(t *testing.T) {
+	s := stream(t, connect(t, start(t, broker.Config{MaxStore: 64 << 20})), nats.Config{})
+	block := ids(make([]int64, 8000)...)
+	defer block.Release()
+	var last source.Topic
+	for i := range 20 {
+		top, err := s.Create(t.Context(), fmt.Sprint("topic-", i), 3, block.Schema())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer top.Close()
+		last = top
+	}
+	for i := range 160 { // 10 MB
+		if _, err := last.Append(t.Context(), 0, block, ""); err != nil {
+			t.Fatalf("append %d: %v", i, err)
+		}
+	}
+}

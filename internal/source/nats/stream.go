@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
@@ -32,6 +33,8 @@ type Stream struct {
 	writers sync.WaitGroup // of the partitions' ends
 	reading atomic.Int64   // readers that are open
 	loads   loads
+
+	reclaims singleflight.Group // partitions that are refused together share one reclaim
 
 	mu       sync.Mutex
 	kv       jetstream.KeyValue // guarded by mu; nil until first used
@@ -135,8 +138,7 @@ func (s *Stream) finish(ctx context.Context, name string, r record, rev uint64) 
 	if r.State == stateReady {
 		return r, nil
 	}
-	// Partitions grow into more, and very many must not take all there is before they hold a row.
-	reserve := max(minReserve, min(firstReserve, mostReserved/int64(max(1, r.Partitions))))
+	reserve := s.firstReservation(ctx, int64(max(1, r.Partitions)))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(asked)
 	for p := range r.Partitions {
