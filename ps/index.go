@@ -2,6 +2,7 @@ package ps
 
 import (
 	"math/bits"
+	"sync"
 	"unsafe"
 
 	"github.com/tidemill/tidemill"
@@ -192,7 +193,9 @@ func (x *index) remove(hash uint64, row int) {
 func (x *index) grow(c *cells, number uint32) {
 	s := &x.segments[number]
 	old := linesOf(&x.dir[s.low])
-	rows, hashes := x.collect(c, old, int(s.n))
+	moved, _ := movings.Get().(*moving)
+	defer movings.Put(moved)
+	rows, hashes := moved.collect(c, old)
 	x.most = max(x.most, len(rows))
 	m := 2 * len(old)
 	// Halves of rows that agree in many more bits would not be halves: rows that were made to
@@ -239,9 +242,17 @@ func (x *index) grow(c *cells, number uint32) {
 // room returns how many lines n rows get: a fifth more than would be crowded.
 func room(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
 
-// collect returns the rows of lines and the hashes of their ids.
-func (x *index) collect(c *cells, in []line, n int) (rows []uint32, hashes []uint64) {
-	rows, hashes = make([]uint32, 0, n), make([]uint64, 0, n)
+// moving holds the rows of a segment while it grows.
+type moving struct {
+	rows   []uint32
+	hashes []uint64
+}
+
+var movings = sync.Pool{New: func() any { return new(moving) }}
+
+// collect returns the rows of lines and the hashes of their ids, in the memory of m.
+func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
+	rows, hashes = m.rows[:0], m.hashes[:0]
 	for i := range in {
 		l := &in[i]
 		for e := range lineSlots {
@@ -262,6 +273,7 @@ func (x *index) collect(c *cells, in []line, n int) (rows []uint32, hashes []uin
 			hashes = append(hashes, tidemill.Mix(c.id(int(row))))
 		}
 	}
+	m.rows, m.hashes = rows, hashes
 	return rows, hashes
 }
 

@@ -3,6 +3,7 @@ package ps
 import (
 	"runtime"
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -30,7 +31,7 @@ type shares struct {
 	cuts [mostShares + 1]int
 }
 
-// share appends the shares of each table's ids, of a job with v shards; written says that their rows are not only read. It goes over all
+// share appends the shares of each table's ids, of a job with v shards; written says that their rows are not only read. It may go over all
 // ids, so it is for the time before the job's lock is taken.
 func share(to []shares, tables [][]uint64, v int, written bool) []shares {
 	for _, ids := range tables {
@@ -46,23 +47,31 @@ func (s *shares) find(ids []uint64, v int, written bool) {
 	if most < 2 {
 		return
 	}
-	n, last, next := 1, 0, len(ids)/most // where the next share may begin
-	for i, id := range ids {
-		shard := tidemill.ShardOf(id, v)
-		if shard == last {
-			continue
+	if written && !byShard(ids, v) {
+		return
+	}
+	n := 1
+	for ; n < most; n++ {
+		// The next share begins with the next shard. Rows that are only read may be cut anywhere, so their order is not checked.
+		from := max(n*len(ids)/most, s.cuts[n-1]+1)
+		shard := tidemill.ShardOf(ids[from-1], v)
+		at := from + sort.Search(len(ids)-from, func(i int) bool { return tidemill.ShardOf(ids[from+i], v) > shard })
+		if at == len(ids) {
+			break
 		}
-		if shard < last && written {
-			s.cuts[1] = len(ids)
-			return
-		}
-		if last = shard; i >= next && n < most {
-			s.cuts[n] = i
-			n++
-			next = n * len(ids) / most
-		}
+		s.cuts[n] = at
 	}
 	s.n, s.cuts[n] = n, len(ids)
+}
+
+// byShard reports whether ids are in the order of their shards.
+func byShard(ids []uint64, v int) bool {
+	last, falls := 0, 0
+	for _, id := range ids {
+		shard := tidemill.ShardOf(id, v)
+		last, falls = shard, falls|(shard-last)
+	}
+	return falls >= 0
 }
 
 // together calls f for 0 to n-1, on as many goroutines as there are processors to run them, and

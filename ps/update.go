@@ -2,6 +2,7 @@ package ps
 
 import (
 	"sync"
+	"unsafe"
 
 	"github.com/tidemill/tidemill/internal/kernel"
 	"github.com/tidemill/tidemill/internal/quant"
@@ -176,35 +177,31 @@ func (u *updates) apply() {
 
 // gather copies the rows to wide, n values for each part of a row, and their gradients to g; scatter copies the rows back.
 func (u *updates) gather(wide []float32, n int) {
-	parts := 1 + u.groups
-	for i, w := range u.weights[:u.n] {
-		r, g := kernel.From(w, parts*u.dim), kernel.From(u.grads[i], u.dim)
-		if u.dim == 1 { // most narrow rows
-			u.g[i] = g[0]
-			for part, v := range r {
-				wide[part*n+i] = v
-			}
-			continue
+	for k := range u.dim {
+		for i, g := range u.grads[:u.n] {
+			u.g[i*u.dim+k] = *floatAt(g, k)
 		}
-		copy(u.g[i*u.dim:], g)
-		for part := range parts {
-			copy(wide[part*n+i*u.dim:][:u.dim], r[part*u.dim:])
+		for part := range 1 + u.groups {
+			to, at, dim := wide[part*n+k:], part*u.dim+k, u.dim
+			for i, w := range u.weights[:u.n] {
+				to[i*dim] = *floatAt(w, at)
+			}
 		}
 	}
 }
 
 func (u *updates) scatter(wide []float32, n int) {
-	parts := 1 + u.groups
-	for i, w := range u.weights[:u.n] {
-		r := kernel.From(w, parts*u.dim)
-		if u.dim == 1 {
-			for part := range r {
-				r[part] = wide[part*n+i]
+	for k := range u.dim {
+		for part := range 1 + u.groups {
+			from, at, dim := wide[part*n+k:], part*u.dim+k, u.dim
+			for i, w := range u.weights[:u.n] {
+				*floatAt(w, at) = from[i*dim]
 			}
-			continue
-		}
-		for part := range parts {
-			copy(r[part*u.dim:], wide[part*n+i*u.dim:][:u.dim])
 		}
 	}
+}
+
+// floatAt returns value i of the row that begins with first.
+func floatAt(first *float32, i int) *float32 {
+	return (*float32)(unsafe.Add(unsafe.Pointer(first), 4*i))
 }

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"slices"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -63,13 +64,7 @@ func (k *block) fill(e early, ws *feature.Workspace) {
 		return
 	}
 	k.times = arrived(plan.Times(k.times, k.Rows), k.Appended)
-	k.plain = true
-	for i, off := range k.in.Offsets {
-		if int(off) != i {
-			k.plain = false
-			break
-		}
-	}
+	k.plain = !slices.Contains(plan.Shape().IsMulti, true)
 	k.plan = plan
 }
 
@@ -150,8 +145,12 @@ func (p *part) add(in *engine.Inputs) {
 	first, last := p.lo*b.Fields, p.hi*b.Fields
 	from, at := b.Offsets[first], int32(len(in.IDs))
 	in.IDs = append(in.IDs, b.IDs[from:b.Offsets[last]]...)
-	for _, off := range b.Offsets[first+1 : last+1] {
-		in.Offsets = append(in.Offsets, off-from+at)
+	if n := len(in.Offsets); p.plain && n+last-first <= len(b.Offsets) {
+		in.Offsets = append(in.Offsets, b.Offsets[n:n+last-first]...) // both count from 0, one by one
+	} else {
+		for _, off := range b.Offsets[first+1 : last+1] {
+			in.Offsets = append(in.Offsets, off-from+at)
+		}
 	}
 	in.Dense = append(in.Dense, b.Dense[p.lo*b.Width:p.hi*b.Width]...)
 	in.Labels = append(in.Labels, b.Labels[p.lo:p.hi]...)

@@ -209,11 +209,19 @@ func (w *Workspace) interleave(in *engine.Inputs) error {
 			scatter(ids[lo*in.Fields+f:], w.fields[f].ids[lo:hi], in.Fields)
 		}
 	}
-	offs := grow(&in.Offsets, total+1)
-	for i := range offs {
-		offs[i] = int32(i)
-	}
+	count(grow(&in.Offsets, total+1))
 	return nil
+}
+
+// count writes 0, 1, 2 and so on.
+func count(dst []int32) {
+	i := int32(0)
+	for ; len(dst) >= 4; dst, i = dst[4:], i+4 {
+		dst[0], dst[1], dst[2], dst[3] = i, i+1, i+2, i+3
+	}
+	for k := range dst {
+		dst[k] = i + int32(k)
+	}
 }
 
 // scatter writes src to every stride-th element of dst.

@@ -15,7 +15,7 @@ func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 	const secret = 0x1cad21f72c81017c ^ 0xdb979083e96dd4de
 	flip := secret - (seed ^ uint64(bits.ReverseBytes32(uint32(seed)))<<32)
 	const prime = 0x9fb21c651e98df25
-	from := offs[0]
+	from, empty := offs[0], hashText(seed, nil)
 	for i := range dst {
 		to := offs[i+1]
 		text := data[from:to]
@@ -29,7 +29,9 @@ func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 			dst[i] = h ^ h>>28
 			continue
 		}
-		dst[i] = hashText(seed, text)
+		if dst[i] = empty; len(text) > 0 { // a null is empty too
+			dst[i] = hashText(seed, text)
+		}
 	}
 }
 
