@@ -44,7 +44,7 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs early, parti
 	if _, heard := reader.Buffered(); heard > end {
 		end = heard
 	}
-	ahead, queued := max(4*step, 4096), 2
+	ahead, queued := max(4*step, 4096), 1
 	if share := int64(aheadOfAll / max(1, partitions)); share < ahead {
 		ahead, queued = max(2*step, share), 0
 	}
