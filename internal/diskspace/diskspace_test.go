@@ -52,7 +52,7 @@ func TestBoundLeavesRoom(t *testing.T) {
 			Free: rapid.Int64Range(0, 1<<40).Draw(t, "free"),
 		}
 		s.Reserved = s.Stored + rapid.Int64Range(0, 1<<40).Draw(t, "unused")
-		s.Total = s.Stored + s.Free + rapid.Int64Range(0, 1<<40).Draw(t, "others")
+		s.Total = s.Stored + s.Free + rapid.Int64Range(1, 1<<40).Draw(t, "others") // a Total of 0 is no disk
 		p := Decide(s)
 		if p.Bound > s.Limit || p.Bound < 0 {
 			t.Fatalf("%+v: %+v", s, p)

@@ -17,6 +17,8 @@ import (
 func (s *Stream) firstReservation(ctx context.Context, partitions int64) int64 {
 	want := min(firstReserve, mostReserved/partitions)
 	share := func() int64 {
+		ctx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
+		defer cancel()
 		info, err := s.js.AccountInfo(ctx)
 		if err != nil || info.Limits.MaxStore <= 0 {
 			return want // the server says so if that is too much
@@ -48,6 +50,8 @@ func (s *Stream) reclaim(ctx context.Context) bool {
 		return false
 	}
 	some, _, _ := s.reclaims.Do("", func() (any, error) {
+		ctx, cancel := s.patience(ctx)
+		defer cancel()
 		parts, err := s.Parts(ctx)
 		if used, unused := reservations(parts); err != nil || unused <= used {
 			return false, err
