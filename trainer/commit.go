@@ -122,7 +122,7 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 }
 
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, home *wire.Home, took, stall time.Duration) {
-	m.Parent = r.parent
+	m.Parent = r.parent.Load()
 	err := retry.Do(ctx, r.log, "commit a snapshot", func() error { return snapshot.Commit(ctx, r.chain, m) })
 	if errors.Is(err, tidemill.ErrExists) {
 		// An earlier try may have arrived although its answer did not.
@@ -148,8 +148,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, home *wire.Home,
 		}
 		return
 	}
-	r.parent = m.Number
-	r.lastSnapshot.Store(m.Number)
+	r.parent.Store(m.Number)
 	r.log.Info("snapshot is committed", "number", m.Number, "examples", m.Examples, "took", took.Round(time.Millisecond), "stood_still", stall.Round(time.Millisecond))
 	if f := r.t.cfg.Events.Committed; f != nil {
 		f(r.job, m.Number, m.Cut, m.Examples, took, stall)

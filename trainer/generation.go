@@ -17,7 +17,7 @@ import (
 // is asked for when the chain's last one is another lineage's: that of a job before this one, or
 // of a start that lost a race with this one.
 func (r *run) own(ctx context.Context) (*snapshot.Manifest, error) {
-	n := max(r.from, r.parent)
+	n := max(r.from, r.parent.Load())
 	if n == 0 {
 		return nil, nil
 	}

@@ -100,6 +100,10 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			} else {
 				news = t.members.set(e)
 			}
+			if other := t.members.successor(t.cfg.Member.ID); other != "" {
+				t.log.Warn("gives up the lead: this trainer cannot reach the object store, and another one can", "other", other)
+				return
+			}
 			if caughtUp && (news || time.Since(told) > tellAnyway) {
 				t.tellMembers()
 				told = time.Now()

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -191,6 +192,55 @@ type unwatched struct {
 func (u *unwatched) Watch(context.Context, string) (<-chan lease.Entry, error) {
 	u.asked++
 	return nil, fmt.Errorf("no consumer: %w", tidemill.ErrUnavailable)
+}
+
+// A leader that cannot reach the object store hands over to a trainer that can, and stays where none can.
+func TestLeaderWithoutTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sessions, err := lease.NewMem(lease.Options{TTL: time.Hour})
+		must(t, err)
+		records, err := lease.NewMem(lease.Options{})
+		must(t, err)
+		revisions := map[string]uint64{}
+		says := func(id string, unreached ...string) {
+			value, err := json.Marshal(wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"trainer"}, Unreached: unreached})
+			must(t, err)
+			if revisions[id] == 0 {
+				revisions[id], err = sessions.Create(t.Context(), wire.MemberPrefix+id, value)
+			} else {
+				revisions[id], err = sessions.Update(t.Context(), wire.MemberPrefix+id, value, revisions[id])
+			}
+			must(t, err)
+			time.Sleep(time.Second)
+		}
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		trainers := map[string]*Trainer{}
+		for _, id := range []string{"a", "b"} {
+			tr := New(Config{Member: tidemill.Member{ID: id}, Sessions: sessions, Records: records, Logger: slog.New(slog.DiscardHandler)})
+			trainers[id] = tr
+			running.Go(func() { _ = tr.Run(ctx) })
+			says(id)
+		}
+		leads := func(want, when string) {
+			t.Helper()
+			for id, tr := range trainers {
+				if tr.Leads() != (id == want) {
+					t.Fatalf("%s: trainer %s leads: %t", when, id, tr.Leads())
+				}
+			}
+		}
+		says("a", "a worker")
+		leads("a", "with the store in reach")
+		says("a", wire.StoreNode)
+		leads("b", "when a is cut off")
+		says("b", wire.StoreNode)
+		leads("b", "when both are cut off")
+		says("a")
+		leads("a", "when a reaches it again")
+	})
 }
 
 // A trainer that cannot follow the records gives the lead back, and does not take it again at once.

@@ -115,6 +115,21 @@ func (m *members) unreached() core.Unreached {
 	return u
 }
 
+// successor returns a trainer that should lead in place of leader, which does not reach the object store; "": leader stays.
+func (m *members) successor(leader string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !slices.Contains(m.all[leader].Unreached, wire.StoreNode) {
+		return ""
+	}
+	for id, s := range m.all {
+		if slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, wire.StoreNode) {
+			return id
+		}
+	}
+	return ""
+}
+
 // blocked names the members of pairs that do not reach each other.
 func (m *members) blocked(links []core.Link) []wire.Blocked {
 	m.mu.Lock()

@@ -68,13 +68,12 @@ type run struct {
 
 	// Of the queue's goroutine. What it finds out about the lineage main reads after the event that says so.
 
-	stores       chan func(ctx context.Context) // the queue
-	lastSnapshot atomic.Int64                   // number of the last snapshot that was committed here
-	wrote        atomic.Uint64                  // revision of the job's record as last written, or as it was taken up
-	wholeKept    bool                           // the job's record is kept whole
-	parent       int64                          // the newest snapshot
-	from         int64                          // the snapshot that the job's record named when the run began; 0: none
-	origin       *snapshot.Ancestor             // what the lineage began from
+	stores    chan func(ctx context.Context) // the queue
+	wrote     atomic.Uint64                  // revision of the job's record as last written, or as it was taken up
+	wholeKept bool                           // the job's record is kept whole
+	parent    atomic.Int64                   // the newest snapshot; those who ask read it too
+	from      int64                          // the snapshot that the job's record named when the run began; 0: none
+	origin    *snapshot.Ancestor             // what the lineage began from
 
 	// For those who ask; guarded by the trainer's mu.
 

@@ -154,11 +154,11 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 			return
 		}
 		from := tidemill.Assignment{Generation: generation, Cut: r.start()}
-		r.parent = 0
+		r.parent.Store(0)
 		if m != nil {
 			r.origin = m.Ancestor
 			from.Snapshot, from.Cut, from.Round, from.Examples = m.Number, m.Cut, m.Round, m.Examples
-			r.parent = m.Number
+			r.parent.Store(m.Number)
 			r.offer.committed(m)
 			r.dead.committed(m)
 		}

@@ -146,12 +146,12 @@ func (t *Trainer) Run(ctx context.Context) error {
 			since = time.Now()
 			t.lead(ctx, s)
 			if ctx.Err() == nil {
-				return errNotFollowed
+				return errCannotLead
 			}
 			return nil
 		})
 		switch {
-		case errors.Is(err, errNotFollowed): // somebody else may be able to
+		case errors.Is(err, errCannotLead): // somebody else may be able to
 			if failures++; time.Since(since) > time.Minute {
 				failures = 1
 			}
@@ -164,8 +164,8 @@ func (t *Trainer) Run(ctx context.Context) error {
 	return nil
 }
 
-// errNotFollowed: this trainer holds the lease and cannot follow the records.
-var errNotFollowed = errors.New("the records cannot be followed")
+// errCannotLead: this trainer holds the lease, and cannot follow the records or reach the object store.
+var errCannotLead = errors.New("this trainer cannot lead")
 
 // tellMembers has every run look at who is there. It waits for none of them.
 func (t *Trainer) tellMembers() {

@@ -25,8 +25,9 @@ func (u Unreached) apart(a, b string) bool {
 // Within returns those of a job's workers and parameter servers who can all work with each other and with the leader, as far
 // as processes say. A partition is pushed to every parameter server, so a worker that does not reach one of them is of no use
 // beside it: it goes as long as another worker reaches all, and else the parameter server does that fewest workers reach.
-// A parameter server that does not reach the object store goes too. Where nobody would be left all stay, since waiting for the network is then all that can be done. links are the pairs that
-// this was decided by. It is a pure function; neither argument is changed.
+// A parameter server that does not reach the object store goes too. Where nobody would be left all stay, since waiting for
+// the network is then all that can be done. links are the pairs that this was decided by.
+// It is a pure function; neither argument is changed.
 func Within(leader string, workers map[string]int, ps []string, u Unreached) (w map[string]int, p []string, links []Link) {
 	if len(u) == 0 {
 		return workers, ps, nil
