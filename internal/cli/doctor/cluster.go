@@ -65,6 +65,12 @@ func (e *exam) cluster(ctx context.Context) {
 	e.members(members)
 	e.reach(members)
 	for _, j := range all {
+		// The list does not search the snapshots of a running job for gaps.
+		if !tidemill.JobOver(j.State) {
+			if whole, err := ask(ctx, func(ctx context.Context) (jobs.Status, error) { return api.Get(ctx, j.Job) }); err == nil {
+				j = whole
+			}
+		}
 		e.job(j, members)
 	}
 }
