@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,7 +19,6 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -341,9 +341,12 @@ func testHTTP(t *testing.T, dir string, nodes map[string]*Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	if nc, err := broker.Dial(ctx, nodes[RoleStream].Info().Stream, broker.DialConfig{TLS: tls}); err == nil {
+	cfg, err := tls()
+	if err != nil {
+		t.Fatal(err)
+	}
+	// One attempt: broker.Dial would try on until its context ends.
+	if nc, err := nats.Connect(nodes[RoleStream].Info().Stream, nats.Secure(cfg), nats.Timeout(patience)); err == nil {
 		nc.Close()
 		t.Error("the stream lets in who has no certificate")
 	}

@@ -1,0 +1,47 @@
+package node
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rpc"
+)
+
+// Under TLS a worker shows topics to its callers, and refuses at once the changes that the stream would not take from it.
+func TestAWorkerChangesNoTopic(t *testing.T) {
+	dir := t.TempDir()
+	if err := rpc.DevCA(dir, nil); err != nil {
+		t.Fatal(err)
+	}
+	nodes := map[string]*Node{}
+	for _, role := range []string{RoleStream, RoleWorker} {
+		cfg := localConfig(t, role)
+		cfg.Security, cfg.GossipKey = secured(dir, role), []byte("0123456789abcdef")
+		if role != RoleStream {
+			cfg.Join = []string{nodes[RoleStream].Info().Gossip}
+		}
+		nodes[role], _ = start(t, cfg)
+	}
+	ctx, schema := t.Context(), arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Int64}}, nil)
+	made, err := nodes[RoleStream].offeredStream().Create(ctx, "rows", 1, schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer made.Close()
+	offered := nodes[RoleWorker].offeredStream()
+	topic, err := offered.Open(ctx, "rows")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer topic.Close()
+	_, create := offered.Create(ctx, "more", 1, schema)
+	_, add := topic.Append(ctx, 0, nil, "")
+	for what, err := range map[string]error{"create": create, "append": add, "evolve": topic.Evolve(ctx, schema), "delete": offered.Delete(ctx, "rows")} {
+		if !errors.Is(err, tidemill.ErrDenied) {
+			t.Errorf("%s: %v, want a refusal", what, err)
+		}
+	}
+}
