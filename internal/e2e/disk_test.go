@@ -15,12 +15,14 @@ import (
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 // A node that may use a part of its disk stays within it. Rows that no job reads, or a paused job needs, stay: new ones
 // are refused with the topic's name, and go on once the operator has said what may go.
 func TestAPartOfTheDisk(t *testing.T) {
+	testrun.Slow(t, "a disk has to fill")
 	const most, rows = 32 << 20, 150_000
 	const beyond = most / 16 // for snapshots and versions, which are written all the same
 	dir := t.TempDir()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -44,6 +45,7 @@ func zipfData(n int) []byte {
 // Rows that workers keep take load off the shard that owns them, and nothing is counted twice or
 // lost for it.
 func TestHotRowsAreKept(t *testing.T) {
+	testrun.Slow(t, "it trains several jobs to compare their losses")
 	const rows = 8000
 	csv := zipfData(rows)
 	type result struct {

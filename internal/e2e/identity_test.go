@@ -9,11 +9,13 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // The node with role stream comes back on an empty directory: it ends, and the others go on once the right
 // one is back.
 func TestEmptyStreamAtTheOldAddress(t *testing.T) {
+	testrun.Slow(t, "nodes wait for their stream to come back")
 	right := t.TempDir()
 	cfg := node.Config{Roles: []string{node.RoleStream}, Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0"}
 	stream := launch(t, right, cfg)

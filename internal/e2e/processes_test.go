@@ -10,12 +10,14 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/trainer"
 )
 
 // Several nodes that share workers' and parameter servers' work over gRPC give the bits that
 // one node gives, also when one of them leaves and another one comes while they train.
 func TestSameDigestOnSeveralNodes(t *testing.T) {
+	testrun.Slow(t, "each job runs on several clusters")
 	yaml, csv := power(t, powerRows)
 	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, powerRows) })
 	// What the home shard solves is handed over too.

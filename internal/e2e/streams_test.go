@@ -73,6 +73,7 @@ func onward(name string) func(*tidemill.Spec) {
 // started again while they are trained anew: each counts once, in the same bits as on a node's own stream. With
 // TIDEMILL_TEST_LONG=1 another one is killed then.
 func TestNATSCluster(t *testing.T) {
+	testrun.Slow(t, "three NATS servers elect their leaders")
 	if testing.Short() {
 		t.Skip("starts a cluster of processes")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -161,6 +162,7 @@ func TestUndecodableRecords(t *testing.T) {
 // A broker that is away for a while is waited for: nothing is put aside for it, and the job goes
 // on where it was.
 func TestBrokerAway(t *testing.T) {
+	testrun.Slow(t, "the stream stays away for longer than a lease")
 	const half, partitions = 600, 2
 	good := func(rows int) (n int64) {
 		for i := range rows {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/testrun"
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
@@ -120,6 +121,7 @@ func (m *mixed) refused(p tidemill.Protocols) error {
 // the end are those of one node of the old version that was left alone. Who is two versions
 // away is refused when it joins.
 func TestRollingUpgrade(t *testing.T) {
+	testrun.Slow(t, "every node is replaced in turn")
 	const seed, rows, partitions = 41, 2400, 2
 	t.Logf("seed %d", seed)
 	old, next := tidemill.Protocols{Min: 1, Max: 1}, tidemill.Protocols{Min: 1, Max: 2}

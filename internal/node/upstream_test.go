@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/cluster"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestPreferred(t *testing.T) {
@@ -58,6 +59,7 @@ func ends(t *testing.T, cfg Config) error {
 // by whom; the node that was there stays, and nothing of the copy is deleted. Once that node is gone the copy takes its place, and the others
 // follow it to its address.
 func TestOneStreamOfAName(t *testing.T) {
+	testrun.Slow(t, "nodes wait for gossip to take a stream for dead")
 	cfg := localConfig(t, RoleStream)
 	cfg.Gossip = brokertest.Address(t) // it comes back there
 	first, stopFirst := start(t, cfg)

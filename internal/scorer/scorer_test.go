@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/engine/native"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // asChild makes this test binary a child, which behaves as the value says.
@@ -254,6 +255,7 @@ func TestARefusedModel(t *testing.T) {
 // A request that ends its child has an error of its own; the next one is answered, and the process
 // of the test goes on.
 func TestChildrenThatFailAreReplaced(t *testing.T) {
+	testrun.Slow(t, "children hang until their time is over")
 	for _, how := range []string{"exits", "hangs", "garbage", "hog"} {
 		t.Run(how, func(t *testing.T) {
 			if how == "hog" && runtime.GOOS != "linux" {

@@ -1,7 +1,9 @@
 // Package testrun tells a test which of the two runs it is part of.
 //
 // The default run, go test ./..., is short and repeatable: seeds are fixed, and no test asserts how long something takes. The long run,
-// make full, sets TIDEMILL_TEST_LONG=1. It adds the slow tests, the full sizes, new seeds and the bounds on time, so it needs a quiet machine.
+// make full, sets TIDEMILL_TEST_LONG=1. It adds the longest tests, the full sizes, new seeds and the bounds on time, so it needs a quiet machine.
+//
+// The default run also leaves out tests that mostly wait for leases and elections. TIDEMILL_TEST_SLOW=1 adds these alone, as CI does.
 package testrun
 
 import (
@@ -20,6 +22,14 @@ func OnlyLong(t testing.TB, why string) {
 	t.Helper()
 	if !Long() {
 		t.Skip(why + "; TIDEMILL_TEST_LONG=1 runs it")
+	}
+}
+
+// Slow skips a test that takes many seconds, unless this is the long run or TIDEMILL_TEST_SLOW is 1. why says what takes the time.
+func Slow(t testing.TB, why string) {
+	t.Helper()
+	if !Long() && os.Getenv("TIDEMILL_TEST_SLOW") != "1" {
+		t.Skip(why + "; TIDEMILL_TEST_SLOW=1 runs it")
 	}
 }
 

@@ -17,3 +17,21 @@ func TestRuns(t *testing.T) {
 		t.Errorf("seed %d, want the one that is given", seed)
 	}
 }
+
+func TestSlow(t *testing.T) {
+	for _, c := range []struct {
+		long, slow string
+		runs       bool
+	}{{"", "", false}, {"1", "", true}, {"", "1", true}} {
+		t.Setenv("TIDEMILL_TEST_LONG", c.long)
+		t.Setenv("TIDEMILL_TEST_SLOW", c.slow)
+		ran := false
+		t.Run("", func(t *testing.T) {
+			Slow(t, "an example")
+			ran = true
+		})
+		if ran != c.runs {
+			t.Errorf("%+v: ran is %t", c, ran)
+		}
+	}
+}

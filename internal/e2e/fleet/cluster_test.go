@@ -20,7 +20,10 @@ func TestProcesses(t *testing.T) {
 		return
 	}
 	t.Run("certificates", func(t *testing.T) { testCertificates(t, bin) })
-	t.Run("seven", func(t *testing.T) { testSeven(t, bin) })
+	t.Run("seven", func(t *testing.T) {
+		testrun.Slow(t, "jobs run on one process and on seven")
+		testSeven(t, bin)
+	})
 	t.Run("elastic", func(t *testing.T) { testElastic(t, bin) })
 	t.Run("killed", func(t *testing.T) { testKilled(t, bin) })
 	t.Run("producer killed", func(t *testing.T) { testProducerKilled(t, bin) })
@@ -29,6 +32,7 @@ func TestProcesses(t *testing.T) {
 			if c.long {
 				testrun.OnlyLong(t, "each cut takes half a minute")
 			}
+			testrun.Slow(t, "leases have to run out")
 			testCut(t, bin, c.far, c.how)
 		})
 	}

@@ -20,11 +20,13 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestCluster: three servers with an account keep every partition, and one of them is killed while
 // rows are appended and read: each row is there once, in order.
 func TestCluster(t *testing.T) {
+	testrun.Slow(t, "three NATS servers elect their leaders")
 	c := brokertest.Start(t, 3, `accounts {TRAIN {jetstream: enabled, users: [{user: t, password: secret}]}, SYS {users: [{user: admin, password: admin}]}}
 system_account: SYS`)
 	ctx := within(t, 90*time.Second)

@@ -11,11 +11,13 @@ import (
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A server that ends refuses whatever is still asked for as if it had no room. Those who make topics meanwhile wait until it is back:
 // nobody is told that the stream is full.
 func TestRestartIsNotFull(t *testing.T) {
+	testrun.Slow(t, "the server restarts eight times")
 	cfg := broker.Config{Dir: t.TempDir(), Listen: brokertest.Address(t)}
 	b, err := broker.Start(cfg)
 	if err != nil {
