@@ -9,7 +9,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=devel
-RUN CGO_ENABLED=0 go build -trimpath -tags cloud -ldflags "-s -w -X main.release=${VERSION}" -o /out/tidemill ./cmd/tidemill \
+RUN CGO_ENABLED=0 go build -trimpath -tags cloud,disable_grpc_modules -ldflags "-s -w -X main.release=${VERSION}" -o /out/tidemill ./cmd/tidemill \
  && mkdir /out/data
 
 FROM gcr.io/distroless/base-debian12:nonroot

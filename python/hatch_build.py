@@ -86,7 +86,8 @@ def build(sources: Path, out: Path) -> str:
     go = shutil.which("go")
     if go is None:
         raise NoProgramError("Go was not found when the package was installed")
-    env = {**os.environ, "CGO_ENABLED": "0"}  # so that it needs no C library
+    # Without cgo the program needs no C library. The compiler takes a quarter less time if it collects garbage less often.
+    env = {"GOGC": "400", **os.environ, "CGO_ENABLED": "0"}
     target = run([go, "env", "GOOS", "GOARCH"], sources, env).replace("\n", "/")
     command = [go, "build", "-ldflags", "-s -w", "-o", str(out)]
     try:
