@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // The gate publishes what is better by a fifth after about as many rows as its design says, and the same way each time.
 func TestGate(t *testing.T) {
+	testrun.Slow(t, "many streams are simulated")
 	designed := map[string]int{"10%": 1008, "1%": 4224, "10% weighted": 1792, "revenue": 1008, "attacks": 0}
 	cfg := GateConfig{Candidates: 15, Seed: 7, Gate: tidemill.GateSpec{Alpha: 0.01}, Streams: slices.Sorted(maps.Keys(designed))}
 	results, err := Gate(t.Context(), cfg)

@@ -211,7 +211,7 @@ func TestLeaderWithoutTheStore(t *testing.T) {
 				revisions[id], err = sessions.Update(t.Context(), wire.MemberPrefix+id, value, revisions[id])
 			}
 			must(t, err)
-			time.Sleep(time.Second)
+			retry.Sleep(t.Context(), time.Second)
 		}
 		var running sync.WaitGroup
 		defer running.Wait()

@@ -88,6 +88,7 @@ type reply struct {
 // While a version is published each second, a steady stream of requests meets no failure, and
 // each answer is, bit for bit, what its version's files give.
 func TestSwap(t *testing.T) {
+	testrun.Slow(t, "requests go on for several seconds")
 	if testing.Short() {
 		t.Skip("it takes some seconds, and -short is given")
 	}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {
@@ -173,6 +174,7 @@ func TestConvergeUpdateLeave(t *testing.T) {
 // TestCrash: a node that stops without a word is noticed, and may come back under its name at
 // another address, also when it does not know whom to join.
 func TestCrash(t *testing.T) {
+	testrun.Slow(t, "gossip has to take a node for dead")
 	t.Parallel()
 	a := start(t, config("a"))
 	b := start(t, config("b", a.Addr()))
@@ -199,6 +201,7 @@ func TestCrash(t *testing.T) {
 // TestCut: the network between two nodes is cut until each believes that the other is gone,
 // and mended.
 func TestCut(t *testing.T) {
+	testrun.Slow(t, "gossip has to take a node for dead")
 	t.Parallel()
 	pa, pb := newProxy(t), newProxy(t)
 	cfg := config("a")

@@ -144,6 +144,7 @@ func TestAutoServes(t *testing.T) {
 
 // With rounds that do not wait for one another the order is free, and what is learned is still worth it.
 func TestAutoStale(t *testing.T) {
+	testrun.Slow(t, "auto trains at several stalenesses")
 	csv := autoData(33, 2*autoRows)
 	for _, staleness := range []int{-1, 4} {
 		t.Run(fmt.Sprintf("staleness %d", staleness), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -46,6 +47,7 @@ func (s *system) pausedWith(doc *spec.Document, label string) snapshot.Savepoint
 // metrics, of a job that was never interrupted; with other workers, servers and shards of the
 // key space too. Part of that: averages, FTRL's state, learned transforms.
 func TestFromSavepointSameDigest(t *testing.T) {
+	testrun.Slow(t, "each job is trained three times")
 	yaml, csv := power(t, powerRows)
 	learned := func(sp *tidemill.Spec) {
 		sp.Optimizer.Sparse = tidemill.OptimizerChoice{Kind: tidemill.FTRL}

@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -205,6 +206,7 @@ func drawnFrom(t *testing.T, rng *rand.Rand, said [][]float64, classes []string,
 // An import that does not serve and a labelled version are measured on new rows with no job running, also after a restart. The figures are
 // those of the library's own predictions.
 func TestFollowed(t *testing.T) {
+	testrun.Slow(t, "versions are followed over a restart")
 	rng, dir, two := rand.New(rand.NewPCG(41, 3)), t.TempDir(), []string{"0", "1"}
 	s := start(t, dir, node.Config{})
 	truth, said := saidBy(t, "xgboost_binary.csv"), saidBy(t, "lightgbm_binary.csv")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 const learnedRows = 4000
@@ -47,6 +48,7 @@ func learnedData(seed uint64, n int) []byte {
 // What transforms have learned belongs to the snapshot: stopping before it is frozen, and
 // after, changes no bit.
 func TestLearnedStateSurvives(t *testing.T) {
+	testrun.Slow(t, "each job is stopped and started several times")
 	const seed = 20
 	t.Logf("seed %d", seed)
 	csv := learnedData(seed, learnedRows)

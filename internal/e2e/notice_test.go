@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -29,6 +30,7 @@ train: {snapshot: {every: 1000 rows}}
 // TestRenamedColumnIsNoticed: a running job says within 1,000 rows that a column comes under another
 // name, and that a clock lies in the future; and one such clock moves no watermark.
 func TestRenamedColumnIsNoticed(t *testing.T) {
+	testrun.Slow(t, "notices come at their own pace")
 	s := start(t, t.TempDir(), node.Config{})
 	now := time.Now().UTC()
 	add := func(column string, from, to int) {

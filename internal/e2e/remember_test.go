@@ -26,6 +26,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -350,6 +351,7 @@ func TestRememberedElsewhere(t *testing.T) {
 // A job that names no features counts the rows of keys where that tells something, and says so; where the rows of a key are apart it says
 // how they could be counted.
 func TestRecalled(t *testing.T) {
+	testrun.Slow(t, "auto tries windows by each key")
 	s := start(t, t.TempDir(), node.Config{Slots: 1})
 	for topic, parts := range map[string][]int{"together": {0, 1}, "apart": {0, 0}} {
 		r := rand.New(rand.NewPCG(43, 0))

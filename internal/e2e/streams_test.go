@@ -234,6 +234,7 @@ func TestPurgedFromOutside(t *testing.T) {
 // TestKafkaVersions: from the oldest brokers that topics are written to, to the newest, while leaders move: every row is
 // trained once, in the same bits as on a node's own stream.
 func TestKafkaVersions(t *testing.T) {
+	testrun.Slow(t, "a job runs on each version of the broker")
 	const rows, partitions = 400, 4
 	yaml, text := power(t, rows)
 	s := start(t, t.TempDir(), node.Config{})

@@ -18,7 +18,7 @@ type Binary struct{ path string }
 func Build(t testing.TB, pkg string) *Binary {
 	t.Helper()
 	b := &Binary{filepath.Join(t.TempDir(), "program")}
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", b.path, pkg).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", b.path, pkg).CombinedOutput()
 	if err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}

@@ -3,7 +3,7 @@
 // The default run, go test ./..., is short and repeatable: seeds are fixed, and no test asserts how long something takes. The long run,
 // make full, sets TIDEMILL_TEST_LONG=1. It adds the longest tests, the full sizes, new seeds and the bounds on time, so it needs a quiet machine.
 //
-// The default run also leaves out tests that mostly wait for leases and elections. TIDEMILL_TEST_SLOW=1 adds these alone, as CI does.
+// The default run also leaves out tests of many seconds, most of which wait for leases or gossip. TIDEMILL_TEST_SLOW=1 adds these alone, as CI does.
 package testrun
 
 import (

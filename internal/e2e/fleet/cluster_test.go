@@ -25,7 +25,10 @@ func TestProcesses(t *testing.T) {
 		testSeven(t, bin)
 	})
 	t.Run("elastic", func(t *testing.T) { testElastic(t, bin) })
-	t.Run("killed", func(t *testing.T) { testKilled(t, bin) })
+	t.Run("killed", func(t *testing.T) {
+		testrun.Slow(t, "processes are killed and started again")
+		testKilled(t, bin)
+	})
 	t.Run("producer killed", func(t *testing.T) { testProducerKilled(t, bin) })
 	for _, c := range cuts {
 		t.Run("cut off "+c.name, func(t *testing.T) {

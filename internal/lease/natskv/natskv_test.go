@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/lease/leasetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -69,6 +70,7 @@ func open(t testing.TB, nc *nats.Conn, bucket string, opts Options) *Store {
 }
 
 func TestConformance(t *testing.T) {
+	testrun.Slow(t, "leases have to run out on a real server")
 	for _, memory := range []bool{true, false} {
 		t.Run(fmt.Sprintf("memory=%v", memory), func(t *testing.T) {
 			t.Parallel()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source/kafka"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // registered are schemas of one subject as years make them: a field comes, two change places, a type is
@@ -33,6 +34,7 @@ var registered = map[string]any{
 }
 
 func TestRegistry(t *testing.T) {
+	testrun.Slow(t, "a reader tries a registry that refuses it for ten seconds")
 	var asked, refused atomic.Int64 // asked: for schemas that are there
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, "/9") {
