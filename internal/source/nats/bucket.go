@@ -94,7 +94,7 @@ func (s *Stream) room(ctx context.Context, cfg jetstream.StreamConfig) error {
 		switch {
 		case isFull(err) && !bucket.Away(err) && s.cfg.MaxPartitionBytes == 0 && cfg.MaxBytes > minReserve:
 			cfg.MaxBytes = max(minReserve, cfg.MaxBytes/4)
-		case isFull(err) && !bucket.Away(err) && s.reclaim(ctx):
+		case isFull(err) && !bucket.Away(err) && s.reclaim(ctx): // others have made room
 		case apiCode(err) == codeNoLeader:
 			return fmt.Errorf("%w: no server takes a new stream: they have no room, or too few of them run; start them, or free space on their disks: %w", tidemill.ErrFull, err)
 		default:
