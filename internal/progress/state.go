@@ -119,18 +119,12 @@ func (s *State) add(t *Sums, o Outcome, weight float64, score int, known, same b
 }
 
 func bin(p float32) int {
-	if p != p {
-		return 0
-	}
 	x := math.Log(float64(p) / (1 - float64(p)))
-	k := int((x + logitMax) * bins / (2 * logitMax))
-	switch {
-	case x != x || k < 0:
+	if x != x {
 		return 0
-	case k >= bins:
-		return bins - 1
 	}
-	return k
+	// Clamped before the conversion: a probability of 1 has an infinite logit, which no integer holds.
+	return int(max(0, min(bins-1, (x+logitMax)*bins/(2*logitMax))))
 }
 
 func (s *State) window(offset int64) *Sums {

@@ -184,3 +184,15 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+// Predictions of exactly 0 and 1, which a confident model gives in float32, rank lowest and highest.
+func TestAUCOfCertainPredictions(t *testing.T) {
+	s := New(tidemill.Binary)
+	outs := []Outcome{{Score: 0}, {Score: 0.3}, {Score: 0.8, Label: 1}, {Score: 1, Label: 1}}
+	if err := s.Add(0, 0, AppendOutcomes(nil, outs), nil); err != nil {
+		t.Fatal(err)
+	}
+	if auc := s.Total().AUC; auc != 1 {
+		t.Errorf("AUC %v, want 1", auc)
+	}
+}
