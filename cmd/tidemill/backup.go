@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"gocloud.dev/blob"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/rebuild"
@@ -37,6 +39,9 @@ must host the object store (role stream); otherwise name the store with --store.
 		RunE: func(cmd *cobra.Command, given []string) error {
 			ctx := cmd.Context()
 			to, err := openPlace(ctx, given[0])
+			if errors.Is(err, tidemill.ErrExists) {
+				return fmt.Errorf("another backup is writing to %s; try again once it has ended: %w", given[0], tidemill.ErrConflict)
+			}
 			if err != nil {
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -230,6 +231,61 @@ func TestBackupAfterHistoryChanged(t *testing.T) {
 		must(t, err)
 		if next := open(t, into, store).add("", 0); next.First != rows[i] {
 			t.Errorf("cut %d has %d rows, want %d", cut.Number, next.First, rows[i])
+		}
+	}
+}
+
+// Whatever happens to one file of a backup, a restore does not succeed without a word. Once that file is deleted, or if it is the cut's
+// record, the next backup is whole again.
+func TestDamagedBackups(t *testing.T) {
+	ctx := t.Context()
+	own := memblob.OpenBucket(nil)
+	defer own.Close()
+	c := open(t, t.TempDir(), own)
+	c.add("", 1, 2, 3)
+	c.write("label.json", "some text")
+	restore := func(from *blob.Bucket, at time.Time) (backup.Restored, error) {
+		cut, err := backup.At(ctx, from, at)
+		if err != nil {
+			return backup.Restored{}, err
+		}
+		store := memblob.OpenBucket(nil)
+		defer store.Close()
+		return backup.Restore(ctx, from, cut, backup.Target{Stream: t.TempDir(), Store: store, Records: records})
+	}
+	for what, spoil := range map[string]func([]byte) []byte{
+		"a flipped bit": func(b []byte) []byte { b[len(b)/2] ^= 1; return b },
+		"half":          func(b []byte) []byte { return b[:len(b)/2] },
+		"nothing":       func([]byte) []byte { return nil },
+	} {
+		for _, prefix := range []string{"store/", "stream/", "cut/000000002"} {
+			to := memblob.OpenBucket(nil)
+			defer to.Close()
+			first := c.take(to)
+			retry.Sleep(ctx, 5*time.Millisecond) // times of a cut are to the millisecond
+			c.take(to)
+			want, err := restore(to, time.Time{})
+			must(t, err)
+			file, err := to.List(&blob.ListOptions{Prefix: prefix}).Next(ctx)
+			must(t, err)
+			data, err := to.ReadAll(ctx, file.Key)
+			must(t, err)
+			must(t, to.WriteAll(ctx, file.Key, spoil(data), nil))
+			_, err = restore(to, time.Time{})
+			if !errors.Is(err, tidemill.ErrCorrupt) {
+				t.Fatalf("%s in %s: %v", what, file.Key, err)
+			}
+			if strings.HasPrefix(prefix, "cut/") {
+				if _, earlier := restore(to, first.At); earlier != nil || !strings.Contains(err.Error(), first.At.Format(time.RFC3339Nano)) {
+					t.Errorf("%s in %s: %v; the cut before it: %v", what, file.Key, err, earlier)
+				}
+			} else {
+				must(t, to.Delete(ctx, file.Key))
+			}
+			c.take(to)
+			if got, err := restore(to, time.Time{}); err != nil || got != want {
+				t.Errorf("after %s in %s, the next backup restores %+v, want %+v: %v", what, file.Key, got, want, err)
+			}
 		}
 	}
 }

@@ -54,7 +54,7 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for name, b := range c.Store {
-		g.Go(func() error { return copyBlob(gctx, from, b.name(name), to.Store, name) })
+		g.Go(func() error { return copyBlob(gctx, from, b, to.Store, name) })
 		r.Blobs, r.Bytes = r.Blobs+1, r.Bytes+b.Size
 	}
 	if err := g.Wait(); err != nil {
@@ -68,7 +68,8 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 	return r, errors.Join(err, b.Close(), syncTree(to.Stream))
 }
 
-func copyBlob(ctx context.Context, from *blob.Bucket, source string, to *blob.Bucket, name string) error {
+func copyBlob(ctx context.Context, from *blob.Bucket, b Blob, to *blob.Bucket, name string) error {
+	source := b.name(name)
 	in, err := from.NewReader(ctx, source, nil)
 	if err != nil {
 		return snapshot.StoreError("read", source, err)
@@ -78,8 +79,12 @@ func copyBlob(ctx context.Context, from *blob.Bucket, source string, to *blob.Bu
 	if strings.HasSuffix(name, ".json") {
 		kind = "application/json"
 	}
-	if err := to.Upload(ctx, name, in, &blob.WriterOptions{ContentType: kind}); err != nil {
+	sum, err := upload(ctx, to, name, kind, in)
+	if err != nil {
 		return snapshot.StoreError("write", name, err)
+	}
+	if b.Sum != "" && sum != b.Sum {
+		return damaged(source, errors.New("its checksum is another one"))
 	}
 	return nil
 }
@@ -161,7 +166,7 @@ func log(ctx context.Context, js jetstream.JetStream, from *blob.Bucket, s *Stre
 		if err != nil {
 			return snapshot.StoreError("read", g.Name, err)
 		}
-		err = readSegment(in, func(m message) error {
+		err = readSegment(in, g, func(m message) error {
 			if m.seq < s.First || m.seq >= s.Next {
 				return nil
 			}

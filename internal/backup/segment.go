@@ -50,37 +50,38 @@ func (s *segmentWriter) write(m message) error {
 
 func (s *segmentWriter) close() error { return s.z.Close() }
 
-// readSegment calls f with each message of r.
-func readSegment(r io.Reader, f func(message) error) error {
+// readSegment calls f with each message of segment g, whose file r reads.
+func readSegment(r io.Reader, g Segment, f func(message) error) error {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
 	if err != nil {
 		return err
 	}
 	defer z.Close()
 	in := bufio.NewReaderSize(z, 1<<20)
-	for {
+	for next := uint64(0); ; {
 		var head [headSize]byte
-		if _, err := io.ReadFull(in, head[:]); errors.Is(err, io.EOF) {
+		if _, err := io.ReadFull(in, head[:]); errors.Is(err, io.EOF) && next == g.Next {
 			return nil
 		} else if err != nil {
-			return torn(err)
+			return damaged(g.Name, err)
 		}
 		m := message{seq: binary.LittleEndian.Uint64(head[0:]), at: time.Unix(0, int64(binary.LittleEndian.Uint64(head[8:])))}
 		subject, size := int(binary.LittleEndian.Uint16(head[16:])), int(binary.LittleEndian.Uint32(head[18:]))
 		if size > maxData {
-			return torn(fmt.Errorf("a message of %d bytes", size))
+			return damaged(g.Name, fmt.Errorf("a message of %d bytes", size))
 		}
 		b := make([]byte, subject+size)
 		if _, err := io.ReadFull(in, b); err != nil {
-			return torn(err)
+			return damaged(g.Name, err)
 		}
-		m.subject, m.data = string(b[:subject]), b[subject:]
+		m.subject, m.data, next = string(b[:subject]), b[subject:], m.seq+1
 		if err := f(m); err != nil {
 			return err
 		}
 	}
 }
 
-func torn(err error) error {
-	return fmt.Errorf("a segment of the backup is damaged: %w: %w", tidemill.ErrCorrupt, err)
+// damaged is the error for a file of the backup that is not as it was written.
+func damaged(name string, why error) error {
+	return fmt.Errorf("file %s of the backup is %w (%w): restore an earlier time, or delete the file so that the next backup copies it again", name, tidemill.ErrCorrupt, why)
 }

@@ -48,24 +48,18 @@ const (
 
 // Take adds a cut to the backup in to. The cluster goes on meanwhile.
 func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error) {
-	numbers, err := cuts(to).List(ctx, 0)
+	number, was, err := base(ctx, to)
 	if err != nil {
 		return t, err
 	}
-	was := &Cut{}
-	if n := len(numbers); n > 0 {
-		if was, err = readCut(ctx, to, numbers[n-1]); err != nil {
-			return t, err
-		}
-		if was.Cluster != from.Cluster {
-			return t, tidemill.Invalid("this is a backup of cluster %s, and the cluster that answers is %s", "back each up to a place of its own", was.Cluster, from.Cluster)
-		}
+	if was.Number > 0 && was.Cluster != from.Cluster {
+		return t, tidemill.Invalid("this is a backup of cluster %s, and the cluster that answers is %s", "back each up to a place of its own", was.Cluster, from.Cluster)
 	}
 	js, err := jetstream.New(from.Stream)
 	if err != nil {
 		return t, err
 	}
-	c := &Cut{Format: format, Number: was.Number + 1, Cluster: from.Cluster}
+	c := &Cut{Format: format, Number: number, Cluster: from.Cluster}
 	taker := &taker{js: js, from: from, to: to, c: c, was: was, t: &t}
 	for try := 1; ; try++ {
 		dropped, err := taker.copy(ctx)
@@ -340,7 +334,7 @@ func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err 
 			shared, found := ok && had.Size == b.Size && had.Time == b.Time, true
 			if !shared {
 				var err error
-				if found, err = k.blob(ctx, name, b); err != nil {
+				if found, err = k.blob(ctx, name, &b); err != nil {
 					return err
 				}
 			}
@@ -363,8 +357,8 @@ func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err 
 	return gone, err
 }
 
-// blob copies one file of the store, if it is still there.
-func (k *taker) blob(ctx context.Context, name string, b Blob) (found bool, err error) {
+// blob copies one file of the store, if it is still there, and notes its checksum in b.
+func (k *taker) blob(ctx context.Context, name string, b *Blob) (found bool, err error) {
 	in, err := k.from.Store.NewReader(ctx, name, nil)
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return false, nil
@@ -373,7 +367,7 @@ func (k *taker) blob(ctx context.Context, name string, b Blob) (found bool, err 
 		return false, snapshot.StoreError("read", name, err)
 	}
 	defer in.Close()
-	if err := k.to.Upload(ctx, b.name(name), in, &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
+	if b.Sum, err = upload(ctx, k.to, b.name(name), "application/octet-stream", in); err != nil {
 		return false, snapshot.StoreError("copy", name, err)
 	}
 	return true, nil

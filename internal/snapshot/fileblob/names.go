@@ -26,7 +26,7 @@ func checkName(name string) error {
 			return bad("would leave its folder")
 		case len(segment) > 255:
 			return bad("has a segment of more than 255 bytes")
-		case i == 0 && (strings.EqualFold(segment, formatName) || strings.EqualFold(segment, lockName) || strings.EqualFold(segment, tempName)):
+		case i == 0 && (strings.EqualFold(segment, formatName) || strings.EqualFold(segment, lockName) || strings.EqualFold(segment, tempName) || segment == LostAndFound):
 			return bad("is reserved")
 		}
 	}

@@ -23,6 +23,9 @@ const (
 	tempName   = ".tmp"
 )
 
+// LostAndFound is the folder that a new ext4 file system has. A directory with nothing else counts as empty.
+const LostAndFound = "lost+found"
+
 // Options changes how a directory is opened; the zero value is for its owner.
 type Options struct {
 	// ReadOnly opens an existing directory without locking it or touching anything in it, for
@@ -153,7 +156,7 @@ func checkUsable(root string) error {
 		return fmt.Errorf("store directory cannot be read: %w", kindOf(err))
 	}
 	for _, e := range entries {
-		if e.Name() != lockName && e.Name() != tempName {
+		if e.Name() != lockName && e.Name() != tempName && e.Name() != LostAndFound {
 			return tidemill.Invalid("directory %q is not empty and holds no store", "choose an empty or a new one", filepath.Base(root))
 		}
 	}
