@@ -124,7 +124,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	default:
 		return nil, s.full()
 	}
-	v, err := m.acquire(c.Version)
+	v, err := m.acquireFor(ctx, c.Version)
 	if err != nil {
 		return nil, err
 	}

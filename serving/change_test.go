@@ -217,3 +217,34 @@ func TestVersionsLargerThanMemory(t *testing.T) {
 		replica.await(2)
 	}
 }
+
+// A starting replica does not deny a version or a label that it is about to load.
+func TestVersionsOfAStartingReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := start(t, Config{Models: []string{"m"}})
+		for n := range int64(3) {
+			first.publish("m", n+1)
+		}
+		if _, err := registry.SetLabel(t.Context(), first.store, registry.Labels{Model: "m", Name: "canary", Version: 1, By: "me", At: time.Now()}); err != nil {
+			t.Fatal(err)
+		}
+		goOn := make(chan struct{}) // the replica stops after it has loaded the champion
+		cfg := Config{Models: []string{"m"}, Store: first.store}
+		cfg.OnLive = func(string, int64, tidemill.Cut, time.Time) { <-goOn }
+		w := start(t, cfg)
+		synctest.Wait()
+		for _, name := range []string{"canary", "previous", "2", "9", "nothing"} {
+			if _, err := w.ask(name); status.Code(err) != codes.Unavailable {
+				t.Errorf("version %s while the replica starts: %v", name, err)
+			}
+		}
+		time.AfterFunc(startWait/2, func() { close(goOn) })
+		w.answers("canary", "1")
+		w.answers("previous", "2")
+		for name, want := range map[string]codes.Code{"9": codes.NotFound, "nothing": codes.InvalidArgument} {
+			if _, err := w.ask(name); status.Code(err) != want {
+				t.Errorf("version %s after the start: %v", name, err)
+			}
+		}
+	})
+}

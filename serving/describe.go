@@ -71,7 +71,7 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 	if err != nil {
 		return nil, err
 	}
-	v, err := m.acquire(version)
+	v, err := m.acquireFor(ctx, version)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func (s *Server) ModelReady(ctx context.Context, model, version string) (bool, e
 	if version == "" || version == champion {
 		return m.champion.Load() != nil && !s.leaving.Load(), nil
 	}
-	v, err := m.acquire(version)
+	v, err := m.acquireFor(ctx, version)
 	if err != nil {
 		return false, err
 	}

@@ -2,6 +2,7 @@ package serving
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -21,6 +22,7 @@ import (
 type served struct {
 	name     string
 	hint     chan struct{}
+	started  chan struct{} // closed once the champion, the labels and the former champions were first loaded, as far as they can be
 	champion atomic.Pointer[version]
 	looked   atomic.Bool            // its chain was read at least once
 	awaited  atomic.Bool            // its chain names a champion
@@ -232,6 +234,25 @@ func (m *served) acquire(name string) (*version, error) {
 		}
 	}
 	return nil, fmt.Errorf("version %d of model %s is not loaded; the champion is the default: %w", n, m.name, tidemill.ErrNotFound)
+}
+
+// startWait is how long a request waits for a version that a starting replica may be about to load.
+const startWait = time.Second
+
+// acquireFor is acquire for a request. It says that a version or a label does not exist only once the model has started.
+func (m *served) acquireFor(ctx context.Context, name string) (*version, error) {
+	v, err := m.acquire(name)
+	if err == nil || errors.Is(err, tidemill.ErrNotReady) {
+		return v, err
+	}
+	select {
+	case <-m.started:
+		return m.acquire(name)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(startWait):
+		return nil, fmt.Errorf("model %s: this replica is still loading its versions: %w", m.name, tidemill.ErrNotReady)
+	}
 }
 
 // stored pins the version that deltas lie over; nil: there are none.

@@ -260,7 +260,7 @@ func (s *Server) add(name string) (m *served, added bool) {
 	if m := s.models[name]; m != nil {
 		return m, false
 	}
-	m = &served{name: name, hint: make(chan struct{}, 1), deltas: make(chan arrival)}
+	m = &served{name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan arrival)}
 	s.models[name] = m
 	s.health.SetServingStatus("model/"+name, healthpb.HealthCheckResponse_NOT_SERVING)
 	return m, true

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"time"
 
 	"gocloud.dev/blob"
@@ -88,6 +89,7 @@ func (s *Server) follow(ctx context.Context, m *served) {
 		complain string
 		backoff  time.Duration
 	)
+	start := sync.OnceFunc(func() { close(m.started) })
 	defer m.following.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -133,6 +135,9 @@ func (s *Server) follow(ctx context.Context, m *served) {
 			if time.Since(m.loaded) > memoryLasts {
 				m.memory.Drop()
 			}
+		}
+		if wait > 0 && !errors.Is(err, tidemill.ErrUnavailable) {
+			start()
 		}
 		timer.Reset(wait)
 	}
@@ -315,16 +320,20 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 	}
 	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
 	m.loaded = time.Now()
-	loaded, err := s.loadOver(ctx, m, number, beside())
+	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
+	if err != nil {
+		return nil, err
+	}
+	loaded, err := s.loadOver(ctx, m, manifest, beside())
 	if loaded == nil && ctx.Err() == nil {
 		if err != nil {
 			s.log.Warn("what differs from an earlier version cannot be loaded; the version is loaded whole", "model", m.name, "version", number, "error", err)
 		}
-		if err := s.fits(ctx, m, number); err != nil {
+		if err := s.fits(m, manifest); err != nil {
 			return nil, err
 		}
 		var files *snapshot.VersionFiles
-		if files, err = snapshot.ReadVersionBeside(ctx, s.cfg.Store, m.name, number, beside()); err == nil {
+		if files, err = snapshot.ReadVersionBeside(ctx, s.cfg.Store, manifest, beside()); err == nil {
 			loaded, err = predict.LoadIn(files, s.cfg.Isolator)
 		}
 	}
@@ -359,23 +368,18 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 }
 
 // fits refuses a version whose weights alone are more than there is memory: loading it would end what serves.
-func (s *Server) fits(ctx context.Context, m *served, number int64) error {
-	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
-	if err != nil {
-		return nil // reading the version says what is wrong
-	}
+func (s *Server) fits(m *served, manifest *snapshot.VersionManifest) error {
 	need := manifest.Weights()
 	if free, enough := ram.Enough(need-m.memory.Kept(), s.cfg.free); !enough {
-		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", number, m.name, need>>20, free>>20, tidemill.ErrFull)
+		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
 	}
 	return nil
 }
 
 // loadOver loads a version as what differs from one that is in memory; nil where there is no such one.
-func (s *Server) loadOver(ctx context.Context, m *served, number int64, beside *snapshot.Beside) (*predict.Model, error) {
-	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
-	if err != nil || manifest.Delta == nil {
-		return nil, nil // reading it whole says what is wrong
+func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
+	if manifest.Delta == nil {
+		return nil, nil
 	}
 	base := m.hold(manifest.Delta.Base)
 	if base == nil {

@@ -35,7 +35,9 @@ func TestReadBeside(t *testing.T) {
 		must(t, err)
 		rests := 0
 		how := &Beside{Memory: &memory, Pause: func() { rests++ }}
-		got, err := ReadVersionBeside(ctx, b, "model", n, how)
+		m, err := ReadVersionManifest(ctx, b, "model", n)
+		must(t, err)
+		got, err := ReadVersionBeside(ctx, b, m, how)
 		must(t, err)
 		if dumpVersion(got) != dumpVersion(want) {
 			t.Fatalf("version %d is read as another one", n)
@@ -75,12 +77,14 @@ func TestDamageBeside(t *testing.T) {
 	must(t, WriteVersion(ctx, b, testVersion(1)))
 	blobs, err := VersionBlobs(ctx, b, "model", 1)
 	must(t, err)
+	m, err := ReadVersionManifest(ctx, b, "model", 1)
+	must(t, err)
 	for _, info := range blobs {
 		good, err := b.ReadAll(ctx, info.Name)
 		must(t, err)
 		for _, bad := range [][]byte{good[:len(good)-1], append(append([]byte(nil), good[:len(good)-1]...), good[len(good)-1]^1)} {
 			must(t, b.WriteAll(ctx, info.Name, bad, nil))
-			if _, err := ReadVersionBeside(ctx, b, "model", 1, &Beside{Memory: new(Memory)}); !errors.Is(err, tidemill.ErrCorrupt) {
+			if _, err := ReadVersionBeside(ctx, b, m, &Beside{Memory: new(Memory)}); !errors.Is(err, tidemill.ErrCorrupt) {
 				t.Errorf("%s with %d of %d bytes: %v", info.Name, len(bad), len(good), err)
 			}
 		}

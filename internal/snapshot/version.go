@@ -327,18 +327,18 @@ func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int
 // ReadVersion loads a version and verifies every byte of it. tidemill.ErrNotFound means that
 // it does not exist, tidemill.ErrCorrupt names the blob that is missing or damaged.
 func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
-	return ReadVersionBeside(ctx, b, model, version, nil)
-}
-
-// ReadVersionBeside is ReadVersion beside other work. The files are to be used until how is freed, and no longer.
-func ReadVersionBeside(ctx context.Context, b *blob.Bucket, model string, version int64, how *Beside) (*VersionFiles, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
 		return nil, err
 	}
+	return ReadVersionBeside(ctx, b, m, nil)
+}
+
+// ReadVersionBeside is ReadVersion of a manifest, beside other work. The files are to be used until how is freed, and no longer.
+func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	v, err := readVersion(ctx, b, m, how)
 	if errors.Is(err, tidemill.ErrCorrupt) {
-		if rerr := CheckNotRetired(ctx, b, model, version); rerr != nil {
+		if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {
 			return nil, rerr
 		}
 	}
