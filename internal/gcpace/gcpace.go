@@ -1,7 +1,8 @@
-// Package gcpace runs the garbage collector more often when the heap is mostly numbers.
+// Package gcpace runs the garbage collector more often than Go does, to save memory.
 //
 // Go lets the heap double between two collections, because a collection usually costs as much as the heap is large. Parameter
-// tables and rows have no pointers and cost it almost nothing, so that doubling would only waste memory.
+// tables and rows have no pointers and cost it almost nothing, so that doubling would only waste memory. The state of many jobs has
+// pointers but changes slowly: letting it grow by half costs a few percent of CPU time.
 package gcpace
 
 import (
@@ -23,7 +24,7 @@ const (
 // percent returns by how much a live heap may grow before the next collection, as a value of GOGC. scanned is the part of it that
 // the collector has to read. Go applies the percentage to the goroutines' stacks too, which hundreds of jobs make as large as the heap.
 func percent(live, scanned, stacks uint64) int {
-	headroom := max(minHeadroom, min(live, 2*scanned))
+	headroom := max(minHeadroom, min(live/2, 2*scanned))
 	if headroom >= live+stacks {
 		return goPercent
 	}

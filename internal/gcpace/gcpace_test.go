@@ -16,7 +16,7 @@ func TestPercent(t *testing.T) {
 	}{
 		{"none", 0, 0, 100},
 		{"small", 20 * mb, mb, 100},
-		{"of pointers", 1000 * mb, 900 * mb, 100},
+		{"of pointers", 1000 * mb, 900 * mb, 50},
 		{"a small table", 96 * mb, 4 * mb, 25},
 		{"tables and many goroutines", 1000 * mb, 150 * mb, 30},
 		{"a huge table", 100_000 * mb, 20 * mb, 10},
@@ -25,8 +25,8 @@ func TestPercent(t *testing.T) {
 			t.Errorf("%s: %d, want %d", c.heap, got, c.want)
 		}
 	}
-	if got := percent(60*mb, 80*mb, 40*mb); got != 60 {
-		t.Errorf("with many stacks: %d, want 60, by which the heap doubles", got)
+	if got := percent(60*mb, 80*mb, 40*mb); got != 30 {
+		t.Errorf("with many stacks: %d, want 30, by which the heap grows by half", got)
 	}
 }
 

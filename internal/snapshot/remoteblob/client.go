@@ -166,8 +166,8 @@ type writer struct {
 	ctx    context.Context // ends the write, as the driver's contract wants it
 	cancel context.CancelFunc
 	stream grpc.ClientStreamingClient[storepb.PutRequest, storepb.PutReply]
-	buf    *[chunkBytes]byte // nil while there is nothing to send
-	n      int               // bytes in buf
+	buf    *[]byte // nil while there is nothing to send
+	n      int     // bytes in buf
 	sum    hash.Hash
 	size   int64
 	err    error // first failure: the put is over
@@ -201,13 +201,13 @@ func (w *writer) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
 		if w.buf == nil {
-			w.buf = chunks.Get().(*[chunkBytes]byte)
+			w.buf = newChunk(w.size + int64(len(p)))
 		}
-		n := copy(w.buf[w.n:], p)
+		n := copy((*w.buf)[w.n:], p)
 		w.n += n
 		p = p[n:]
 		written += n
-		if w.n == chunkBytes && !w.flush() {
+		if w.n == len(*w.buf) && !w.flush() {
 			return written, w.err
 		}
 	}
@@ -219,7 +219,7 @@ func (w *writer) flush() bool {
 	if w.n == 0 {
 		return true
 	}
-	buf, chunk := w.buf, w.buf[:w.n]
+	buf, chunk := w.buf, (*w.buf)[:w.n]
 	w.buf, w.n = nil, 0
 	w.sum.Write(chunk)
 	w.size += int64(len(chunk))

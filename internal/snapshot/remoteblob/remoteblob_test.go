@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -319,3 +320,34 @@ func (p *puts) RecvMsg(m any) error {
 }
 
 func (p *puts) SendAndClose(*storepb.PutReply) error { return nil }
+
+// A blob arrives whole wherever its size and its writes fall between the two sizes of chunks.
+func TestSizesAroundChunks(t *testing.T) {
+	conn, _ := serve(t, memblob.OpenBucket(nil))
+	b := Open(conn)
+	defer b.Close()
+	data := make([]byte, 2*chunkBytes)
+	for i := range data {
+		data[i] = byte(i % 251)
+	}
+	for _, edge := range []int{smallChunkBytes, chunkBytes, smallChunkBytes + chunkBytes} {
+		for size := edge - 1; size <= edge+1; size++ {
+			for _, each := range []int{1000, smallChunkBytes, size} {
+				w, err := b.NewWriter(t.Context(), "blob", &blob.WriterOptions{ContentType: contentType})
+				if err != nil {
+					t.Fatal(err)
+				}
+				for piece := range slices.Chunk(data[:size], each) {
+					_, werr := w.Write(piece)
+					err = errors.Join(err, werr)
+				}
+				if err = errors.Join(err, w.Close()); err != nil {
+					t.Fatal(err)
+				}
+				if got, err := b.ReadAll(t.Context(), "blob"); err != nil || !bytes.Equal(got, data[:size]) {
+					t.Errorf("%d bytes in writes of %d: read %d, %v", size, each, len(got), err)
+				}
+			}
+		}
+	}
+}

@@ -139,10 +139,10 @@ func (s *Server) Get(req *storepb.GetRequest, stream grpc.ServerStreamingServer[
 		return err
 	}
 	for {
-		buf := chunks.Get().(*[chunkBytes]byte)
-		n, err := io.ReadFull(r, buf[:])
+		buf := newChunk(r.Size())
+		n, err := io.ReadFull(r, *buf)
 		if n > 0 {
-			if err := stream.SendMsg(lent(&storepb.GetReply{Part: &storepb.GetReply_Chunk{Chunk: buf[:n]}}, buf)); err != nil {
+			if err := stream.SendMsg(lent(&storepb.GetReply{Part: &storepb.GetReply_Chunk{Chunk: (*buf)[:n]}}, buf)); err != nil {
 				return err
 			}
 		}
