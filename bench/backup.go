@@ -117,6 +117,6 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 // applied returns how many examples of all jobs the only parameter server has applied.
 func (f *fleet) applied(ctx context.Context) (int64, error) {
 	_, info, _ := f.of(node.RolePS)[0].process()
-	m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics")
+	m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics?name[]=tidemill_ps_examples")
 	return int64(m.Sum("tidemill_ps_examples")), err
 }

@@ -231,10 +231,19 @@ func writtenReply(m *pspb.SnapshotReply) (wire.Written, error) {
 
 // Status implements wire.PS.
 func (c *client) Status(ctx context.Context, job string) (wire.Status, error) {
-	if err := snapshot.CheckName("job", job); err != nil {
+	return c.status(ctx, &pspb.StatusRequest{Job: job})
+}
+
+// Counts implements wire.PS.
+func (c *client) Counts(ctx context.Context, job string) (wire.Status, error) {
+	return c.status(ctx, &pspb.StatusRequest{Job: job, WithoutProgress: true})
+}
+
+func (c *client) status(ctx context.Context, req *pspb.StatusRequest) (wire.Status, error) {
+	if err := snapshot.CheckName("job", req.GetJob()); err != nil {
 		return wire.Status{}, err
 	}
-	m, err := c.ps.Status(ctx, &pspb.StatusRequest{Job: job})
+	m, err := c.ps.Status(ctx, req)
 	if err != nil {
 		return wire.Status{}, failed("status", err)
 	}

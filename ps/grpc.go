@@ -127,7 +127,11 @@ func (s *service) Status(ctx context.Context, m *pspb.StatusRequest) (*pspb.Stat
 	if err := snapshot.CheckName("job", m.GetJob()); err != nil {
 		return nil, err
 	}
-	st, err := s.ps.Status(ctx, m.GetJob())
+	status := s.ps.Status
+	if m.GetWithoutProgress() {
+		status = s.ps.Counts
+	}
+	st, err := status(ctx, m.GetJob())
 	if err != nil {
 		return nil, err
 	}

@@ -314,6 +314,15 @@ func (s *Server) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 
 // Status implements wire.PS.
 func (s *Server) Status(_ context.Context, name string) (wire.Status, error) {
+	return s.status(name, true)
+}
+
+// Counts implements wire.PS.
+func (s *Server) Counts(_ context.Context, name string) (wire.Status, error) {
+	return s.status(name, false)
+}
+
+func (s *Server) status(name string, withProgress bool) (wire.Status, error) {
 	j, err := s.job(name)
 	if err != nil {
 		return wire.Status{}, err
@@ -325,6 +334,7 @@ func (s *Server) Status(_ context.Context, name string) (wire.Status, error) {
 	if !st.Ready {
 		return st, nil
 	}
+	st.Load = slices.Grow(st.Load, len(j.owned))
 	for _, sh := range j.owned {
 		l := wire.ShardLoad{Shard: sh.number, Pulled: sh.pulled.Load(), Pushed: sh.pushed}
 		for _, t := range sh.tables {
@@ -336,11 +346,14 @@ func (s *Server) Status(_ context.Context, name string) (wire.Status, error) {
 		}
 		st.Load = append(st.Load, l)
 		st.Rows += l.Rows
-		if sh.home != nil {
+		if sh.home == nil {
+			continue
+		}
+		st.BadCounts = maps.Clone(sh.home.notes.BadCounts)
+		if withProgress {
 			if st.Progress, err = sh.home.progress.AppendBinary(nil); err != nil {
 				return st, err
 			}
-			st.BadCounts = maps.Clone(sh.home.notes.BadCounts)
 		}
 	}
 	return st, nil

@@ -41,6 +41,11 @@ func (w *work) end(t *testing.T, c *cluster, number int64) ending {
 		if !st.Ready || st.Round != w.last() || st.Examples != examples || !reflect.DeepEqual(st.Cut, w.cut(w.last())) || st.Generation != c.asg.Generation {
 			t.Fatalf("ps %d: status %+v", i, st)
 		}
+		counts, err := p.Counts(ctx, c.asg.Job)
+		must(t, err)
+		if st.Progress = nil; !reflect.DeepEqual(counts, st) {
+			t.Fatalf("ps %d: counts %+v, status %+v", i, counts, st)
+		}
 		e.rows, e.overflow = e.rows+st.Rows, e.overflow+st.Overflow
 	}
 	return e

@@ -88,7 +88,7 @@ func (r *run) lag(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		st, err := ps.Status(ctx, r.job)
+		st, err := ps.Counts(ctx, r.job)
 		if err != nil || !st.Ready {
 			continue
 		}

@@ -76,7 +76,7 @@ func (r *run) look(ctx context.Context, a *tidemill.Assignment) *sample {
 			var st wire.Status
 			ps, err := r.t.cfg.PS(ctx, a.Members[id])
 			if err == nil {
-				st, err = ps.Status(ctx, r.job)
+				st, err = ps.Counts(ctx, r.job)
 			}
 			if err != nil || !st.Ready || st.Generation != a.Generation {
 				return

@@ -437,6 +437,14 @@ func (s standInPS) Status(ctx context.Context, job string) (wire.Status, error) 
 	return p.Status(ctx, job)
 }
 
+func (s standInPS) Counts(ctx context.Context, job string) (wire.Status, error) {
+	p, err := s.own()
+	if err != nil {
+		return wire.Status{}, err
+	}
+	return p.Counts(ctx, job)
+}
+
 // leader returns what answers about jobs here if this process leads them, and else a connection to the one that does.
 func (n *Node) leader(ctx context.Context) (*jobs.Service, grpc.ClientConnInterface, error) {
 	if j := n.Jobs(); j != nil && j.Leads() {

@@ -215,7 +215,7 @@ func (p psCollector) Collect(c chan<- prometheus.Metric) {
 		return
 	}
 	for _, job := range s.Jobs() {
-		st, err := s.Status(context.Background(), job)
+		st, err := s.Counts(context.Background(), job)
 		if err != nil {
 			continue
 		}

@@ -344,13 +344,19 @@ func (n *Node) hangUp() {
 	n.conns = nil
 }
 
-// rpcHandlers is how many goroutines wait for the calls of other nodes.
-const rpcHandlers = 128
+// rpcHandlers returns how many goroutines wait for the calls of other nodes. A parameter server has one call open for each partition that is
+// being trained, and keeps more.
+func (n *Node) rpcHandlers() uint32 {
+	if n.cfg.has(RolePS) {
+		return 512
+	}
+	return 128
+}
 
 // serveRPC starts the server that other nodes and commands talk to.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.policy()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Protocols: n.cfg.Protocols, Handlers: rpcHandlers}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
 		if err != nil {

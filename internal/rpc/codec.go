@@ -24,7 +24,7 @@ type Lent struct {
 // Encoded is a message to send that somebody has encoded before.
 type Encoded []byte
 
-// Held receives a message whose byte fields lie in the memory that it came in, until Free.
+// Held receives a message whose byte fields may lie in the memory that it came in, until Free.
 type Held struct {
 	Message pb.Message
 	in      mem.Buffer
@@ -101,6 +101,9 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 		return c.CodecV2.Unmarshal(data, v)
 	}
 	h.Free()
+	if data.Len() < lentBytes { // copied sooner than it is walked by reflection
+		return c.CodecV2.Unmarshal(data, h.Message)
+	}
 	pb.Reset(h.Message)
 	h.in = data.MaterializeToBuffer(kept)
 	return alias(h.Message.ProtoReflect(), h.in.ReadOnlyData())

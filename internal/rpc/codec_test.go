@@ -94,7 +94,7 @@ func TestCodec(t *testing.T) {
 	})
 }
 
-// FuzzHeld gives both codecs the same bytes: they agree on what is a message, and on what it says.
+// FuzzHeld gives proto.Unmarshal and the decoder of large held messages the same bytes: they agree on what is a message, and on what it says.
 func FuzzHeld(f *testing.F) {
 	for _, m := range []proto.Message{
 		&pspb.PushRequest{Header: &pspb.Header{Job: "j"}, Members: []int32{1}, Ids: [][]byte{{1}}, Blocks: []*pspb.Block{{Values: []byte{2}}}},
@@ -106,20 +106,18 @@ func FuzzHeld(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	c := newCodec()
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, m := range []proto.Message{new(pspb.PushRequest), new(pspb.PullReply), new(storepb.PutRequest)} {
 			want := proto.Unmarshal(b, m)
-			held := &Held{Message: m.ProtoReflect().New().Interface()}
-			got := c.Unmarshal(frames(b, 7), held)
+			held := m.ProtoReflect().New()
+			got := alias(held, b)
 			if (want == nil) != (got == nil) {
 				t.Fatalf("%T: %v, and of gRPC's codec %v", m, got, want)
 			}
 			// Equal takes NaNs for different; there are none in these messages.
-			if want == nil && !proto.Equal(held.Message, m) {
-				t.Fatalf("%T: held as %v, and it is %v", m, held.Message, m)
+			if want == nil && !proto.Equal(held.Interface(), m) {
+				t.Fatalf("%T: held as %v, and it is %v", m, held.Interface(), m)
 			}
-			held.Free()
 		}
 	})
 }

@@ -184,5 +184,7 @@ type PS interface {
 	// cannot be had any more; one with Base 0 can, at the latest after the next snapshot.
 	Changes(ctx context.Context, req *ChangesRequest, marked func()) (*delta.Delta, error)
 	Status(ctx context.Context, job string) (Status, error)
+	// Counts is Status for callers that poll. It may leave out Progress, which is most of the bytes.
+	Counts(ctx context.Context, job string) (Status, error)
 	Handover
 }

@@ -984,10 +984,11 @@ func (x *ChangesRequest) GetCut() []int64 {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Job             string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	WithoutProgress bool                   `protobuf:"varint,2,opt,name=without_progress,json=withoutProgress,proto3" json:"without_progress,omitempty"` // earlier releases send it anyway
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusRequest) Reset() {
@@ -1025,6 +1026,13 @@ func (x *StatusRequest) GetJob() string {
 		return x.Job
 	}
 	return ""
+}
+
+func (x *StatusRequest) GetWithoutProgress() bool {
+	if x != nil {
+		return x.WithoutProgress
+	}
+	return false
 }
 
 type StatusReply struct {
@@ -1677,9 +1685,10 @@ const file_ps_proto_rawDesc = "" +
 	"\x04base\x18\x05 \x01(\x03R\x04base\x12\x14\n" +
 	"\x05since\x18\x06 \x01(\x03R\x05since\x12\x14\n" +
 	"\x05round\x18\a \x01(\x03R\x05round\x12\x10\n" +
-	"\x03cut\x18\b \x03(\x03R\x03cut\"!\n" +
+	"\x03cut\x18\b \x03(\x03R\x03cut\"L\n" +
 	"\rStatusRequest\x12\x10\n" +
-	"\x03job\x18\x01 \x01(\tR\x03job\"%\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\x12)\n" +
+	"\x10without_progress\x18\x02 \x01(\bR\x0fwithoutProgress\"%\n" +
 	"\vStatusReply\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\fR\x06status\"\xaa\x01\n" +
 	"\fAdoptRequest\x12\x10\n" +

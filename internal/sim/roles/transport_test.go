@@ -97,6 +97,10 @@ func (w psWay) Status(ctx context.Context, job string) (st wire.Status, err erro
 	return st, err
 }
 
+func (w psWay) Counts(ctx context.Context, job string) (wire.Status, error) {
+	return w.Status(ctx, job)
+}
+
 func (w psWay) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	return w.c.call(ctx, w.from, w.to, func(ctx context.Context) error { return w.to.ps.Adopt(ctx, req) })
 }
