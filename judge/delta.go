@@ -63,6 +63,7 @@ type piece struct {
 
 // newest is whether a model's newest version serves.
 type newest struct {
+	record  int64 // number of the champion record
 	version int64 // that serves
 	cut     tidemill.Cut
 	before  tidemill.Cut // of the version before it
@@ -402,13 +403,16 @@ func (d *desk) newestServes(ctx context.Context) (bool, error) {
 	if !d.changed.Swap(false) && time.Since(d.newest.read) < newestLasts {
 		return d.newest.serves, nil
 	}
-	rec, serves, err := newestOf(ctx, d.j.cfg.Bucket, d.model)
+	rec, serves, err := newestOf(ctx, d.j.cfg.Bucket, d.model, d.newest.record)
 	if err != nil {
 		return false, err
 	}
 	was := d.newest
 	d.newest = newest{serves: serves, read: time.Now(), version: was.version, cut: was.cut, before: was.before}
-	if rec == nil || rec.Version == was.version {
+	if rec == nil {
+		return serves, nil
+	}
+	if d.newest.record = rec.Seq; rec.Version == was.version {
 		return serves, nil
 	}
 	v, err := registry.ReadVersionRecord(ctx, d.j.cfg.Bucket, d.model, rec.Version)

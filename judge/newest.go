@@ -14,9 +14,9 @@ import (
 )
 
 // newestOf returns the champion record of a model, and whether what the model learns after that version may serve too: the gate has chosen it, its
-// job does not want each version proven by itself, and no newer version was decided otherwise.
-func newestOf(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champion, bool, error) {
-	rec, err := registry.Serving(ctx, b, model)
+// job does not want each version proven by itself, and no newer version was decided otherwise. seen is as for registry.ServingFrom.
+func newestOf(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, bool, error) {
+	rec, err := registry.ServingFrom(ctx, b, model, seen)
 	if err != nil || rec == nil {
 		return nil, false, err
 	}

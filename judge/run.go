@@ -688,7 +688,7 @@ func (r *run) forgetModels() {
 
 // stand tells everybody how candidates stand, and logs it whenever one has had twice as many rows as at the last time.
 func (r *run) stand() {
-	s := wire.Judging{Judge: r.j.cfg.Member, Seen: r.seen, From: r.oldest(), Waits: map[int64]string{}, Watch: r.rule.Watch()}
+	s := wire.Judging{Judge: r.j.cfg.Member, Seen: r.seen, Record: r.last, From: r.oldest(), Waits: map[int64]string{}, Watch: r.rule.Watch()}
 	if live, ok := r.rule.Live(); ok {
 		s.Live = &live
 	}

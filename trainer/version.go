@@ -35,6 +35,8 @@ type offerer struct {
 	passed  *snapshot.Manifest // a later snapshot, which is no candidate yet (due)
 	probes  []byte
 
+	champion int64 // number of the last champion record that was read
+
 	cut      tidemill.Cut            // of the newest snapshot that was dealt with, by the topic's partitions
 	all      tidemill.Cut            // the same by the job's partitions
 	unseen   []unseen                // versions that no judge has said to know
@@ -311,9 +313,11 @@ func (o *offerer) behind() bool {
 // serves returns the version that serves, or 0.
 func (o *offerer) serves(ctx context.Context) (version int64, err error) {
 	err = retry.Do(ctx, o.log, "read what serves", func() error {
-		rec, err := registry.Serving(ctx, o.r.t.cfg.Bucket, o.model)
-		if rec != nil && len(rec.Constant) == 0 {
-			version = rec.Version
+		rec, err := registry.ServingFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
+		if rec != nil {
+			if o.champion = rec.Seq; len(rec.Constant) == 0 {
+				version = rec.Version
+			}
 		}
 		return err
 	})

@@ -104,12 +104,22 @@ func LastChampion(ctx context.Context, c *snapshot.Chain) (last int64, serves *t
 
 // Serving returns what serves a model, a version or a constant; nil: nothing does yet. Damaged records are passed over.
 func Serving(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champion, error) {
+	return ServingFrom(ctx, b, model, 0)
+}
+
+// ServingFrom is Serving for a caller that has seen champion record number seen. It reads on from there, instead of listing the whole
+// chain. The number is only a hint: the record may be gone, as after the model was deleted or restored.
+func ServingFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
 	c, err := Champions(b, model)
 	if err != nil {
 		return nil, err
 	}
+	c.Saw(seen)
 	last, serves, err := LastChampion(ctx, c)
 	if err != nil && last == 0 {
+		if seen > 0 && errors.Is(err, tidemill.ErrCorrupt) {
+			return Serving(ctx, b, model)
+		}
 		return nil, err
 	}
 	return serves, nil

@@ -316,3 +316,25 @@ func TestListVersions(t *testing.T) {
 		t.Errorf("another model's: %v %v", got, err)
 	}
 }
+
+// A hint changes how the chain is read, never the answer: it may be old, removed from the front, or of a history that is gone.
+func TestServingFromAnyHint(t *testing.T) {
+	b := memblob.OpenBucket(nil)
+	defer b.Close()
+	if got, err := ServingFrom(ctx, b, "model", 3); got != nil || err != nil {
+		t.Errorf("without records: %+v, %v", got, err)
+	}
+	chain, err := Champions(b, "model")
+	must(t, err)
+	for n := int64(1); n <= 6; n++ {
+		must(t, AppendChampion(ctx, chain, tidemill.Champion{Model: "model", Seq: n, Version: 10 * n, Kind: ChampionGate}))
+	}
+	for removed := int64(1); removed <= 3; removed++ {
+		must(t, b.Delete(ctx, chain.Name(removed)))
+		for seen := range int64(10) {
+			if got, err := ServingFrom(ctx, b, "model", seen); err != nil || got == nil || got.Version != 60 {
+				t.Errorf("%d records are removed, and %d was seen: %+v, %v", removed, seen, got, err)
+			}
+		}
+	}
+}

@@ -26,6 +26,8 @@ type Judging struct {
 	Judge tidemill.Member `json:"judge"`
 	// Seen is the newest version that the rest takes into account.
 	Seen int64 `json:"seen,omitempty"`
+	// Record is the number of the model's last champion record that the judge knows. Readers of the chain can begin there.
+	Record int64 `json:"record,omitempty"`
 	// From is where the rows begin that versions are yet to be judged on, by the topic's partitions.
 	From tidemill.Cut `json:"from,omitempty"`
 	// Waits says what versions under test wait for; Last is the newest of them that was scored, or the newest.
