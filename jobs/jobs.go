@@ -34,6 +34,8 @@ type Leader interface {
 	Tell(ctx context.Context, job string, o wire.JobOrder) error
 	// Between calls f while no snapshot of a job is committed.
 	Between(ctx context.Context, job string, f func(context.Context) error) error
+	// Wrote returns a job's record if the leader wrote it at that revision. It spares a listing the decoding.
+	Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool)
 	// Live returns what the leader alone knows of a job; nil: it does not run it. unknown says why it leaves the job alone, if it does.
 	Live(job string) (live *wire.JobLive, unknown string)
 }

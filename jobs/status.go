@@ -82,7 +82,7 @@ type Status struct {
 }
 
 // statusesAtOnce bounds how many jobs are looked at in parallel.
-const statusesAtOnce = 16
+const statusesAtOnce = 64
 
 // damaged notes err as the job's trouble if it is of damaged files, and returns any other: what the
 // job's own record says, the way on above all, is to be seen whatever became of its snapshots.
@@ -100,6 +100,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
+	judges, _ := jobrecord.Judges(ctx, svc.cfg.Sessions) // the rest is said without them
 	// Each takes some questions to the store and to parameter servers, which are mostly waited for.
 	list := make([]Status, len(records))
 	var all errgroup.Group
@@ -107,9 +108,9 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	for i := range records {
 		all.Go(func() error {
 			var st Status
-			a, err := records[i].Decode()
+			a, err := svc.decode(&records[i])
 			if err == nil {
-				st, err = svc.statusOf(ctx, &a, true)
+				st, err = svc.statusOf(ctx, &a, judges[a.Spec.Model], true)
 			}
 			if err != nil {
 				st.Job, st.Trouble = records[i].Job(), err.Error()
@@ -125,6 +126,14 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	return svc.withPipes(ctx, list)
 }
 
+// decode returns a stored record, from the leader's memory if it is there.
+func (svc *Service) decode(s *jobrecord.Stored) (tidemill.Assignment, error) {
+	if a, ok := svc.cfg.Leader.Wrote(s.Job(), s.Revision()); ok {
+		return a, nil
+	}
+	return s.Decode()
+}
+
 // Status returns how a job stands. Damage to its newest snapshot is told in Trouble and is no error.
 func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	a, err := svc.record(ctx, job)
@@ -136,11 +145,13 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	return svc.statusOf(ctx, &a, false)
+	judging, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model) // the rest is said without it
+	return svc.statusOf(ctx, &a, judging, false)
 }
 
-// statusOf returns how the job of a record stands. quick leaves out the search for gaps among the snapshots of a job that is led here.
-func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, quick bool) (Status, error) {
+// statusOf returns how the job of a record stands. judging is what its model's judge says, or nil. quick takes the leader's and the judge's
+// word for which records are the newest, and so does not search the store for gaps.
+func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.Judging, quick bool) (Status, error) {
 	job := a.Job
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
@@ -161,21 +172,23 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, quick 
 	if err != nil {
 		return st, err
 	}
+	var known *wire.SnapshotSummary
 	if quick && live != nil {
-		chain.Saw(live.Snapshot)
+		known = live.Snapshot
 	}
-	_, m, err := snapshot.Latest(ctx, chain)
+	newest, m, err := newestSnapshot(ctx, chain, a.Lineage, known)
 	if err := st.damaged(err); err != nil {
 		return st, err
 	}
-	if m != nil && m.Lineage != a.Lineage {
-		m = nil // of an earlier job of this name
+	if s := newest; s != nil {
+		st.Snapshot, st.Cut, st.Examples, st.SnapshotExamples, st.Digest = s.Number, s.Cut, s.Examples, s.Examples, s.Digest
+		st.BadRows, st.Bad.Counts, st.SnapshotAt = s.Bad, s.BadCounts, s.Created
 	}
-	if m != nil {
-		st.Snapshot, st.Cut, st.Examples, st.SnapshotExamples, st.Digest = m.Number, m.Cut, m.Examples, m.Examples, m.Digest.String()
-		st.BadRows, st.Bad.Counts, st.SnapshotAt = m.Bad(), m.BadCounts, m.Created
+	var record int64
+	if quick && judging != nil {
+		record = judging.Record
 	}
-	c, err := registry.Serving(ctx, svc.cfg.Bucket, a.Spec.Model)
+	c, err := registry.ServingFrom(ctx, svc.cfg.Bucket, a.Spec.Model, record)
 	if err != nil {
 		return st, err
 	}
@@ -185,7 +198,6 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, quick 
 			st.Champion, st.Provisional = c.Version, c.Provisional
 		}
 	}
-	judging, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model) // the rest is said without it
 	st.Gate = svc.verdicts(ctx, a.Spec.Model, c, judging, !tidemill.JobOver(a.State))
 	var drift []wire.Notice
 	if judging != nil {
@@ -228,8 +240,13 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, quick 
 		}
 	}
 	st.Notices = withDrift(st.Notices, drift)
-	if st.Validation == nil && m != nil {
-		st.Validation, err = validation(ctx, svc.cfg.Bucket, m)
+	if st.Validation == nil && newest != nil {
+		if m == nil {
+			m, err = snapshot.ReadManifest(ctx, chain, newest.Number)
+		}
+		if err == nil {
+			st.Validation, err = validation(ctx, svc.cfg.Bucket, m)
+		}
 		if err := st.damaged(err); err != nil {
 			return st, err
 		}
@@ -242,6 +259,21 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, quick 
 		}
 	}
 	return st, nil
+}
+
+// newestSnapshot returns the newest snapshot of a lineage, or nil. If the leader has named it (known) and its manifest is intact, the
+// manifest is not decoded, and m is nil.
+func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, known *wire.SnapshotSummary) (s *wire.SnapshotSummary, m *snapshot.Manifest, err error) {
+	if known != nil && known.Lineage == lineage {
+		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.CheckSeal(record) == nil {
+			return known, nil, nil
+		}
+		chain.Saw(known.Number) // so that Latest reports a manifest that is missing
+	}
+	if _, m, err = snapshot.Latest(ctx, chain); m == nil || m.Lineage != lineage { // else of an earlier job of this name
+		return nil, nil, err
+	}
+	return wire.Summarize(m), m, nil
 }
 
 // validation reads the progressive validation that a snapshot holds.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -21,6 +23,7 @@ type keeper struct {
 	r    *run
 	log  *slog.Logger
 	kick chan struct{} // capacity 1
+	over chan struct{} // closed once the job makes no more snapshots
 
 	mu sync.Mutex
 	// offering holds the snapshots of which versions may be made.
@@ -36,7 +39,7 @@ type keeper struct {
 func newKeeper(r *run) (*keeper, error) {
 	c, err := snapshot.NewCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
 	return &keeper{
-		r: r, log: r.log, kick: make(chan struct{}, 1), offering: map[int64]bool{},
+		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
 		collector: c, parents: map[int64]int64{}, of: map[int64]int64{},
 	}, err
 }
@@ -56,15 +59,50 @@ func (k *keeper) offered(n int64) {
 	wake(k.kick)
 }
 
-// run collects whenever something may have become garbage, until ctx ends.
+// collectionsPerSecond limits the collections of all jobs together. One collection makes some twenty calls to the store, however little it
+// removes. With many jobs, each therefore waits for its turn and then removes the garbage of several snapshots at once.
+const collectionsPerSecond = 10
+
+func newCollectionLimiter() *rate.Limiter {
+	return rate.NewLimiter(collectionsPerSecond, 2*collectionsPerSecond)
+}
+
+// finish tells that the job makes no more snapshots.
+func (k *keeper) finish() { close(k.over) }
+
+// run collects whenever something may have become garbage, until ctx ends. After finish it does the collection that is due, and returns.
 func (k *keeper) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-k.over:
+			if len(k.kick) > 0 {
+				k.collect(ctx)
+			}
+			return
 		case <-k.kick:
+			k.awaitTurn(ctx)
 			k.collect(ctx)
 		}
+	}
+}
+
+// awaitTurn waits for the trainer's limit on collections, unless the store is short of space or the job is over.
+func (k *keeper) awaitTurn(ctx context.Context) {
+	if diskspace.IsCrowded(k.r.t.cfg.Bucket) {
+		return
+	}
+	turn := time.NewTimer(k.r.t.collections.Reserve().Delay())
+	defer turn.Stop()
+	select {
+	case <-turn.C:
+	case <-k.over:
+	case <-ctx.Done():
+	}
+	select {
+	case <-k.kick: // the collection that follows covers it
+	default:
 	}
 }
 

@@ -1,14 +1,21 @@
 package trainer
 
 import (
+	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
@@ -72,4 +79,56 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 			t.Errorf("version %d serves, the newest is of snapshot %d: snapshots %v are kept, want %v", test.serves, test.newest, got, test.want)
 		}
 	}
+}
+
+// Many jobs share the limit on collections. One that ends does not wait for its turn.
+func TestCollectionsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs, burst = 100, 2 * collectionsPerSecond
+		b := memblob.OpenBucket(nil)
+		defer b.Close()
+		tr := New(Config{Bucket: b, Logger: slog.New(slog.DiscardHandler)})
+		var running sync.WaitGroup
+		keepers := make([]*keeper, jobs)
+		for i := range keepers {
+			name := fmt.Sprint("job-", i)
+			r := newRun(tr, tidemill.Assignment{Job: name, Spec: tidemill.Spec{Model: name}}, 0)
+			var err error
+			r.chain, err = snapshot.Snapshots(b, name)
+			must(t, err)
+			// Fence records are enough for a collection to ask which snapshots are needed.
+			must(t, snapshot.Commit(t.Context(), r.chain, &snapshot.Manifest{
+				Format: snapshot.Format, Job: name, Number: 1, Created: time.Now().UTC(), Fence: &snapshot.Fence{Generation: 1, Holder: "t", Since: 1},
+			}))
+			files := predicttest.Files(t, name, 1)
+			must(t, snapshot.WriteVersion(t.Context(), b, files))
+			k, err := newKeeper(r)
+			must(t, err)
+			keepers[i] = k
+			running.Go(func() { k.run(t.Context()) })
+			k.offered(1)
+		}
+		collected := func() (n int) {
+			synctest.Wait()
+			for _, k := range keepers {
+				n += len(k.of) // a collection has looked at the version
+			}
+			return n
+		}
+		if n := collected(); n != burst {
+			t.Errorf("%d jobs have collected at once, want %d", n, burst)
+		}
+		retry.Sleep(t.Context(), 3*time.Second+time.Millisecond)
+		if n, want := collected(), burst+3*collectionsPerSecond; n != want {
+			t.Errorf("%d jobs have collected after 3 s, want %d", n, want)
+		}
+		began := time.Now()
+		for _, k := range keepers {
+			k.finish()
+		}
+		running.Wait()
+		if n := collected(); n != jobs || time.Since(began) > 0 {
+			t.Errorf("%d of %d jobs have collected, %v after their end", n, jobs, time.Since(began))
+		}
+	})
 }

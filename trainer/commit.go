@@ -26,7 +26,7 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 		if err == nil || !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) {
 			break
 		}
-		if !r.isAlive(m.ID) {
+		if _, alive := r.t.members.get(m.ID); !alive {
 			break // its shards go to others, in another generation
 		}
 		if time.Since(began) > stallAfter && ctx.Err() == nil {
@@ -48,11 +48,6 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 		return
 	}
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
-}
-
-func (r *run) isAlive(id string) bool {
-	_, ps, _ := r.t.members.alive()
-	return slices.Contains(ps, id)
 }
 
 // manifest composes the record of a snapshot from what was written for it.
@@ -121,6 +116,19 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 	return at
 }
 
+// setParent notes the snapshot that the next one follows; nil: there is none.
+func (r *run) setParent(m *snapshot.Manifest) {
+	var number int64
+	var summary *wire.SnapshotSummary
+	if m != nil {
+		number, summary = m.Number, wire.Summarize(m)
+	}
+	r.parent.Store(number)
+	r.t.mu.Lock()
+	r.summary = summary
+	r.t.mu.Unlock()
+}
+
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, home *wire.Home, took, stall time.Duration) {
 	m.Parent = r.parent.Load()
 	err := retry.Do(ctx, r.log, "commit a snapshot", func() error { return snapshot.Commit(ctx, r.chain, m) })
@@ -148,7 +156,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, home *wire.Home,
 		}
 		return
 	}
-	r.parent.Store(m.Number)
+	r.setParent(m)
 	r.log.Info("snapshot is committed", "number", m.Number, "examples", m.Examples, "took", took.Round(time.Millisecond), "stood_still", stall.Round(time.Millisecond))
 	if f := r.t.cfg.Events.Committed; f != nil {
 		f(r.job, m.Number, m.Cut, m.Examples, took, stall)

@@ -14,19 +14,29 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// able leaves of workers (in place), of ps and of what each offers those who can compute gradients for a spec, or keep its
+// need is what a job's spec asks of the members that train it.
+type need struct {
+	engine string
+	gpus   bool // may compute its gradients
+	only   bool // nothing else may
+}
+
+func needOf(s *tidemill.Spec) need {
+	gpus, only := engine.GPUs(s)
+	return need{model.EngineOf(s), gpus, only}
+}
+
+// able leaves of workers (in place), of ps and of what each offers those who can compute gradients for a job, or keep its
 // parameters, and the numeric profiles that its gradients may have. Who says nothing of profiles is taken to have every
 // engine that needs no build of its own.
-func able(s *tidemill.Spec, workers map[string]int, ps []string, profiles map[string][]string) ([]string, map[string][]string) {
-	name := model.EngineOf(s)
-	a, _ := engine.AbilityOf(name)
-	gpus, only := engine.GPUs(s)
-	everybody := a.Everywhere && !only
+func able(n need, workers map[string]int, ps []string, profiles map[string][]string) ([]string, map[string][]string) {
+	a, _ := engine.AbilityOf(n.engine)
+	everybody := a.Everywhere && !n.only
 	fits := func(profile string) bool {
 		if strings.HasPrefix(profile, tidemill.OnGPUs) {
-			return gpus
+			return n.gpus
 		}
-		return strings.HasPrefix(profile, name+"/") && !only
+		return strings.HasPrefix(profile, n.engine+"/") && !n.only
 	}
 	of := make(map[string][]string, len(profiles))
 	for id, all := range profiles {

@@ -44,8 +44,7 @@ func (r *run) adopt(ctx context.Context, e core.Effect, a tidemill.Assignment) {
 func (r *run) untilAdopted(ctx context.Context, member string, req *wire.AdoptRequest) error {
 	began := time.Now()
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
-		_, _, members := r.t.members.alive()
-		m, ok := members[member]
+		m, ok := r.t.members.get(member)
 		if !ok {
 			return tidemill.ErrUnavailable
 		}

@@ -40,7 +40,7 @@ const retake = 100 * time.Millisecond
 // tellAnyway is how often runs look at who is there although nobody has come, gone or changed.
 const tellAnyway = 15 * time.Second
 
-// lead runs the jobs until ctx ends.
+// lead runs the jobs until ctx ends, the records cannot be followed, or another trainer should take over.
 func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -100,8 +100,7 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			} else {
 				news = t.members.set(e)
 			}
-			if other := t.members.successor(t.cfg.Member.ID); other != "" {
-				t.log.Warn("gives up the lead: this trainer cannot reach the object store, and another one can", "other", other)
+			if news && t.handsOver() {
 				return
 			}
 			if caughtUp && (news || time.Since(told) > tellAnyway) {
@@ -127,6 +126,15 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			l.record(e)
 		}
 	}
+}
+
+// handsOver reports whether another trainer should lead, and logs why.
+func (t *Trainer) handsOver() bool {
+	other := t.members.successor(t.cfg.Member.ID)
+	if other != "" {
+		t.log.Warn("gives up the lead: this trainer cannot reach the object store, and another one can", "other", other)
+	}
+	return other != ""
 }
 
 // record takes the news of a job's record: the job is taken up, or its run is told that somebody

@@ -49,9 +49,9 @@ func TestATermKnowsNobodyFromTheOneBefore(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			go tr.lead(ctx, s)
 			synctest.Wait()
-			workers, ps, _ := tr.members.alive()
-			if got := slices.Sorted(maps.Keys(workers)); !slices.Equal(got, want) || !slices.Equal(ps, want) {
-				t.Errorf("workers %v and parameter servers %v, want %v", got, ps, want)
+			p := tr.members.pool("", need{})
+			if got := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(got, want) || !slices.Equal(p.ps, want) {
+				t.Errorf("workers %v and parameter servers %v, want %v", got, p.ps, want)
 			}
 			stop()
 			synctest.Wait()
@@ -148,7 +148,7 @@ func TestLeadWaitsForNoJob(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if workers, _, _ := tr.members.alive(); len(workers) != 3000 {
+		if workers := tr.members.pool("", need{}).workers; len(workers) != 3000 {
 			t.Errorf("the leader knows of %d workers", len(workers))
 		}
 		r, err := tr.run("m")
@@ -308,5 +308,37 @@ func TestRenewedLeasesAreNoNews(t *testing.T) {
 		if got := tr.members.set(c.e); got != c.news {
 			t.Errorf("entry %d is news: %v", i, got)
 		}
+	}
+}
+
+// Jobs with the same need share one pool, until a member comes, goes or changes.
+func TestPoolsAreShared(t *testing.T) {
+	m := New(Config{Logger: slog.New(slog.DiscardHandler)}).members
+	set := func(id string, leaving bool) {
+		value, err := json.Marshal(wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}, Leaving: leaving})
+		must(t, err)
+		m.set(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
+	}
+	var last *pool
+	for _, c := range []struct {
+		what   string
+		change func()
+		same   bool
+		want   []string
+	}{
+		{"two join", func() { set("a", false); set("b", false) }, false, []string{"a", "b"}},
+		{"one renews its lease", func() { set("a", false) }, true, []string{"a", "b"}},
+		{"one is leaving", func() { set("a", true) }, false, []string{"b"}},
+		{"one goes", func() { m.set(lease.Entry{Key: wire.MemberPrefix + "b", Deleted: true}) }, false, nil},
+	} {
+		c.change()
+		p := m.pool("leader", need{})
+		if workers := slices.Sorted(maps.Keys(p.workers)); (p == last) != c.same || !slices.Equal(workers, c.want) || !slices.Equal(p.ps, c.want) {
+			t.Errorf("%s: workers %v, servers %v, the same pool: %v", c.what, workers, p.ps, p == last)
+		}
+		if gpus := m.pool("leader", need{gpus: true, only: true}); len(gpus.workers) > 0 {
+			t.Errorf("%s: a job that needs GPUs gets %v", c.what, gpus.workers)
+		}
+		last = p
 	}
 }

@@ -20,15 +20,16 @@ type members struct {
 	// speaks are the protocols of this process: who speaks none of them gets no work. Zero: everybody does.
 	speaks tidemill.Protocols
 
-	mu  sync.Mutex
-	all map[string]wire.Session // guarded by mu; by id
+	mu    sync.Mutex
+	all   map[string]wire.Session // guarded by mu; by id
+	pools map[need]*pool          // guarded by mu; made from all, and dropped when that changes
 }
 
 // clear forgets them all.
 func (m *members) clear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all = map[string]wire.Session{}
+	m.all, m.pools = map[string]wire.Session{}, nil
 }
 
 // set takes the news of a member's lease, and reports whether there is any: mostly it was renewed.
@@ -38,7 +39,10 @@ func (m *members) set(e lease.Entry) bool {
 	defer m.mu.Unlock()
 	was, known := m.all[id]
 	if e.Deleted {
-		delete(m.all, id)
+		if known {
+			delete(m.all, id)
+			m.pools = nil
+		}
 		return known
 	}
 	var s wire.Session
@@ -51,56 +55,60 @@ func (m *members) set(e lease.Entry) bool {
 			return false
 		}
 	}
-	m.all[id] = s
+	m.all[id], m.pools = s, nil
 	return true
 }
 
-// alive returns who may own partitions and shards.
-func (m *members) alive() (workers map[string]int, ps []string, all map[string]tidemill.Member) {
+// get returns a member, and whether it is alive.
+func (m *members) get(id string) (tidemill.Member, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	workers, all = map[string]int{}, map[string]tidemill.Member{}
+	s, ok := m.all[id]
+	return s.Member, ok
+}
+
+// pool is the members that may own the partitions and shards of the jobs with one need. It is shared by these jobs, and nobody changes it.
+type pool struct {
+	workers  map[string]int // their slots
+	ps       []string       // sorted
+	profiles map[string][]string
+	leaving  map[string]bool
+	links    []core.Link // pairs that do not reach each other, for which some members are left out
+}
+
+// pool returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
+func (m *members) pool(leader string, n need) *pool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p := m.pools[n]; p != nil {
+		return p
+	}
+	p := &pool{workers: map[string]int{}, profiles: map[string][]string{}, leaving: map[string]bool{}}
 	for id, s := range m.all {
-		all[id] = s.Member
+		p.profiles[id] = s.Profiles
+		if s.Leaving {
+			p.leaving[id] = true
+			continue
+		}
 		if slices.Contains(s.Roles, "worker") {
-			workers[id] = max(1, s.Slots)
+			p.workers[id] = max(1, s.Slots)
 		}
 		if slices.Contains(s.Roles, "ps") {
-			ps = append(ps, id)
+			p.ps = append(p.ps, id)
 		}
 	}
-	slices.Sort(ps)
-	return workers, ps, all
-}
-
-// profiles returns the numeric profiles that members say they offer.
-func (m *members) profiles() map[string][]string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	out := map[string][]string{}
-	for id, s := range m.all {
-		out[id] = s.Profiles
+	slices.Sort(p.ps)
+	p.ps, p.profiles = able(n, p.workers, p.ps, p.profiles)
+	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreached())
+	if m.pools == nil {
+		m.pools = map[need]*pool{}
 	}
-	return out
+	m.pools[n] = p
+	return p
 }
 
-// leavers returns who has said that it will go.
-func (m *members) leavers() map[string]bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	ids := map[string]bool{}
-	for id, s := range m.all {
-		if s.Leaving {
-			ids[id] = true
-		}
-	}
-	return ids
-}
-
-// unreached returns whom members say that they cannot call, among those alive.
+// unreached returns whom members say that they cannot call, among those alive. mu is held.
 func (m *members) unreached() core.Unreached {
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	var u core.Unreached
 	for id, s := range m.all {
 		for _, to := range s.Unreached {

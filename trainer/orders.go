@@ -117,7 +117,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 		t.mu.Unlock()
 		return nil, unknown
 	}
-	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.parent.Load()}
+	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary}
 	links, load := r.links, r.load
 	t.mu.Unlock()
 	live.Blocked = t.members.blocked(links)
@@ -131,6 +131,16 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 		}
 	}
 	return live, unknown
+}
+
+// Wrote returns a job's record if this trainer wrote it at that revision. The caller must not change what it points to.
+func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if r := t.runs[job]; r != nil && r.asgRevision == revision {
+		return r.asg, true
+	}
+	return a, false
 }
 
 // find is run for orders: one may come before a trainer that has just begun to lead has taken the jobs up.

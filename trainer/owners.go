@@ -2,6 +2,7 @@ package trainer
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 
@@ -9,28 +10,38 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// members is the event that says who may own what of the job.
-func (r *run) members() *core.Event {
-	workers, ps, _ := r.t.members.alive()
-	leaving := r.t.members.leavers()
-	ps = slices.DeleteFunc(ps, func(id string) bool { return leaving[id] })
-	for w := range workers {
-		if leaving[w] {
-			delete(workers, w)
-		}
+// told is the state of a job when its core was last told about the members.
+type told struct {
+	pool   *pool
+	events int64 // count of the job's activity
+}
+
+// tellMembers tells the core who may own what of the job, unless neither the members nor the job have changed since the last time.
+func (r *run) tellMembers(ctx context.Context) {
+	now := told{r.t.members.pool(r.t.cfg.Member.ID, needOf(&r.spec)), r.activity.count()}
+	if now == r.told {
+		return
 	}
-	ps, profiles := able(&r.spec, workers, ps, r.t.members.profiles())
-	workers, ps = r.within(workers, ps)
+	r.told = now
+	r.noteLacks(now.pool)
+	r.step(ctx, r.members(now.pool))
+}
+
+// members is the event that says who of a pool may own what of the job.
+func (r *run) members(p *pool) *core.Event {
+	ev := &core.Event{Kind: core.Members, Workers: p.workers, PS: p.ps, Profiles: p.profiles, Leaving: p.leaving}
 	// Of more than the job wants, those that own something stay.
 	a := r.core.Assignment()
-	if n := r.spec.Train.PS; n > 0 && len(ps) > n {
-		ps = chosen(r.job, ps, n, a.Shards)
+	if n := r.spec.Train.PS; n > 0 && len(p.ps) > n {
+		ev.PS = chosen(r.job, slices.Clone(p.ps), n, a.Shards)
 	}
-	if n := r.spec.Train.Parallelism; n > 0 && len(workers) > n {
-		keep := chosen(r.job, slices.Sorted(maps.Keys(workers)), n, a.Partitions)
-		maps.DeleteFunc(workers, func(w string, _ int) bool { return !slices.Contains(keep, w) })
+	if n := r.spec.Train.Parallelism; n > 0 && len(p.workers) > n {
+		ev.Workers = make(map[string]int, n)
+		for _, w := range chosen(r.job, slices.Sorted(maps.Keys(p.workers)), n, a.Partitions) {
+			ev.Workers[w] = p.workers[w]
+		}
 	}
-	return &core.Event{Kind: core.Members, Workers: workers, PS: ps, Profiles: profiles, Leaving: leaving}
+	return ev
 }
 
 // chosen returns n of names, which are sorted: owners before others, and by the job's lot among equals.

@@ -56,6 +56,7 @@ type run struct {
 	// Of the goroutine of main; others read deposed and alien once done is closed.
 
 	core    *core.Core
+	told    told
 	cause   string              // why the job went back to a cut last
 	began   map[int64]time.Time // snapshot number → when it was asked for
 	stall   map[int64]time.Duration
@@ -71,19 +72,21 @@ type run struct {
 	stores    chan func(ctx context.Context) // the queue
 	wrote     atomic.Uint64                  // revision of the job's record as last written, or as it was taken up
 	wholeKept bool                           // the job's record is kept whole
-	parent    atomic.Int64                   // the newest snapshot; those who ask read it too
+	parent    atomic.Int64                   // the newest snapshot
 	from      int64                          // the snapshot that the job's record named when the run began; 0: none
 	origin    *snapshot.Ancestor             // what the lineage began from
 
 	// For those who ask; guarded by the trainer's mu.
 
-	asg     tidemill.Assignment // as last written
-	load    *sample             // as last measured; nil: not yet
-	behind  []wire.Lag
-	notices []wire.Notice // of the newest rows
-	links   []core.Link   // nodes of the job that do not reach each other
-	waits   string        // which kind of node is missing; "": none
-	overdue string        // what the job has been waiting for; "": nothing
+	asg         tidemill.Assignment // as last written
+	asgRevision uint64              // of the record that asg was written as; 0: this run has written none
+	load        *sample             // as last measured; nil: not yet
+	behind      []wire.Lag
+	summary     *wire.SnapshotSummary // of the last snapshot that this run committed or went back to; nil: none
+	notices     []wire.Notice         // of the newest rows
+	links       []core.Link           // nodes of the job that do not reach each other
+	waits       string                // which kind of node is missing; "": none
+	overdue     string                // what the job has been waiting for; "": nothing
 }
 
 func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
@@ -144,9 +147,12 @@ func (r *run) main(ctx context.Context) {
 		return
 	}
 	over := tidemill.JobOver(r.asg.State)
-	offered, lettered := make(chan struct{}), make(chan struct{})
+	offered, lettered, collected := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	all.Go(func() { r.queued(ctx) })
-	all.Go(func() { r.keep.run(ctx) })
+	all.Go(func() {
+		defer close(collected)
+		r.keep.run(ctx)
+	})
 	all.Go(func() {
 		defer close(offered)
 		if !over || r.left.judge != nil {
@@ -165,7 +171,7 @@ func (r *run) main(ctx context.Context) {
 			return
 		}
 	}
-	r.finish(ctx, over, offered, lettered)
+	r.finish(ctx, over, offered, lettered, collected)
 }
 
 // prepare compiles the job. It reports whether there is something to run; the job has failed else, or is left alone.
@@ -218,7 +224,7 @@ func (r *run) lead(ctx context.Context) bool {
 	a := r.asg
 	a.Leader = r.t.cfg.Member
 	r.step(ctx, &core.Event{Kind: core.Lead, Assignment: a})
-	r.step(ctx, r.members())
+	r.tellMembers(ctx)
 	var due <-chan time.Time
 	if t.Snapshot.Rows == 0 {
 		tick := time.NewTicker(t.Snapshot.Time)
@@ -239,7 +245,7 @@ func (r *run) lead(ctx context.Context) bool {
 			}
 			r.step(ctx, ev)
 		case <-r.news:
-			r.step(ctx, r.members())
+			r.tellMembers(ctx)
 		case advice := <-r.advice:
 			r.advise(ctx, advice)
 		case ev := <-r.replies:
@@ -277,9 +283,9 @@ func (r *run) rest() {
 	}
 }
 
-// finish waits until the last versions of a job that is over have their decisions, and the last dead letters are written. was: the job was
-// over when the run began.
-func (r *run) finish(ctx context.Context, was bool, offered, lettered <-chan struct{}) {
+// finish waits until the last versions of a job that is over have their decisions, the last dead letters are written, and the garbage is
+// collected. was: the job was over when the run began.
+func (r *run) finish(ctx context.Context, was bool, offered, lettered, collected <-chan struct{}) {
 	if r.left.dead != nil {
 		r.dead.committed(r.left.dead)
 	}
@@ -290,6 +296,7 @@ func (r *run) finish(ctx context.Context, was bool, offered, lettered <-chan str
 	r.offer.finish()
 	r.dead.finish()
 	r.outlast(offered)
+	r.keep.finish()
 	if !was || r.left.judge != nil {
 		judged := make(chan struct{})
 		go func() {
@@ -299,6 +306,7 @@ func (r *run) finish(ctx context.Context, was bool, offered, lettered <-chan str
 		r.outlast(judged)
 	}
 	r.outlast(lettered)
+	r.outlast(collected)
 	if ctx.Err() == nil {
 		r.release(ctx)
 		r.forget()

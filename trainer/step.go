@@ -154,11 +154,10 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 			return
 		}
 		from := tidemill.Assignment{Generation: generation, Cut: r.start()}
-		r.parent.Store(0)
+		r.setParent(m)
 		if m != nil {
 			r.origin = m.Ancestor
 			from.Snapshot, from.Cut, from.Round, from.Examples = m.Number, m.Cut, m.Round, m.Examples
-			r.parent.Store(m.Number)
 			r.offer.committed(m)
 			r.dead.committed(m)
 		}
@@ -186,11 +185,10 @@ func (r *run) start() tidemill.Cut { return tidemill.Cut(r.spec.Stream.Offsets).
 
 // assign writes the job's record by compare-and-set. why is what made the job begin its generation.
 func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
-	_, _, members := r.t.members.alive()
 	a.Members = map[string]tidemill.Member{}
 	for _, owners := range [][]tidemill.Owner{a.Partitions, a.Shards} {
 		for _, o := range owners {
-			if m, ok := members[o.Member]; ok {
+			if m, ok := r.t.members.get(o.Member); ok {
 				a.Members[o.Member] = m
 			}
 		}
@@ -225,7 +223,7 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 	}
 	r.t.mu.Lock()
 	was := r.asg
-	r.asg = a
+	r.asg, r.asgRevision = a, r.wrote.Load()
 	r.t.signal()
 	r.t.mu.Unlock()
 	r.reply(core.Event{Kind: core.Assigned, Assignment: a})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"gocloud.dev/blob"
+	"golang.org/x/time/rate"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
@@ -75,7 +76,8 @@ type Trainer struct {
 	cfg Config
 	log *slog.Logger
 
-	members *members
+	members     *members
+	collections *rate.Limiter // of all jobs' keepers
 
 	mu      sync.Mutex
 	leading bool
@@ -96,7 +98,8 @@ type Trainer struct {
 func New(cfg Config) *Trainer {
 	return &Trainer{
 		cfg: cfg, log: cfg.Logger, members: &members{log: cfg.Logger, speaks: cfg.Protocols, all: map[string]wire.Session{}},
-		runs: map[string]*run{}, known: map[string]uint64{}, unclear: map[string]bool{}, aliens: map[string]string{}, states: map[string]string{},
+		collections: newCollectionLimiter(),
+		runs:        map[string]*run{}, known: map[string]uint64{}, unclear: map[string]bool{}, aliens: map[string]string{}, states: map[string]string{},
 		links: map[string][]*localLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
 	}
 }

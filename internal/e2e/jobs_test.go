@@ -2,12 +2,14 @@ package e2e
 
 import (
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
@@ -74,4 +76,37 @@ func TestJobByCalls(t *testing.T) {
 	if members, err := c.Members(s.ctx); err != nil || len(members) != 1 || len(members[0].Roles) == 0 {
 		t.Errorf("members %+v, %v", members, err)
 	}
+}
+
+// The listing takes much from the leader's memory, and a job's own status reads the store. They say the same, also of a damaged manifest.
+func TestListingEqualsStatus(t *testing.T) {
+	s := start(t, t.TempDir(), node.Config{})
+	yaml, csv := power(t, 3000)
+	doc := parse(t, yaml, func(s *tidemill.Spec) { s.Train.UntilEnd = false })
+	job := doc.Spec.Model
+	s.produce(doc.Spec.Stream.Topic, 1, csv)
+	s.submit(doc)
+	agree := func(what string, when func(jobs.Status) bool) {
+		t.Helper()
+		s.until(what, func() bool {
+			list, err := s.jobs().Statuses(s.ctx)
+			if err != nil || len(list) != 1 {
+				t.Fatalf("%d jobs are listed: %v", len(list), err)
+			}
+			own := s.status(job)
+			own.ShardLoads, own.Choice = nil, nil
+			return when(own) && reflect.DeepEqual(list[0], own)
+		})
+	}
+	agree("both show all rows and a champion", func(st jobs.Status) bool {
+		return st.State == tidemill.JobRunning && st.SnapshotExamples == 3000 && st.Champion > 0
+	})
+	chain, err := snapshot.Snapshots(s.Bucket(), job)
+	if err == nil {
+		err = s.Bucket().WriteAll(s.ctx, chain.Name(s.status(job).Snapshot), []byte("{}"), nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	agree("both show the damage", func(st jobs.Status) bool { return st.Trouble != "" })
 }

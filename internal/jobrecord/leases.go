@@ -78,6 +78,21 @@ func Judging(ctx context.Context, sessions lease.Store, model string) (*wire.Jud
 	return s, nil
 }
 
+// Judges returns Judging for all models that have a judge, by model. A damaged lease is left out.
+func Judges(ctx context.Context, sessions lease.Store) (map[string]*wire.Judging, error) {
+	if sessions == nil {
+		return nil, nil
+	}
+	entries, err := sessions.List(ctx, wire.JudgePrefix)
+	all := make(map[string]*wire.Judging, len(entries))
+	for _, e := range entries {
+		if s := new(wire.Judging); json.Unmarshal(e.Value, s) == nil {
+			all[strings.TrimPrefix(e.Key, wire.JudgePrefix)] = s
+		}
+	}
+	return all, err
+}
+
 // Oldest names the members with the oldest programs.
 type Oldest struct {
 	Rules   int      // the newest edition of the rules that every member knows

@@ -55,6 +55,9 @@ type Stored struct{ entry lease.Entry }
 // Job returns the job's name, which is known even if the record is damaged.
 func (s *Stored) Job() string { return strings.TrimPrefix(s.entry.Key, wire.JobPrefix) }
 
+// Revision returns the record's revision in the store.
+func (s *Stored) Revision() uint64 { return s.entry.Revision }
+
 // Decode returns the record, or tidemill.ErrCorrupt.
 func (s *Stored) Decode() (a tidemill.Assignment, err error) {
 	err = decode(&s.entry, &a)

@@ -47,21 +47,27 @@ func Seal(v any) ([]byte, error) {
 // tidemill.ErrCorrupt. Members that v does not know are ignored: a change that a reader must
 // not ignore raises the record's format number.
 func Unseal(data []byte, v any) error {
+	if err := CheckSeal(data); err != nil {
+		return err
+	}
+	object := bytes.Clone(data[recordMid+1:])
+	object[0] = '{'
+	if err := json.Unmarshal(object, v); err != nil {
+		return fmt.Errorf("record is %w: %w", tidemill.ErrCorrupt, err)
+	}
+	return nil
+}
+
+// CheckSeal verifies a record's checksum without decoding it. An error wraps tidemill.ErrCorrupt.
+func CheckSeal(data []byte) error {
 	if len(data) < recordMid+2 || !bytes.HasPrefix(data, []byte(recordHead)) || data[recordMid] != '"' || data[recordMid+1] != ',' {
 		return fmt.Errorf("record is %w: it does not begin with a checksum", tidemill.ErrCorrupt)
 	}
-	body := data[recordMid+1:]
-	sum := sha256.Sum256(body)
+	sum := sha256.Sum256(data[recordMid+1:])
 	var want [2 * sha256.Size]byte
 	hex.Encode(want[:], sum[:])
 	if !bytes.Equal(want[:], data[len(recordHead):recordMid]) {
 		return fmt.Errorf("record is %w: its checksum is another one", tidemill.ErrCorrupt)
-	}
-	object := make([]byte, len(body))
-	copy(object, body)
-	object[0] = '{'
-	if err := json.Unmarshal(object, v); err != nil {
-		return fmt.Errorf("record is %w: %w", tidemill.ErrCorrupt, err)
 	}
 	return nil
 }

@@ -2,8 +2,10 @@ package wire
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
 // Session is the value of a process's lease in the sessions, under MemberPrefix.
@@ -80,14 +82,34 @@ type JobLive struct {
 	Blocked []Blocked
 	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
 	Waits string
-	// Snapshot is the number of the last snapshot that this leader has committed; 0: none yet.
-	Snapshot int64
+	// Snapshot is the last snapshot that this leader has committed or gone back to; nil: none yet.
+	Snapshot *SnapshotSummary
 	// DeadWaiting rows are listed in a manifest and not in the dead-letter topic yet; DeadTrouble says what is in the way.
 	DeadWaiting int
 	DeadTrouble string
 	// Shards as measured last, in generation ShardsOf; none until they were.
 	Shards   []ShardRate
 	ShardsOf uint64
+}
+
+// SnapshotSummary is what a job's status shows of a snapshot's manifest. It is not changed after it is made.
+type SnapshotSummary struct {
+	Lineage   string
+	Number    int64
+	Cut       tidemill.Cut
+	Examples  int64
+	Digest    string
+	Bad       int64
+	BadCounts map[string]int64
+	Created   time.Time
+}
+
+// Summarize returns the summary of a manifest.
+func Summarize(m *snapshot.Manifest) *SnapshotSummary {
+	return &SnapshotSummary{
+		Lineage: m.Lineage, Number: m.Number, Cut: m.Cut, Examples: m.Examples, Digest: m.Digest.String(),
+		Bad: m.Bad(), BadCounts: m.BadCounts, Created: m.Created,
+	}
 }
 
 // Notice is something that the owner of a job should know of its newest rows, or of how its model learns. They are trained all the same.
