@@ -16,6 +16,7 @@ func IsCrowded(b *blob.Bucket) bool {
 // stream that says whether it lacks any, and others matter only if there are many.
 func (s State) Crowds(level Level) bool {
 	if s.Limit == 0 {
+		// The disk has no topics, so the spare is that of the whole disk, however much other files have taken.
 		return s.Total > 0 && s.Free < 2*Spare(s.Total, s.Total)
 	}
 	return level > Roomy && s.Total-s.Free-s.Stored > s.Total/4

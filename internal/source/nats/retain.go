@@ -128,7 +128,8 @@ func (p *partition) makeRoom(ctx context.Context, cause error) (bool, error) {
 	return p.purge(ctx)
 }
 
-// grow reserves more of the server's store, by doubling and then by steps.
+// grow reserves more of the server's store, by doubling and then by steps. If nothing is left, it takes back what empty partitions have
+// reserved. It reports whether another try to append is worthwhile.
 func (p *partition) grow(ctx context.Context) (bool, error) {
 	if p.t.s.cfg.MaxPartitionBytes != 0 {
 		return false, nil
