@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/ram"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -64,7 +65,7 @@ type Judge struct {
 	rested  map[string]rest  // models that were judged here
 	waiting map[string]bool  // models that nobody judged at the last look, and somebody should
 	quiet   map[string]int64 // the newest version of models of which every one has its decision
-	members map[string]bool  // processes that hold a session
+	members jobrecord.Roster
 	desks   map[string]*desk // by model
 
 	// Of look: how far it has come with the models that rest, for their versions and for their rows.
@@ -129,7 +130,7 @@ func New(cfg Config) *Judge {
 	}
 	return &Judge{
 		cfg: cfg, log: cfg.Logger, asked: make(chan ask, 1024), runs: map[string]*run{}, jobs: map[string]job{},
-		last: map[string]int64{}, rested: map[string]rest{}, waiting: map[string]bool{}, quiet: map[string]int64{}, members: map[string]bool{}, desks: map[string]*desk{},
+		last: map[string]int64{}, rested: map[string]rest{}, waiting: map[string]bool{}, quiet: map[string]int64{}, members: jobrecord.Roster{}, desks: map[string]*desk{},
 	}
 }
 
@@ -153,6 +154,10 @@ func (j *Judge) Run(ctx context.Context) error {
 	}
 	look := time.NewTimer(scanEvery)
 	defer look.Stop()
+	var judging context.Context // of all runs, which release their leases when it ends
+	var yield context.CancelFunc
+	resume := func() { judging, yield = context.WithCancel(ctx) } //nolint:fatcontext // each is a child of ctx, not of the one before
+	resume()
 	looked := make(chan time.Duration, 1) // how long the last look took
 	looked <- 0
 	unknown := 3 // watches that have yet to say what there is
@@ -162,9 +167,10 @@ func (j *Judge) Run(ctx context.Context) error {
 		case took := <-looked:
 			look.Reset(max(scanEvery, scanShare*took))
 			n++
+			judging, resting := judging, n%restEvery == 0
 			all.Go(func() {
 				began := time.Now()
-				j.look(ctx, &all, n%restEvery == 0)
+				j.look(judging, &all, resting)
 				looked <- time.Since(began)
 			})
 		default: // the last look is not over
@@ -206,16 +212,18 @@ func (j *Judge) Run(ctx context.Context) error {
 				unknown--
 				continue
 			}
-			j.mu.Lock()
-			if delete(j.members, e.Key[len(wire.MemberPrefix):]); !e.Deleted {
-				j.members[e.Key[len(wire.MemberPrefix):]] = true
+			switch yields := j.member(e); {
+			case yields && judging.Err() == nil:
+				j.log.Warn("leaves the judging of models to other trainers: this one cannot reach the object store")
+				yield()
+			case !yields && judging.Err() != nil:
+				resume()
 			}
-			j.mu.Unlock()
 			if e.Deleted && unknown == 0 { // it may have left models behind
 				scan()
 			}
 		case a := <-asked:
-			j.begin(ctx, &all, a, false)
+			j.begin(judging, &all, a, false)
 		case <-look.C:
 			if unknown == 0 {
 				scan()
@@ -224,6 +232,14 @@ func (j *Judge) Run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// member takes the news of a member's lease, and reports whether this process should leave judging to others.
+func (j *Judge) member(e lease.Entry) (yields bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.members.Set(e)
+	return j.members.Yields(j.cfg.Member.ID)
 }
 
 // job takes the news of a job's record.
@@ -453,7 +469,7 @@ func (j *Judge) orphaned(ctx context.Context, e lease.Entry) bool {
 		return false
 	}
 	j.mu.Lock()
-	known := !j.members[j.cfg.Member.ID] || j.members[s.Judge.ID]
+	known := !j.members.Has(j.cfg.Member.ID) || j.members.Has(s.Judge.ID)
 	j.mu.Unlock()
 	if known {
 		return false

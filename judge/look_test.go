@@ -106,3 +106,44 @@ func TestTurns(t *testing.T) {
 		t.Errorf("of 3 models %d had their turn", n)
 	}
 }
+
+// A judge that cannot reach the object store leaves its models to one that can, and keeps them where there is none.
+func TestJudgeWithoutTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, mem.Config{})
+		w.append(0, predicttest.Rows(100, 1))
+		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", 1)))
+		w.trains(tidemill.JobRunning)
+		members, revisions := w.sessions.Lasting(time.Hour), map[string]uint64{}
+		says := func(id string, unreached ...string) {
+			value, err := json.Marshal(wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"trainer"}, Unreached: unreached})
+			must(t, err)
+			if revisions[id] == 0 {
+				revisions[id], err = members.Create(t.Context(), wire.MemberPrefix+id, value)
+			} else {
+				revisions[id], err = members.Update(t.Context(), wire.MemberPrefix+id, value, revisions[id])
+			}
+			must(t, err)
+		}
+		judges := func(want, when string) {
+			t.Helper()
+			retry.Sleep(t.Context(), 4*scanEvery)
+			if s, err := jobrecord.Judging(t.Context(), w.sessions, "m"); err != nil || s == nil || s.Judge.ID != want {
+				t.Fatalf("%s: %+v judges, want %s: %v", when, s, want, err)
+			}
+		}
+		says("a")
+		_, stopA := w.judges("a", nil)
+		defer stopA()
+		judges("a", "alone")
+		says("a", wire.StoreNode)
+		judges("a", "alone and cut off")
+		says("b")
+		_, stopB := w.judges("b", nil)
+		defer stopB()
+		judges("b", "when a is cut off")
+		says("a")
+		says("b", wire.StoreNode)
+		judges("a", "when b is cut off instead")
+	})
+}

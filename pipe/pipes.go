@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -55,7 +56,7 @@ type Pipes struct {
 	notes sync.WaitGroup
 	// Of the goroutine of Run.
 	pipes   map[string]*known
-	members map[string]bool // processes that hold a session
+	members jobrecord.Roster
 	ended   chan string
 	unknown int // watches that have yet to say what there is
 }
@@ -73,7 +74,7 @@ type known struct {
 func New(cfg Config) *Pipes {
 	return &Pipes{
 		cfg: cfg, log: cfg.Logger, score: &champions{store: cfg.Bucket, isolator: cfg.Isolator, log: cfg.Logger, seats: map[string]*seat{}},
-		pipes: map[string]*known{}, members: map[string]bool{}, ended: make(chan string),
+		pipes: map[string]*known{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }
 
@@ -129,10 +130,7 @@ func (t *Pipes) Run(ctx context.Context) error {
 			if e.Key == "" {
 				t.unknown--
 			} else {
-				id := strings.TrimPrefix(e.Key, wire.MemberPrefix)
-				if delete(t.members, id); !e.Deleted {
-					t.members[id] = true
-				}
+				t.members.Set(e)
 			}
 		case name = <-t.ended:
 			t.of(name).runs, t.of(name).stop = "", nil
@@ -184,11 +182,11 @@ func (t *Pipes) took(name string, e lease.Entry) {
 	k.rec = rec
 }
 
-// consider begins to run a pipe that no process does, and ends one that is not to run.
+// consider begins to run a pipe that no process does, and ends one that is not to run, or not here.
 func (t *Pipes) consider(ctx context.Context, runs *sync.WaitGroup, name string) {
 	k := t.pipes[name]
 	want := ""
-	if k.rec != nil && k.rec.State == tidemill.JobRunning {
+	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.Yields(t.cfg.Member.ID) {
 		want = k.rec.Lineage
 	}
 	switch {
@@ -198,7 +196,7 @@ func (t *Pipes) consider(ctx context.Context, runs *sync.WaitGroup, name string)
 		if k.rec == nil && k.runs == "" && k.holder == "" {
 			delete(t.pipes, name)
 		}
-	case k.holder != "" && (t.members[k.holder] || !t.members[t.cfg.Member.ID]):
+	case k.holder != "" && (t.members.Has(k.holder) || !t.members.Has(t.cfg.Member.ID)):
 	case k.holder != "":
 		t.orphaned(ctx, name, k)
 	default:

@@ -2,6 +2,7 @@ package pipe
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -425,4 +426,29 @@ func TestNotNumbers(t *testing.T) {
 	w.fill(2, 10, 0)
 	b, _ := w.join("b")
 	all(b, 105)
+}
+
+// A pipe leaves a node that cannot reach the object store for one that can.
+func TestPipeLeavesANodeWithoutTheStore(t *testing.T) {
+	w := newWorld(t)
+	w.fill(1, 100)
+	a, _ := w.join("a")
+	w.submit("INSERT INTO copy SELECT n FROM m")
+	runs := func(member string, read int64) func() bool {
+		return func() bool { st, _ := a.Get(t.Context(), "copy"); return st.Member == member && st.Read == read }
+	}
+	proctest.Until(t, patience, "it runs on a", runs("a", 100))
+	w.join("b")
+	for id, unreached := range map[string][]string{"a": {wire.StoreNode}, "b": nil} {
+		e, err := w.cfg.Sessions.Get(t.Context(), wire.MemberPrefix+id)
+		value, merr := json.Marshal(wire.Session{Roles: []string{"trainer"}, Unreached: unreached})
+		if err = errors.Join(err, merr); err == nil {
+			_, err = w.cfg.Sessions.Lasting(time.Hour).Update(t.Context(), e.Key, value, e.Revision)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.fill(1, 50)
+	proctest.Until(t, patience, "it runs on b", runs("b", 150))
 }

@@ -100,7 +100,7 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			} else {
 				news = t.members.set(e)
 			}
-			if news && t.handsOver() {
+			if caughtUp && news && t.handsOver() {
 				return
 			}
 			if caughtUp && (news || time.Since(told) > tellAnyway) {
@@ -130,9 +130,9 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 
 // handsOver reports whether another trainer should lead, and logs why.
 func (t *Trainer) handsOver() bool {
-	other := t.members.successor(t.cfg.Member.ID)
+	other, lacks := t.members.successor(t.cfg.Member.ID)
 	if other != "" {
-		t.log.Warn("gives up the lead: this trainer cannot reach the object store, and another one can", "other", other)
+		t.log.Warn("gives up the lead: this trainer is cut off from "+lacks+", and another one is not", "other", other)
 	}
 	return other != ""
 }

@@ -342,3 +342,28 @@ func TestPoolsAreShared(t *testing.T) {
 		last = p
 	}
 }
+
+// The lead passes on when the leader is cut off from all members of a role, whichever side says so, and only to a trainer that is not.
+func TestSuccessor(t *testing.T) {
+	for _, c := range []struct {
+		what      string
+		unreached map[string][]string
+		want      string
+	}{
+		{"one server of two", map[string][]string{"a": {"p1"}}, ""},
+		{"all servers", map[string][]string{"a": {"p1", "p2"}}, "b"},
+		{"all servers, from both trainers", map[string][]string{"a": {"p1", "p2"}, "b": {"p1", "p2"}}, ""},
+		{"one worker of two", map[string][]string{"w1": {"a"}}, ""},
+		{"all workers", map[string][]string{"w1": {"a"}, "w2": {"a"}}, "b"},
+		{"all workers, and the other from the store", map[string][]string{"w1": {"a"}, "w2": {"a"}, "b": {wire.StoreNode}}, ""},
+		{"only the workers from the servers", map[string][]string{"w1": {"p1", "p2"}, "w2": {"p1", "p2"}}, ""},
+	} {
+		m := New(Config{Logger: slog.New(slog.DiscardHandler)}).members
+		for id, role := range map[string]string{"a": "trainer", "b": "trainer", "p1": "ps", "p2": "ps", "w1": "worker", "w2": "worker"} {
+			m.all[id] = wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{role}, Unreached: c.unreached[id]}
+		}
+		if got, _ := m.successor("a"); got != c.want {
+			t.Errorf("cut off from %s: the successor is %q, want %q", c.what, got, c.want)
+		}
+	}
+}

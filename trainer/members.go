@@ -123,19 +123,55 @@ func (m *members) unreached() core.Unreached {
 	return u
 }
 
-// successor returns a trainer that should lead in place of leader, which does not reach the object store; "": leader stays.
-func (m *members) successor(leader string) string {
+// successor returns a trainer that should lead in place of leader, and what leader is cut off from; "": leader stays.
+func (m *members) successor(leader string) (other, lacks string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !slices.Contains(m.all[leader].Unreached, wire.StoreNode) {
-		return ""
+	if lacks = m.cutOff(leader); lacks == "" {
+		return "", ""
 	}
 	for id, s := range m.all {
-		if slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, wire.StoreNode) {
-			return id
+		if s.MayTakeOver() && m.cutOff(id) == "" {
+			return id, lacks
+		}
+	}
+	return "", ""
+}
+
+// cutOff names what keeps a trainer from leading any job: it does not reach the object store, or no member of a role; "": nothing. mu is held.
+func (m *members) cutOff(trainer string) string {
+	own := m.all[trainer].Unreached
+	if slices.Contains(own, wire.StoreNode) {
+		return "the object store"
+	}
+	for _, role := range []string{"ps", "worker"} {
+		all, apart := 0, 0
+		for id, s := range m.all {
+			if !slices.Contains(s.Roles, role) {
+				continue
+			}
+			if all++; slices.Contains(own, id) || slices.Contains(s.Unreached, trainer) {
+				apart++
+			}
+		}
+		if all > 0 && apart == all {
+			return "every node with role " + role
 		}
 	}
 	return ""
+}
+
+// servers returns the addresses of the parameter servers, by member id.
+func (m *members) servers() map[string]string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	out := map[string]string{}
+	for id, s := range m.all {
+		if slices.Contains(s.Roles, "ps") {
+			out[id] = s.Addr
+		}
+	}
+	return out
 }
 
 // blocked names the members of pairs that do not reach each other.

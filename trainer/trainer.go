@@ -167,7 +167,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 	return nil
 }
 
-// errCannotLead: this trainer holds the lease, and cannot follow the records or reach the object store.
+// errCannotLead: this trainer holds the lease, and cannot follow the records or is cut off from nodes that the jobs need.
 var errCannotLead = errors.New("this trainer cannot lead")
 
 // tellMembers has every run look at who is there. It waits for none of them.
@@ -222,6 +222,14 @@ func (t *Trainer) run(job string) (*run, error) {
 		return nil, fmt.Errorf("trainer: job %q is not running: %w", job, tidemill.ErrNotFound)
 	}
 	return r, nil
+}
+
+// Servers returns the addresses of all parameter servers by member id while this trainer leads, and nil while it does not.
+func (t *Trainer) Servers() map[string]string {
+	if !t.Leads() {
+		return nil
+	}
+	return t.members.servers()
 }
 
 // States returns the state of each job while this trainer leads, and nil while it does not.

@@ -86,7 +86,8 @@ func (v *deathWatch) member(ctx context.Context, m wire.Session) {
 const watches = "watches over a member"
 
 // died waits until a connection to the member that had stood is broken and cannot be made again.
-// It returns false when ctx ended before.
+// It returns false when ctx ended before. An attempt that fails later than a lease lasts does not count: a member that still has
+// its lease by then is alive, and only cut off from this one.
 func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
 	conn, err := v.dial(m.Addr, m.Roles[0])
 	if err != nil {
@@ -95,6 +96,7 @@ func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
 	}
 	defer conn.Close()
 	stood := false
+	var broke time.Time // when the connection last stopped being ready
 	for {
 		state := conn.GetState()
 		switch state {
@@ -106,14 +108,18 @@ func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
 		case connectivity.Idle:
 			conn.Connect()
 		case connectivity.TransientFailure:
-			if stood {
+			if stood && time.Since(broke) < leaseTTL {
 				return true
 			}
+			stood = false
 		case connectivity.Shutdown:
 			return false
 		}
 		if !conn.WaitForStateChange(ctx, state) {
 			return false
+		}
+		if state == connectivity.Ready {
+			broke = time.Now()
 		}
 	}
 }

@@ -6,10 +6,13 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
@@ -158,4 +161,32 @@ func TestSucceed(t *testing.T) {
 	if has(t, sessions, wire.MemberPrefix+"node-1") || has(t, sessions, wire.LeaderKey) || !has(t, sessions, wire.MemberPrefix+"other") {
 		t.Error("the wrong leases were ended")
 	}
+}
+
+// A connection that breaks, and whose next attempt only times out, is no sign of death: a dead member's lease has run out by then.
+func TestCutOffIsNotDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lis := bufconn.Listen(1 << 16)
+		srv := rpc.NewServer(rpc.ServerConfig{})
+		go func() { _ = srv.Serve(lis) }()
+		var cut atomic.Bool
+		v := &deathWatch{log: slog.New(slog.DiscardHandler), dial: func(addr, _ string) (*grpc.ClientConn, error) {
+			return rpc.Dial(addr, rpc.ClientConfig{Dialer: func(ctx context.Context, _ string) (net.Conn, error) {
+				if cut.Load() {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return lis.DialContext(ctx)
+			}})
+		}}
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		time.AfterFunc(time.Second, func() {
+			cut.Store(true)
+			srv.Stop()
+		})
+		if v.died(ctx, wire.Session{Member: tidemill.Member{Addr: "127.0.0.1:1"}, Roles: []string{RolePS}}) {
+			t.Error("the member is taken for dead")
+		}
+	})
 }

@@ -118,8 +118,8 @@ func calls(m tidemill.Member, assignments map[string]tidemill.Assignment) map[st
 // watchReach says in the session of member m whom it cannot call, until ctx ends.
 func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Member, in <-chan tidemill.Assignment) {
 	assignments := map[string]tidemill.Assignment{}
-	wanted := map[string]string{}
-	look := func() {
+	forJobs := map[string]string{}
+	look := func(wanted map[string]string) {
 		n.reach.mu.Lock()
 		changed := n.reach.core.step(time.Now(), wanted, n.connected)
 		n.reach.mu.Unlock()
@@ -127,7 +127,7 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			n.tellReach(s, m)
 		}
 	}
-	look() // with nobody wanted: the time without a session does not count
+	look(nil) // with nobody wanted: the time without a session does not count
 	tick := time.NewTicker(reachTick)
 	defer tick.Stop()
 	for {
@@ -140,15 +140,25 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			} else {
 				delete(assignments, a.Job)
 			}
-			wanted = calls(m, assignments)
+			forJobs = calls(m, assignments)
 		case <-tick.C:
-			delete(wanted, wire.StoreNode)
-			if addr := n.storeAddress(); addr != "" {
-				wanted[wire.StoreNode] = addr
-			}
-			look()
+			look(n.wanted(m, forJobs))
 		}
 	}
+}
+
+// wanted returns whom member m has to reach: those that its jobs' records name, the store, and as the leader every parameter server.
+// A record names a server only once the leader has reached it to hand it a shard.
+func (n *Node) wanted(m tidemill.Member, forJobs map[string]string) map[string]string {
+	out := maps.Clone(forJobs)
+	if t := n.local.trainer.Load(); t != nil {
+		maps.Copy(out, t.Servers())
+		delete(out, m.ID)
+	}
+	if addr := n.storeAddress(); addr != "" {
+		out[wire.StoreNode] = addr
+	}
+	return out
 }
 
 // storeAddress returns where this node has to reach the object store of a living node; "": nowhere. Workers hardly use it.

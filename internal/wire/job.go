@@ -2,6 +2,7 @@ package wire
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -24,6 +25,11 @@ type Session struct {
 	Version string `json:"version,omitempty"`
 	// Unreached are the ids of members that the process has to call, and has not reached for some seconds; StoreNode may be one.
 	Unreached []string `json:"unreached,omitempty"`
+}
+
+// MayTakeOver reports whether the process is a trainer that stays and reaches the object store.
+func (s *Session) MayTakeOver() bool {
+	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
 }
 
 // Lease is a Session with the fields that only other nodes read.

@@ -132,7 +132,7 @@ func (e *exam) reach(members []wire.Session) {
 			e.note("network", Warn, "node %s (%s) cannot connect to the node that carries the object store", "open its RPC port between the two machines; the log of the first one has the address", b.From, b.FromAddr)
 			continue
 		}
-		e.note("network", Warn, "node %s (%s) cannot connect to node %s at %s; others do the work that they would share", "open that port between the two machines: a firewall, a route or --advertise is in the way", b.From, b.FromAddr, b.To, b.ToAddr)
+		e.note("network", Warn, "node %s (%s) cannot connect to node %s at %s", "open that port between the two machines: a firewall, a route or --advertise is in the way", b.From, b.FromAddr, b.To, b.ToAddr)
 	}
 }
 
