@@ -363,8 +363,11 @@ func (n *Node) turnTo(m cluster.Member, all []cluster.Member) (later bool, err e
 				return false, err
 			}
 		}
-		n.setStream("nats://" + m.Stream)
-		if err := writeInfo(n.cfg.DataDir, n.Info()); err != nil {
+		// The file comes first: once the node reports the new address, commands find it too.
+		info := n.Info()
+		info.Stream = "nats://" + m.Stream
+		err := writeInfo(n.cfg.DataDir, info)
+		if n.setStream(info.Stream); err != nil {
 			return false, err
 		}
 	}
