@@ -111,7 +111,9 @@ func TestCollectionsTakeTurns(t *testing.T) {
 		collected := func() (n int) {
 			synctest.Wait()
 			for _, k := range keepers {
+				k.mu.Lock()    // orders this read before the next collection, which takes mu first
 				n += len(k.of) // a collection has looked at the version
+				k.mu.Unlock()
 			}
 			return n
 		}
