@@ -26,7 +26,7 @@ type Status struct {
 	Model string `json:"model"`
 	Topic string `json:"topic"`
 	State string `json:"state"`
-	// Judging says of a job that is over that versions of it are still under test, or dead letters on their way.
+	// Judging says of a job that is over that versions of it are still under test, dead letters on their way, or old snapshots being deleted.
 	Judging    bool         `json:"judging,omitempty"`
 	Reason     string       `json:"reason,omitempty"`
 	Generation uint64       `json:"generation"`

@@ -1,9 +1,9 @@
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import random
 import shutil
+import time
 from pathlib import Path
 from typing import Any
 
@@ -38,13 +38,13 @@ def store(node: tidemill.LocalNode, tmp_path_factory: pytest.TempPathFactory) ->
     s.gate = None
     job = client.submit(s, until_end=True)
     job.wait("finished", timeout=120)
-    here = node.data_dir / "store" / "jobs" / name
-    while True:  # until no old snapshot goes meanwhile
-        to, before = tmp_path_factory.mktemp("copy") / "store", sorted(here.rglob("*"))
-        with contextlib.suppress(shutil.Error):
-            shutil.copytree(here, to / "jobs" / name)
-            if sorted(here.rglob("*")) == before:
-                return to
+    deadline = time.monotonic() + 120
+    while job.status().judging:  # old snapshots are deleted until then
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+    to = tmp_path_factory.mktemp("copy") / "store"
+    shutil.copytree(node.data_dir / "store" / "jobs" / name, to / "jobs" / name)
+    return to
 
 
 def kept(store: Path) -> list[int]:
