@@ -348,6 +348,7 @@ func (n *Node) followDeltas(ctx context.Context, model string, f func(*delta.Del
 	if own := n.local.member.Load(); own != nil && own.ID == leader.ID {
 		return standInJudge{n}.Follow(ctx, model, f)
 	}
+	n.reach.followed.Store(&leader)
 	conn, err := n.dial(leader.Addr, RoleTrainer)
 	if err != nil {
 		return err

@@ -5,12 +5,14 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -18,6 +20,8 @@ import (
 // reach finds out which members this node has to call and cannot, and says so in the session lease: the leading trainer then
 // gives the work to others. A member that has died is no matter of it, since its lease ends before.
 type reach struct {
+	followed atomic.Pointer[tidemill.Member] // the leader that the serving role last asked for deltas; nil: none
+
 	mu   sync.Mutex
 	core reachCore // guarded by mu
 }
@@ -142,14 +146,14 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			}
 			forJobs = calls(m, assignments)
 		case <-tick.C:
-			look(n.wanted(m, forJobs))
+			look(n.wanted(ctx, m, forJobs))
 		}
 	}
 }
 
-// wanted returns whom member m has to reach: those that its jobs' records name, the store, and as the leader every parameter server.
-// A record names a server only once the leader has reached it to hand it a shard.
-func (n *Node) wanted(m tidemill.Member, forJobs map[string]string) map[string]string {
+// wanted returns whom member m has to reach: those that its jobs' records name, the store, as a replica the leader, and as the leader
+// every parameter server. A record names a server only once the leader has reached it to hand it a shard.
+func (n *Node) wanted(ctx context.Context, m tidemill.Member, forJobs map[string]string) map[string]string {
 	out := maps.Clone(forJobs)
 	if t := n.local.trainer.Load(); t != nil {
 		maps.Copy(out, t.Servers())
@@ -158,7 +162,29 @@ func (n *Node) wanted(m tidemill.Member, forJobs map[string]string) map[string]s
 	if addr := n.storeAddress(); addr != "" {
 		out[wire.StoreNode] = addr
 	}
+	// A parameter server that listed the leader would lose its shards, for which it is enough that the leader can call it.
+	if !n.cfg.has(RolePS) {
+		if leader := n.reach.leader(ctx, n.sessions, n.connected); leader != nil {
+			out[leader.ID] = leader.Addr
+		}
+	}
 	return out
+}
+
+// leader returns the trainer that the serving role has to reach for deltas, or nil. While the connection is down the lease store is
+// asked, so that a leader that has died is not reported.
+func (r *reach) leader(ctx context.Context, sessions lease.Store, up func(addr string) bool) *tidemill.Member {
+	followed := r.followed.Load()
+	if followed == nil || up(followed.Addr) {
+		return followed
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaseTTL)
+	defer cancel()
+	if now, err := jobrecord.Leader(ctx, sessions); err == nil && now.ID == followed.ID {
+		return followed
+	}
+	r.followed.CompareAndSwap(followed, nil)
+	return nil
 }
 
 // storeAddress returns where this node has to reach the object store of a living node; "": nowhere. Workers hardly use it.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -83,5 +84,32 @@ func TestReachOfTheStore(t *testing.T) {
 	}
 	if step(time.Minute, "new") || !step(time.Minute+reachedAfter, "new") {
 		t.Fatal("the store is not reached at its new address")
+	}
+}
+
+// A replica has to reach the leader that it follows for as long as that one leads.
+func TestAReplicaWantsOnlyTheLeaderThatLeads(t *testing.T) {
+	followed := tidemill.Member{ID: "a", Addr: "a:1"}
+	for _, c := range []struct {
+		what, leads string
+		up, want    bool
+	}{
+		{"connected", "a", true, true},
+		{"cut off", "a", false, true},
+		{"died", "", false, false},
+		{"replaced", "b", false, false},
+	} {
+		sessions, err := lease.NewMem(lease.Options{})
+		if err == nil && c.leads != "" {
+			_, err = sessions.Create(t.Context(), wire.LeaderKey, []byte(`{"id":"`+c.leads+`"}`))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var r reach
+		r.followed.Store(&followed)
+		if got := r.leader(t.Context(), sessions, func(string) bool { return c.up }); (got != nil) != c.want {
+			t.Errorf("%s: has to reach %v", c.what, got)
+		}
 	}
 }
