@@ -365,5 +365,9 @@ func TestSuccessor(t *testing.T) {
 		if got, _ := m.successor("a"); got != c.want {
 			t.Errorf("cut off from %s: the successor is %q, want %q", c.what, got, c.want)
 		}
+		m.all["leaves"] = wire.Session{Roles: []string{"ps", "worker"}, Leaving: true}
+		if got, _ := m.successor("a"); got != c.want {
+			t.Errorf("cut off from %s, but not from a node that leaves: the successor is %q, want %q", c.what, got, c.want)
+		}
 	}
 }

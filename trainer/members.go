@@ -138,7 +138,8 @@ func (m *members) successor(leader string) (other, lacks string) {
 	return "", ""
 }
 
-// cutOff names what keeps a trainer from leading any job: it does not reach the object store, or no member of a role; "": nothing. mu is held.
+// cutOff names what keeps a trainer from leading any job: it does not reach the object store, or no member of a role that stays;
+// "": nothing. mu is held.
 func (m *members) cutOff(trainer string) string {
 	own := m.all[trainer].Unreached
 	if slices.Contains(own, wire.StoreNode) {
@@ -147,7 +148,7 @@ func (m *members) cutOff(trainer string) string {
 	for _, role := range []string{"ps", "worker"} {
 		all, apart := 0, 0
 		for id, s := range m.all {
-			if !slices.Contains(s.Roles, role) {
+			if s.Leaving || !slices.Contains(s.Roles, role) {
 				continue
 			}
 			if all++; slices.Contains(own, id) || slices.Contains(s.Unreached, trainer) {
