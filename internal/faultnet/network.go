@@ -82,9 +82,18 @@ type Port struct {
 	Outside string // for others to dial
 }
 
-// insideIP is where processes listen. With the outside on another address of this machine
-// both have the same port number, which is free since nobody else uses this address.
+// insideIP is where processes listen. With the outside on another address of this machine both have the same port number.
+// That number is free at insideIP, which only such networks use, unless a port with it has moved.
 var insideIP = net.IPv4(127, 0, 77, 1)
+
+// insideFree returns an error if a process listens on a port number at insideIP.
+func insideFree(port int) error {
+	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: insideIP, Port: port})
+	if err != nil {
+		return err
+	}
+	return l.Close()
+}
 
 // Listen makes a TCP port of a host, and with udp a UDP port of the same number.
 func (n *Network) Listen(host string, udp bool) (Port, error) { return n.listen(host, udp, nil) }
@@ -113,14 +122,17 @@ func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, erro
 		if tcp, err = net.ListenTCP("tcp4", &net.TCPAddr{IP: loopback}); err != nil {
 			break
 		}
-		if !udp {
-			break
-		}
 		port := tcp.Addr().(*net.TCPAddr).Port
-		if packets, err = net.ListenUDP("udp4", &net.UDPAddr{IP: loopback, Port: port}); err == nil {
+		if inside == nil {
+			err = insideFree(port)
+		}
+		if err == nil && udp {
+			packets, err = net.ListenUDP("udp4", &net.UDPAddr{IP: loopback, Port: port})
+		}
+		if err == nil {
 			break
 		}
-		tcp.Close() // the number is another's for UDP
+		tcp.Close() // the number is another's, inside or for UDP
 	}
 	if err != nil {
 		return Port{}, fmt.Errorf("no port for host %s: %w: %w", host, tidemill.ErrUnavailable, err)
