@@ -2,7 +2,7 @@
 //
 // Go lets the heap double between two collections, because a collection usually costs as much as the heap is large. Parameter
 // tables and rows have no pointers and cost it almost nothing, so that doubling would only waste memory. The state of many jobs has
-// pointers but changes slowly: letting it grow by half costs a few percent of CPU time.
+// pointers, so a heap full of it may grow by half: twice the collections that Go would run, for a quarter less memory.
 package gcpace
 
 import (
