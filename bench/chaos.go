@@ -40,7 +40,7 @@ type ChaosConfig struct {
 	Store   string        // URL of the object store, in which the run has a folder of its own; default: the stream's node carries it
 	Stream  string        // URL of a NATS cluster that has the rows and nothing of another run; default: the stream's node does
 	Events  func(Event)   // called for each thing that happens, one at a time; may be nil
-	Patient time.Duration // bounds what has to happen once there are no more faults; default 4 minutes
+	Patient time.Duration // bounds each step once there are no more faults, such as training a tenth of the rows; default 4 minutes
 
 	steady *countsSpec // the job of a run that measures, which has one process per role and no small disk; nil: drawn from the seed
 }
@@ -423,6 +423,18 @@ func (c *chaos) watchProducer() {
 
 // finish lets the producer come to its end and the job train all rows, and ends the job.
 func (c *chaos) finish(ctx context.Context, prog *progress) error {
+	if err := c.produceAll(ctx); err != nil {
+		return err
+	}
+	c.say("all rows are acknowledged")
+	if err := prog.trained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
+		return err
+	}
+	return c.endJob(ctx)
+}
+
+// produceAll brings the network and all processes back, and lets the producer append the remaining rows.
+func (c *chaos) produceAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
 	if c.fleet.net != nil {
@@ -434,21 +446,20 @@ func (c *chaos) finish(ctx context.Context, prog *progress) error {
 	c.mu.Lock()
 	c.ending = true
 	c.mu.Unlock()
-	if err := c.endProducer(ctx); err != nil {
-		return err
-	}
-	c.say("all rows are acknowledged")
+	return c.endProducer(ctx)
+}
+
+// endJob finishes the job, which has trained all rows, and checks how many it counted.
+func (c *chaos) endJob(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
+	defer cancel()
 	want := int64(c.rows)
-	err := prog.until(ctx, fmt.Sprintf("all %d rows to be trained", want), func(_ tidemill.Assignment, rows int64) bool { return rows >= want })
-	if err != nil {
-		return err
-	}
 	if err := c.committed(ctx, want); err != nil {
 		return err
 	}
 	c.say("all rows are trained, and in a snapshot")
 	for {
-		_, err = c.fleet.run(ctx, "job", countsJob, "finish", "--server", c.fleet.server())
+		_, err := c.fleet.run(ctx, "job", countsJob, "finish", "--server", c.fleet.server())
 		if err == nil {
 			break
 		}

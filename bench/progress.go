@@ -234,6 +234,21 @@ func (p *progress) until(ctx context.Context, what string, holds func(a tidemill
 	}
 }
 
+// trained waits until the job has trained want rows. It gives up when a tenth of them takes longer than patience: a job on a busy
+// machine may be slow, but it must not stall.
+func (p *progress) trained(ctx context.Context, want int64, patience time.Duration) error {
+	what := fmt.Sprintf("all %d rows to be trained", want)
+	for tenths := int64(1); tenths <= 10; tenths++ {
+		step, cancel := context.WithTimeout(ctx, patience)
+		err := p.until(step, what, func(_ tidemill.Assignment, rows int64) bool { return rows >= want*tenths/10 })
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // assignment returns the newest record known.
 func (p *progress) assignment() tidemill.Assignment {
 	p.mu.Lock()
