@@ -58,8 +58,11 @@ const (
 	RulesStart = 1
 	// RulesTrees: architecture auto also grows trees from its last rows, and a feature's text is the same whether an accent is in its letter or behind it.
 	RulesTrees = 2
+	// RulesLanes: a job reads its topic as one log in time order, lanes share the rows of each round, and the parameter servers take one
+	// optimizer step per round, on the summed gradient.
+	RulesLanes = 3
 
-	RulesNow = RulesTrees
+	RulesNow = RulesLanes
 )
 
 // Remembers reports whether a column of s is made of other rows than its own.
