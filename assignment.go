@@ -22,6 +22,9 @@ type Assignment struct {
 	Cut      Cut   `json:"cut"`
 	Round    int64 `json:"round"`
 	Examples int64 `json:"examples"`
+	// Lanes holds, for a job that merges its topic in this generation, the offset of each lane at Cut. A lane's offsets count its
+	// own rows. Partitions then lists the owners of the lanes, followed by those of partitions of other topics.
+	Lanes Cut `json:"lanes,omitempty"`
 	// Proof, when not 0, is the sum of the offsets at which a cut is taken whatever the spec's interval says, so that
 	// the last of the rows that were there when the job was submitted can judge a version.
 	Proof int64 `json:"proof,omitempty"`

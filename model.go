@@ -179,7 +179,7 @@ type MemorySpec struct {
 	// Since is how many seconds have passed since the key's last row, "*", or the last one with a value.
 	Since    string   `json:"since,omitempty" yaml:"since"`
 	Distinct string   `json:"distinct,omitempty" yaml:"distinct"` // about how many different values
-	By       []string `json:"by,omitempty" yaml:"by"`             // columns whose values are the key; none: all rows of the partition
+	By       []string `json:"by,omitempty" yaml:"by"`             // columns whose values are the key; none: all rows
 	// Within is how far it looks back, in event time; it sees up to a tile more.
 	Within time.Duration `json:"within" yaml:"within"`
 	// Tile is what time is counted in; by default the largest usual one that is at most a twelfth of Within.
@@ -457,8 +457,20 @@ const (
 
 // TrainSpec says how a job is run.
 type TrainSpec struct {
-	// Batch is the most rows of a batch; default 512.
+	// Batch is the most rows of a batch, which is one push; default 512.
 	Batch int `json:"batch,omitempty" yaml:"batch"`
+	// Order is OrderTime (default) or OrderOff. It needs RulesLanes, as do Lanes and Round.
+	Order string `json:"order,omitempty" yaml:"order"`
+	// Lanes is the number of batches that a round has at most, and so the most workers that train the job. Submit sets the default:
+	// the topic's partitions up to 8, or 1. In a job's record 0 means that each partition is trained by itself.
+	Lanes int `json:"lanes,omitempty" yaml:"lanes"`
+	// Round is the most rows of a round; 0 means Batch times Lanes. In a job with lanes FirstBatch, Growth and Rest apply to rounds,
+	// and count the rows of the whole job.
+	Round int `json:"round,omitempty" yaml:"round"`
+	// OrderBy is the column by whose times a job with lanes merges its partitions; "": by when rows were written. Set at submit.
+	OrderBy string `json:"order_by,omitempty" yaml:"-"`
+	// Backlog is where the topic of a job with lanes ended when the job was submitted. These rows come before all others.
+	Backlog Cut `json:"backlog,omitempty" yaml:"-"`
 	// FirstBatch is the rows of the first batches; default 1, of graphs from files Batch. They double until Batch, each time when the partition has
 	// trained BatchGrowth times as many rows as the next size has. 0 in a record: all batches have Batch rows.
 	FirstBatch int `json:"first_batch,omitempty" yaml:"first_batch"`
@@ -498,6 +510,14 @@ type TrainSpec struct {
 	// End is the cut at which a bounded job stops; set at submit.
 	End Cut `json:"end,omitempty" yaml:"-"`
 }
+
+// Values of TrainSpec.Order.
+const (
+	// OrderTime trains on the topic as one log in time order.
+	OrderTime = "time"
+	// OrderOff takes a batch of every partition for each round. No process then has to read the whole topic.
+	OrderOff = "off"
+)
 
 // BatchGrowth is how many rows of a partition come before a batch for each row that it has (TrainSpec.FirstBatch).
 const BatchGrowth = 512

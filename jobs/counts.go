@@ -12,7 +12,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -27,10 +29,10 @@ const (
 // addCounts gives a job whose features were chosen for architecture auto columns that count the rows before, where the topic has a time and
 // keys whose rows come again, and where rows of it were predicted better with them.
 func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
-	if s.Architecture.Kind != tidemill.Auto || s.Remembers() || !slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime }) {
+	if s.Architecture.Kind != tidemill.Auto || s.Remembers() || s.Train.Lanes > 1 || !slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime }) {
 		return nil
 	}
-	log, err := begin(ctx, topic, info)
+	log, err := begin(ctx, s, topic, info)
 	defer func() {
 		for _, r := range log {
 			r.Release()
@@ -77,8 +79,11 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	return nil
 }
 
-// begin returns the first rows of the partition that has the most.
-func begin(ctx context.Context, topic source.Topic, info source.Info) (log []arrow.RecordBatch, err error) {
+// begin returns the first rows of the log that a job reads: the merged log, or else the partition that has the most.
+func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) (log []arrow.RecordBatch, err error) {
+	if merged.InTimeOrder(s) && info.Partitions > 1 {
+		return beginMerged(ctx, *s, topic, info)
+	}
 	most := 0
 	for p := range info.Partitions {
 		if info.Next[p]-info.First[p] > info.Next[most]-info.First[most] {
@@ -99,6 +104,21 @@ func begin(ctx context.Context, topic source.Topic, info source.Info) (log []arr
 		log, size = append(log, b.Rows), size+rows.Size(b.Rows)
 	}
 	return log, nil
+}
+
+// beginMerged returns the first rows of a job's merged log.
+func beginMerged(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info) (log []arrow.RecordBatch, err error) {
+	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
+		return nil, err
+	}
+	size := 0
+	err = merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+		defer b.Rows.Release()
+		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, countTrialRows)})
+		log, size = append(log, part.Rows), size+rows.Size(part.Rows)
+		return b.Range.Next < countTrialRows && size < countTrialBytes, nil
+	})
+	return log, err
 }
 
 // followed leaves the keys that replicas can count where they follow another topic than the job's.
@@ -134,7 +154,7 @@ func (svc *Service) followed(ctx context.Context, s *tidemill.Spec, keys *autosp
 
 // together leaves the keys whose rows lie in one partition each, and says which do not.
 func together(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
-	if info.Partitions == 1 {
+	if info.Partitions == 1 || merged.InTimeOrder(s) {
 		return nil
 	}
 	kept := keys.All[:0]

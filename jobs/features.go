@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 )
 
 const (
@@ -33,7 +34,10 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
 			return doc.Fill(func(s *tidemill.Spec) error {
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
-				s.Architecture, s.Optimizer, s.Rules = was.Architecture, was.Optimizer, was.Rules
+				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
+				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // later editions choose the same features
+					s.Rules = was.Rules
+				}
 				if !s.Remembers() && was.Remembers() { // its features read them
 					s.Time = was.Time
 					for _, m := range was.Columns {
@@ -42,7 +46,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 						}
 					}
 				}
-				if s.Train.Batch == 0 {
+				if s.Train.Batch == 0 && merged.InTimeOrder(s) == merged.InTimeOrder(was) {
 					s.Train.Batch = was.Train.Batch
 				}
 				return nil
@@ -56,7 +60,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	}
 	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.Extend(doc.Spec, info.Schema)
 	last, broken := -1, error(nil)
-	err := source.Sample(ctx, topic, info, sampleRows, func(partition int, rec arrow.RecordBatch) {
+	add := func(partition int, rec arrow.RecordBatch) {
 		if partition != last {
 			last, sample = partition, append(sample, nil)
 		}
@@ -65,7 +69,16 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		} else {
 			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
 		}
-	})
+	}
+	var err error
+	if merged.InTimeOrder(doc.Spec) && info.Partitions > 1 {
+		written := *doc.Spec // a time column that is still to be inferred cannot order the sample
+		if written.Train.OrderBy, err = merged.Column(ctx, doc.Spec, topic, info); err == nil {
+			err = merged.Sample(ctx, topic, info, &written, sampleRows, func(rec arrow.RecordBatch) { add(0, rec) })
+		}
+	} else {
+		err = source.Sample(ctx, topic, info, sampleRows, add)
+	}
 	if err = errors.Join(err, broken); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (j *newJob) skipDropped(ctx context.Context) error {
 		return err
 	}
 	s := j.doc.Spec
-	for _, cut := range []tidemill.Cut{s.Stream.Offsets, s.Train.End, j.info.Next} {
+	for _, cut := range []tidemill.Cut{s.Stream.Offsets, s.Train.End, s.Train.Backlog, j.info.Next} {
 		for p := range min(len(cut), len(now.First)) {
 			cut[p] = max(cut[p], now.First[p])
 		}

@@ -11,7 +11,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -31,7 +33,7 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 	if err != nil || len(plan.Made()) == 0 {
 		return nil, err
 	}
-	if info.Partitions > 1 {
+	if info.Partitions > 1 && !merged.InTimeOrder(s) {
 		seen := plan.Spread(info.Name)
 		seen.Grown = len(info.Former) > 0
 		var bad error
@@ -115,6 +117,7 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 		most = int(min(n, mostPages))
 	}
 	var notes []string
+	merges, back := order.FirstLanes(a) != nil, order.OfTopic(a, a.Cut)
 	for k, to := range a.Cut {
 		o := a.Origin(k)
 		if o.Topic != a.Spec.Stream.Topic {
@@ -127,13 +130,23 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 		if from > 0 && from == info.First[o.Partition] {
 			notes = []string{lostFirst(memory)}
 		}
+		if back[o.Partition] = from; merges {
+			continue
+		}
 		pages := memory.Pages(most)
 		if err := note(ctx, topic, o.Partition, from, to, features, memory, pages); err != nil {
 			return nil, err
 		}
 		p.AddPages(k, pages)
 	}
-	return notes, nil
+	if merges {
+		pages := memory.Pages(most)
+		p.AddPages(0, pages)
+		err = merged.Scan(ctx, topic, info, &a.Spec, back, order.OfTopic(a, a.Cut), func(b tidemill.Batch, _ order.Span) (bool, error) {
+			return true, memory.Note(features, pages, b)
+		})
+	}
+	return notes, err
 }
 
 // mostPages is how many pages of a length are kept of a partition where the job has no bound.

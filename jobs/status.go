@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -53,7 +54,9 @@ type Status struct {
 	Behind   []int64         `json:"behind,omitempty"` // rows of each partition that are not trained yet, while the job runs
 	// Lag is Behind with how long it has been so, as measured within the last seconds.
 	Lag        []wire.Lag `json:"lag"`
-	Partitions []string   `json:"partitions,omitempty"` // their workers
+	Partitions []string   `json:"partitions,omitempty"` // their workers; with lanes, entry p names the worker of lane p modulo their number
+	// Lanes are the workers of the job's lanes, which share the rows of all partitions; none if each partition is trained by itself.
+	Lanes []string `json:"lanes,omitempty"`
 	// SnapshotAt and ChampionAt are when the newest snapshot was taken, and when the champion began to serve.
 	SnapshotAt time.Time `json:"snapshot_at,omitzero"`
 	ChampionAt time.Time `json:"champion_at,omitzero"`
@@ -162,9 +165,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	if st.Trouble = unknown; unknown != "" {
 		return st, nil
 	}
-	for _, o := range a.Partitions {
-		st.Partitions = append(st.Partitions, o.Member)
-	}
+	st.Partitions, st.Lanes = owners(a)
 	for _, o := range a.Shards {
 		st.Shards[o.Member]++
 	}
@@ -210,9 +211,12 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			if ps, err := svc.cfg.PS(ctx, home); err == nil {
 				if s, err := ps.Status(ctx, job); err == nil && s.Ready && s.Generation == a.Generation {
 					st.Examples, asked = s.Examples, true
-					st.Behind = source.Behind(ctx, a, s.Cut, func(ctx context.Context, topic string) (source.Info, error) {
-						return source.InfoOf(ctx, svc.cfg.Source, a, topic)
-					})
+					now, _ := svc.cfg.Leader.Live(a.Job) // after the server's answer, so that it knows the ranks in it
+					if cut := now.Trained(a, &s); cut != nil {
+						st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (source.Info, error) {
+							return source.InfoOf(ctx, svc.cfg.Source, a, topic)
+						})
+					}
 					st.BadRows, st.Bad.Counts = 0, s.BadCounts
 					for cause, n := range s.BadCounts {
 						if !tidemill.PassedOver(cause) {
@@ -259,6 +263,26 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	return st, nil
+}
+
+// owners returns Status.Partitions and Status.Lanes.
+func owners(a *tidemill.Assignment) (partitions, lanes []string) {
+	for _, o := range a.Partitions {
+		partitions = append(partitions, o.Member)
+	}
+	parts := order.PartsOf(a)
+	if parts.Lanes == 0 || len(partitions) < parts.Lanes+len(parts.Others) {
+		return partitions, nil
+	}
+	byPart := partitions
+	partitions = make([]string, len(parts.Topic)+len(parts.Others))
+	for i, p := range parts.Topic {
+		partitions[p] = byPart[i%parts.Lanes]
+	}
+	for i, p := range parts.Others {
+		partitions[p] = byPart[parts.Lanes+i]
+	}
+	return partitions, byPart[:parts.Lanes]
 }
 
 // newestSnapshot returns the newest snapshot of a lineage, or nil. If the leader has named it (known) and its manifest is intact, the

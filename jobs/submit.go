@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -61,6 +62,7 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 		j.checkRules,
 		j.check,
 		j.checkRival,
+		j.setLanes,
 		j.findBegin,
 		j.readOrigin, // again: features may have taken long to choose, and only savepoints stay as long
 		j.planCarrying,
@@ -213,9 +215,10 @@ func (j *newJob) setPace(context.Context) error {
 	case !j.doc.Says("train.first_batch"):
 		s.Train.FirstBatch = 0 // what is carried over has learned from small ones
 	}
-	if s.Architecture.Kind == tidemill.Auto && !j.doc.Says("train.batch") {
+	if s.Architecture.Kind == tidemill.Auto && !j.doc.Says("train.batch") && !merged.InTimeOrder(s) {
 		spec.ShareBatch(&s.Train, len(j.info.Next))
 	}
+	j.setBacklog()
 	if s.Train.End != nil && !j.doc.Says("train.snapshot") {
 		if n := tenthOf(s, s.Train.End.Rows()-tidemill.Cut(s.Stream.Offsets).Rows()); n > 0 {
 			s.Train.Snapshot.Time, s.Train.Snapshot.Rows = 0, n

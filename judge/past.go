@@ -20,22 +20,25 @@ func (r *run) windowsAt(ctx context.Context, from, first tidemill.Cut) (tidemill
 	if r.memory == nil {
 		return from, nil, nil
 	}
-	return r.windowsOf(ctx, r.trained, r.memory, from, first)
+	return r.windowsOf(ctx, r.trained, r.memory, false, from, first)
 }
 
-// windowsOf is windowsAt for the columns of any job.
-func (r *run) windowsOf(ctx context.Context, job string, memory *windowed.Plan, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
+// windowsOf is windowsAt for the columns of any job. With merged the first pages are those of all partitions.
+func (r *run) windowsOf(ctx context.Context, job string, memory *windowed.Plan, merged bool, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	start := from.Clone()
-	past, err := model.ReadPast(ctx, r.j.cfg.Bucket, job, memory, from)
+	past, err := model.ReadPast(ctx, r.j.cfg.Bucket, job, memory, merged, from)
 	if err != nil {
 		return nil, nil, err
 	}
 	pages := make([]*windowed.Pages, len(start))
 	for p := range start {
+		if start[p] = max(0, from[p]-wholeRows); past != nil && p < len(past.Cut) {
+			start[p] = past.Cut[p]
+		}
 		if past != nil && p < len(past.Pages) {
-			start[p], pages[p] = past.Cut[p], past.Pages[p]
-		} else {
-			start[p], pages[p] = max(0, from[p]-wholeRows), memory.Pages(1<<26)
+			pages[p] = past.Pages[p]
+		} else if p == 0 || !merged {
+			pages[p] = memory.Pages(1 << 26)
 		}
 		if start[p] < first[p] {
 			r.log.Warn("rows that columns remember have been dropped", "partition", p, "from", start[p], "to", first[p])
@@ -47,7 +50,7 @@ func (r *run) windowsOf(ctx context.Context, job string, memory *windowed.Plan, 
 
 // remember gives a piece that was read its columns.
 func (r *run) remember(b tidemill.Batch) (tidemill.Batch, error) {
-	if r.memory == nil {
+	if r.past == nil { // it has none, or they came with it
 		return b, nil
 	}
 	return r.memory.Follow(r.plan, r.past[b.Partition], b)

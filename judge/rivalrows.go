@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -22,6 +23,14 @@ import (
 type windows struct {
 	pages []*windowed.Pages // by partition
 	next  tidemill.Cut      // the pages hold the rows before it
+	// merged takes the place of both for a rival that reads the topic as one log.
+	merged *mergedWindows
+}
+
+func (w *windows) close() {
+	if w != nil && w.merged != nil {
+		w.merged.close()
+	}
 }
 
 // arrived is the usable rows of a piece, as each model that scores them reads them.
@@ -50,7 +59,13 @@ func (r *run) arrive(ctx context.Context, b tidemill.Batch, live bool) (*arrived
 		}
 		p.rivals[hash] = sameRows(own, p.Batch)
 	}
-	maps.DeleteFunc(r.line.windows, func(hash string, _ *windows) bool { _, used := p.rivals[hash]; return !used })
+	maps.DeleteFunc(r.line.windows, func(hash string, w *windows) bool {
+		_, used := p.rivals[hash]
+		if !used {
+			w.close()
+		}
+		return !used
+	})
 	return p, nil
 }
 
@@ -71,6 +86,9 @@ func (r *run) windowedRivals() []*predict.Model {
 // withWindows returns the rows of b with the windowed columns of m in place of the job's own. The caller releases them, and still owns b.
 func (r *run) withWindows(ctx context.Context, m *predict.Model, b tidemill.Batch) (tidemill.Batch, error) {
 	p, hash := b.Partition, m.Version().SpecHash
+	if r.merges(m.Spec()) {
+		return r.withMergedWindows(ctx, m, b)
+	}
 	if w := r.line.windows[hash]; w == nil || w.next[p] != b.Range.First {
 		if err := r.catchUp(ctx, m, p, b.Range.First); err != nil {
 			return b, err
@@ -89,6 +107,45 @@ func (r *run) withWindows(ctx context.Context, m *predict.Model, b tidemill.Batc
 	return m.Memory().Follow(m.Features(), w.pages[p], b)
 }
 
+// withMergedWindows is withWindows for a rival that reads the topic as one log.
+func (r *run) withMergedWindows(ctx context.Context, m *predict.Model, b tidemill.Batch) (tidemill.Batch, error) {
+	v := m.Version()
+	w := r.line.windows[v.SpecHash]
+	if w == nil || w.merged.from[b.Partition] > b.Range.First {
+		w.close()
+		delete(r.line.windows, v.SpecHash)
+		from := r.pad(r.line.Counted()).Clone()
+		from[b.Partition] = min(from[b.Partition], b.Range.First)
+		merged, err := r.openMerged(ctx, v.Job, m.Spec(), m.Features(), m.Memory(), from, false)
+		if err != nil {
+			return b, err
+		}
+		w = &windows{merged: merged}
+		r.line.windows[v.SpecHash] = w
+	}
+	pieces, err := w.merged.take(ctx, b.Partition, b.Range)
+	if err != nil {
+		return b, err
+	}
+	defer release(pieces)
+	if b.Offsets = []int64{}; len(pieces) == 0 { // retention has dropped them
+		b.Rows = b.Rows.NewSlice(0, 0)
+		return b, nil
+	}
+	var (
+		from []arrow.RecordBatch
+		refs []rows.Ref
+	)
+	for k, piece := range pieces {
+		from = append(from, piece.Rows)
+		for i := range int(piece.Rows.NumRows()) {
+			b.Offsets, refs = append(b.Offsets, piece.Offset(i)), append(refs, rows.Ref{Batch: int32(k), Row: int32(i)})
+		}
+	}
+	b.Rows, err = rows.Gather(from, refs)
+	return b, err
+}
+
 // catchUp reads a partition up to an offset into the windows of m, which begin at a snapshot of its job.
 func (r *run) catchUp(ctx context.Context, m *predict.Model, p int, to int64) error {
 	topic, err := source.OpenSpec(ctx, r.j.cfg.Source, &r.spec.Stream)
@@ -104,7 +161,7 @@ func (r *run) catchUp(ctx context.Context, m *predict.Model, p int, to int64) er
 	w := r.line.windows[v.SpecHash]
 	if w == nil || w.next[p] > to {
 		w = &windows{}
-		if w.next, w.pages, err = r.windowsOf(ctx, v.Job, m.Memory(), r.pad(r.line.Counted()), r.pad(info.First)); err != nil {
+		if w.next, w.pages, err = r.windowsOf(ctx, v.Job, m.Memory(), false, r.pad(r.line.Counted()), r.pad(info.First)); err != nil {
 			return err
 		}
 		r.line.windows[v.SpecHash] = w

@@ -49,6 +49,19 @@ func (r *run) follow(ctx context.Context, wg *sync.WaitGroup) error {
 		r.first = first
 		return errDropped
 	}
+	if r.merges(&r.spec) {
+		topic.Close()
+		w, err := r.openMerged(ctx, r.trained, &r.spec, r.plan, r.memory, from, false)
+		if err != nil {
+			return err
+		}
+		r.past, r.readers, r.begin = nil, make([]*follower, len(from)), from
+		for p, pos := range from {
+			r.readers[p] = &follower{pos: pos}
+		}
+		wg.Go(func() { r.followMerged(ctx, w) })
+		return nil
+	}
 	start, past, err := r.windowsAt(ctx, from, first)
 	if err != nil {
 		topic.Close()

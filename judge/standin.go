@@ -116,6 +116,9 @@ func (r *run) read(ctx context.Context, over []tidemill.Range) ([]tidemill.Batch
 			from[p] = over[p].First
 		}
 	}
+	if r.merges(&r.spec) {
+		return r.readMerged(ctx, over, from)
+	}
 	start, past, err := r.windowsAt(ctx, from, r.pad(info.First))
 	if err != nil {
 		return nil, err

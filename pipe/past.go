@@ -170,7 +170,7 @@ func (s *pasts) take(ctx context.Context, of, job string, plan *windowed.Plan, p
 		until := slices.Repeat(tidemill.Cut{math.MaxInt64}, max(partitions, p+1))
 		until[p] = offset
 		var err error
-		if s.past, err = model.ReadPast(ctx, s.store, job, plan, until); err != nil {
+		if s.past, err = model.ReadPast(ctx, s.store, job, plan, false, until); err != nil {
 			return nil, 0, err
 		}
 		if s.of = of; !fits() {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -126,7 +127,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	}
 	had := len(j.owned)
 	j.step(&core.Event{
-		Kind: core.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: a.Cut,
+		Kind: core.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: order.Start(&a),
 	})
 	if n := len(j.owned); n != had {
 		s.cfg.Logger.Info("shards changed hands", "job", a.Job, "shards", n, "before", had, "assignment", a.Seq)
@@ -175,7 +176,7 @@ func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
 			j.owned = append(j.owned, sh)
 		}
 	}
-	j.step(&core.Event{Kind: core.Restored, Generation: a.Generation, Number: a.Snapshot, Cut: a.Cut, Round: a.Round, Examples: a.Examples})
+	j.step(&core.Event{Kind: core.Restored, Generation: a.Generation, Number: a.Snapshot, Cut: order.Start(&a), Round: a.Round, Examples: a.Examples})
 	log.Info("shards restored", "shards", len(j.owned), "snapshot", a.Snapshot, "examples", a.Examples)
 }
 

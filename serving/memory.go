@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -41,10 +41,12 @@ type past struct {
 	through atomic.Int64 // when the newest row was appended that it knows, Unix milliseconds; 0: none
 	deaf    atomic.Bool  // the log cannot be read
 	ready   chan struct{}
-	lookers sync.Pool // of *windowed.Looker
+	grown   chan struct{} // capacity 1: the job has got further partitions
+	lookers sync.Pool     // of *windowed.Looker
 
-	users int // guarded by served.mu
-	stop  context.CancelFunc
+	users      int // guarded by served.mu
+	partitions int // the most that a version's cut had; guarded by served.mu
+	stop       context.CancelFunc
 }
 
 // Times of following.
@@ -60,7 +62,7 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 		return nil, nil
 	}
 	spec := p.Spec()
-	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Time, spec.Stream.Topic, spec.Stream.Follow, p.Version().Job})
+	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Time, spec.Stream.Topic, spec.Stream.Follow, spec.Train.Lanes, p.Version().Job})
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +71,7 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 	if f == nil || f.of != string(of) {
 		f = &past{
 			of: string(of), spec: spec, job: p.Version().Job, plan: plan, features: p.Features(), log: s.log.With("model", m.name), store: s.cfg.Store, src: s.cfg.Source,
-			ready: make(chan struct{}),
+			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
 		f.lookers.New = func() any { return new(windowed.Looker) }
 		var fctx context.Context
@@ -78,6 +80,15 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 		m.following.Go(func() { f.follow(fctx) })
 	}
 	f.users++
+	if n := len(p.Version().Cut); n > f.partitions {
+		if f.partitions > 0 {
+			select {
+			case f.grown <- struct{}{}:
+			default:
+			}
+		}
+		f.partitions = n
+	}
 	m.mu.Unlock()
 	late := time.NewTimer(patience)
 	defer late.Stop()
@@ -115,6 +126,9 @@ func (f *past) follow(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if errors.Is(err, errGrown) {
+			continue
+		}
 		f.deaf.Store(true)
 		f.caughtUp()
 		if !complained {
@@ -134,7 +148,13 @@ func (f *past) caughtUp() {
 	}
 }
 
-var errNoLog = errors.New("this process has no stream")
+var (
+	errNoLog = errors.New("this process has no stream")
+	errGrown = errors.New("the topic has got further partitions")
+)
+
+// merges reports whether the job reads its topic as one log. It then has one set of pages for all partitions.
+func (f *past) merges() bool { return f.spec.Train.Lanes > 0 }
 
 // read remembers the rows of the topic until something fails.
 func (f *past) read(ctx context.Context) error {
@@ -142,7 +162,7 @@ func (f *past) read(ctx context.Context) error {
 	if events.Follow != "" {
 		events.Topic = events.Follow
 	} else if f.next == nil {
-		was, err := model.ReadPast(ctx, f.store, f.job, f.plan, nil)
+		was, err := model.ReadPast(ctx, f.store, f.job, f.plan, f.merges(), nil)
 		if err != nil {
 			return err
 		}
@@ -175,26 +195,47 @@ func (f *past) read(ctx context.Context) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer stop()
-	pieces, broken := make(chan tidemill.Batch), make(chan error, len(f.next))
-	for p, from := range f.next {
+	pieces, broken := make(chan piece), make(chan error, len(f.next))
+	pass := func(next func() (piece, error)) {
+		for {
+			b, err := next()
+			if err != nil {
+				broken <- err
+				return
+			}
+			select {
+			case pieces <- b:
+			case <-ctx.Done():
+				b.Rows.Release()
+			}
+		}
+	}
+	direct := f.next
+	if f.merges() && len(f.next) > 1 {
+		r, err := merged.NewReader(ctx, topic, info, f.mergeConfig(&info))
+		if err != nil {
+			return err
+		}
+		direct = nil
+		readers.Go(func() {
+			defer r.Close()
+			pass(func() (piece, error) {
+				b, _, err := r.Next(ctx, followRows)
+				return piece{b, r.Cut()}, err
+			})
+		})
+	}
+	for p, from := range direct {
 		r, err := topic.Reader(ctx, p, from)
 		if err != nil {
 			return err
 		}
 		readers.Go(func() {
 			defer r.Close()
-			for {
+			pass(func() (piece, error) {
 				b, err := r.Next(ctx, followRows)
-				if err != nil {
-					broken <- err
-					return
-				}
-				select {
-				case pieces <- b:
-				case <-ctx.Done():
-					b.Rows.Release()
-				}
-			}
+				return piece{Batch: b}, err
+			})
 		})
 	}
 	look := time.NewTicker(time.Minute) // for partitions that came
@@ -212,15 +253,40 @@ func (f *past) read(ctx context.Context) error {
 		case err := <-broken:
 			return err
 		case <-look.C:
-			now, err := topic.Info(ctx)
-			if err != nil {
+			if err := f.checkPartitions(ctx, topic); err != nil {
 				return err
 			}
-			if now.Partitions > len(f.next) {
-				return fmt.Errorf("the topic has %d partitions instead of %d", now.Partitions, len(f.next))
+		case <-f.grown:
+			if err := f.checkPartitions(ctx, topic); err != nil {
+				return err
 			}
 		}
 	}
+}
+
+// piece is rows of one partition, or of the merged log.
+type piece struct {
+	tidemill.Batch
+	cut tidemill.Cut // after rows of the merged log; nil for those of a partition
+}
+
+// mergeConfig says how the partitions are merged from f.next on.
+func (f *past) mergeConfig(info *source.Info) merged.Config {
+	s := *f.spec
+	if s.Stream.Follow != "" { // these cuts are of the job's own topic
+		s.Stream.Offsets, s.Train.Backlog = nil, nil
+	}
+	s.Train.Linger = 0 // a request counts a row as soon as it can
+	return merged.Following(&s, info.Schema, f.next.Clone(), nil)
+}
+
+// checkPartitions returns errGrown if the topic has partitions that are not read.
+func (f *past) checkPartitions(ctx context.Context, topic source.Topic) error {
+	now, err := topic.Info(ctx)
+	if err == nil && now.Partitions > len(f.next) {
+		return errGrown
+	}
+	return err
 }
 
 // begin fills in where partitions are read from that nothing is known of: one window back.
@@ -232,7 +298,9 @@ func (f *past) begin(ctx context.Context, topic source.Topic, info *source.Info)
 		if err != nil {
 			return err
 		}
-		f.next, f.pages = append(f.next, from), append(f.pages, f.plan.Pages(1<<26))
+		if f.next = append(f.next, from); p == 0 || !f.merges() {
+			f.pages = append(f.pages, f.plan.Pages(1<<26))
+		}
 	}
 	for p, first := range info.First {
 		if f.next[p] < first {
@@ -275,14 +343,16 @@ func (f *past) knew(appended time.Time) {
 }
 
 // take remembers rows.
-func (f *past) take(b tidemill.Batch) error {
+func (f *past) take(b piece) error {
 	f.mu.Lock()
-	err := f.plan.Note(f.features, f.pages[b.Partition], b)
+	err := f.plan.Note(f.features, f.pages[b.Partition], b.Batch)
 	f.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	f.next[b.Partition] = b.Range.Next
+	if f.next[b.Partition] = b.Range.Next; b.cut != nil {
+		f.next = b.cut
+	}
 	f.knew(b.Appended)
 	return nil
 }

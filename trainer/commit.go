@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -51,11 +52,12 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 }
 
 // manifest composes the record of a snapshot from what was written for it.
-func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, *wire.Home) {
+func (r *run) manifest(e *core.Effect) *snapshot.Manifest {
 	a := r.core.Assignment()
 	m := &snapshot.Manifest{
 		Format: snapshot.Format, Job: r.job, Model: r.spec.Model, Lineage: a.Lineage, Number: e.Number, Generation: a.Generation, Ancestor: r.origin,
-		StreamTopic: r.spec.Stream.Topic, StreamIdentity: a.Identity, Origins: slices.Clone(a.Origins), Cut: e.Cut.Clone(), Round: e.Round,
+		StreamTopic: r.spec.Stream.Topic, StreamIdentity: a.Identity, Origins: slices.Clone(a.Origins), Cut: e.Offsets.Clone(), Round: e.Round,
+		Lanes:    e.Cut[:len(a.Lanes)].Clone(),
 		SpecHash: r.spec.Hash(), Spec: r.spec, Profile: core.ProfileOf(&a, r.model.Engine.Profile()), Schema: a.Schema,
 		Layout: r.model.Layout, Metrics: map[string]float64{}, Created: time.Now().UTC(),
 	}
@@ -82,13 +84,13 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, *wire.Home) {
 	})
 	m.Digest = snapshot.SumParts(m.Parts)
 	if home == nil {
-		return m, nil
+		return m
 	}
 	m.BadRows, m.BadCounts = home.Bad, home.BadCounts
 	if len(m.BadRows) > maxDead { // the home shard's notes have them all
 		m.BadRows = m.BadRows[:maxDead]
 	}
-	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Cut)
+	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
 	if s, err := progress.Load(home.Progress); err == nil {
 		rep := s.Total()
 		m.Metrics = map[string]float64{
@@ -98,11 +100,14 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, *wire.Home) {
 		m.SetPrior(s.Prior(r.model.Engine.Outputs()), s.Weight())
 		r.ails(s, m.BadCounts)
 	}
-	return m, home
+	return m
 }
 
-// watermark returns up to when every event lies before cut, given the newest event times by partition; 0: it is not known.
+// watermark returns up to when every event lies before cut, given the newest event times by part; 0: it is not known.
 func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut) (at int64) {
+	if lanes := min(len(a.Lanes), len(newest)); lanes > 0 { // rows are trained in time order, so the newest one counts
+		return max(0, slices.Max(newest[:lanes])-r.spec.Time.MaxOutOfOrder.Milliseconds())
+	}
 	first := true
 	for p, t := range newest {
 		// Rows that are replayed are late by nature; they do not hold the watermark back.
@@ -129,9 +134,16 @@ func (r *run) setParent(m *snapshot.Manifest) {
 	r.t.mu.Unlock()
 }
 
-func (r *run) commit(ctx context.Context, m *snapshot.Manifest, home *wire.Home, took, stall time.Duration) {
+func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
 	m.Parent = r.parent.Load()
-	err := retry.Do(ctx, r.log, "commit a snapshot", func() error { return snapshot.Commit(ctx, r.chain, m) })
+	err := retry.Do(ctx, r.log, "commit a snapshot", func() error {
+		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 { // at any other nothing can be rebuilt
+			if err := snapshot.WriteOrder(ctx, r.t.cfg.Bucket, m, span); err != nil {
+				return err
+			}
+		}
+		return snapshot.Commit(ctx, r.chain, m)
+	})
 	if errors.Is(err, tidemill.ErrExists) {
 		// An earlier try may have arrived although its answer did not.
 		if was, rerr := snapshot.ReadManifest(ctx, r.chain, m.Number); rerr == nil && was.Fence == nil && was.Generation == m.Generation {

@@ -142,7 +142,7 @@ func (r *run) changes(ctx context.Context, a *tidemill.Assignment, members map[s
 	if !slices.Equal(d.Cut, e.Cut) {
 		return nil, began, tidemill.ErrConflict
 	}
-	d.Job, d.Lineage, d.From = r.job, a.Lineage, e.From
+	d.Job, d.Lineage, d.From, d.Cut = r.job, a.Lineage, e.FromOffsets, e.Offsets
 	d.Watermark = r.watermark(a, d.Newest, d.Cut)
 	d.Newest = nil
 	return d, began, nil

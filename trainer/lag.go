@@ -92,6 +92,10 @@ func (r *run) lag(ctx context.Context) {
 		if err != nil || !st.Ready {
 			continue
 		}
+		live, _ := r.t.Live(r.job)
+		if st.Cut = live.Trained(&a, &st); st.Cut == nil {
+			continue
+		}
 		rows := source.Behind(ctx, &a, st.Cut, r.topicInfo)
 		if len(rows) == 0 {
 			continue

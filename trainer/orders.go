@@ -117,7 +117,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 		t.mu.Unlock()
 		return nil, unknown
 	}
-	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary}
+	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
 	links, load := r.links, r.load
 	t.mu.Unlock()
 	live.Blocked = t.members.blocked(links)

@@ -48,6 +48,8 @@ type run struct {
 	// replies come from the queue's goroutine. There is room for all that the queue can hold,
 	// so that it never waits for a main that waits for it.
 	replies chan *core.Event
+	// ordered brings the sequencer's results. main takes them only while the core has room.
+	ordered chan *core.Event
 	advice  chan string    // what to do about damage; capacity 1
 	deltas  chan deltaTook // how the last one went
 	rested  chan struct{}  // closed once the core rests, or the job is over
@@ -67,6 +69,9 @@ type run struct {
 	deposed bool         // main has ended because somebody else leads the job
 	alien   bool         // this program does not know the job, and leaves it alone
 
+	stopSequencer context.CancelFunc
+	sequencers    sync.WaitGroup
+
 	// Of the queue's goroutine. What it finds out about the lineage main reads after the event that says so.
 
 	stores    chan func(ctx context.Context) // the queue
@@ -82,6 +87,8 @@ type run struct {
 	asgRevision uint64              // of the record that asg was written as; 0: this run has written none
 	load        *sample             // as last measured; nil: not yet
 	behind      []wire.Lag
+	offsets     func(tidemill.Cut) tidemill.Cut // core.Core.Offsets after the last grant, of generation offsetsOf; nil: no lanes
+	offsetsOf   uint64
 	summary     *wire.SnapshotSummary // of the last snapshot that this run committed or went back to; nil: none
 	notices     []wire.Notice         // of the newest rows
 	links       []core.Link           // nodes of the job that do not reach each other
@@ -94,6 +101,7 @@ func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, asg: a,
 		inbox: make(chan *core.Event, 1024), news: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaTook, 1), rested: make(chan struct{}),
+		ordered: make(chan *core.Event), stopSequencer: func() {},
 		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
 	}
 	r.wrote.Store(rev)
@@ -221,6 +229,8 @@ func (r *run) lead(ctx context.Context) bool {
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows: t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 	})
+	defer r.sequencers.Wait()
+	defer func() { r.stopSequencer() }()
 	a := r.asg
 	a.Leader = r.t.cfg.Member
 	r.step(ctx, &core.Event{Kind: core.Lead, Assignment: a})
@@ -236,9 +246,15 @@ func (r *run) lead(ctx context.Context) bool {
 	defer looks.Stop()
 	defer r.stalled("")
 	for {
+		var ordered <-chan *core.Event
+		if r.core.WantsOrder() {
+			ordered = r.ordered
+		}
 		select {
 		case <-ctx.Done():
 			return false
+		case ev := <-ordered:
+			r.step(ctx, ev)
 		case ev := <-r.inbox:
 			if r.damage(ctx, ev) {
 				continue

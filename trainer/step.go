@@ -35,16 +35,23 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	default:
 		r.activity.note()
 	}
-	owners := r.core.Assignment().Shards
+	owners, origins := r.core.Assignment().Shards, len(r.core.Assignment().Origins)
 	effects := r.core.Step(ev)
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.AppendFence }) {
-		r.cause = causeOf(ev, owners)
+		if r.cause = causeOf(ev, owners); len(r.core.Assignment().Origins) > origins {
+			r.cause = "the topic has got further partitions, which are merged from here on"
+		}
 	}
 	if f := r.t.cfg.Record; f != nil {
 		f(r.job, r.core.Config(), ev, effects)
 	}
+	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.Sequence || e.Kind == core.Grant }) {
+		r.publishOffsets()
+	}
 	for _, e := range effects {
 		switch e.Kind {
+		case core.Sequence:
+			r.startSequencer(ctx, &e)
 		case core.AppendFence:
 			gen := r.core.Assignment().Generation
 			r.queue(ctx, func(ctx context.Context) { r.fence(ctx, gen) })
@@ -55,7 +62,7 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 			a := r.core.Assignment()
 			r.t.grant(e.Member, wire.Grant{
 				Job: r.job, Generation: a.Generation, Partition: e.Partition,
-				Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next,
+				Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next, Order: e.Order, Floor: e.Floor,
 			})
 		case core.CopyShard, core.SettleShard:
 			go r.adopt(ctx, e, r.core.Assignment())
@@ -80,14 +87,24 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 		case core.TakeDelta:
 			r.takeDelta(ctx, e)
 		case core.Commit:
-			m, home := r.manifest(&e)
+			m := r.manifest(&e)
 			took, stall := time.Since(r.began[e.Number]), r.stall[e.Number]
 			delete(r.written, e.Number)
 			delete(r.began, e.Number)
 			delete(r.stall, e.Number)
-			r.queue(ctx, func(ctx context.Context) { r.commit(ctx, m, home, took, stall) })
+			r.queue(ctx, func(ctx context.Context) { r.commit(ctx, m, e.Order, took, stall) })
 		case core.Depose:
 		}
+	}
+}
+
+// publishOffsets lets other goroutines convert the cuts that parameter servers report.
+func (r *run) publishOffsets() {
+	if a := r.core.Assignment(); len(a.Lanes) > 0 {
+		offsets := r.core.Offsets()
+		r.t.mu.Lock()
+		r.offsets, r.offsetsOf = offsets, a.Generation
+		r.t.mu.Unlock()
 	}
 }
 
@@ -157,7 +174,7 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 		r.setParent(m)
 		if m != nil {
 			r.origin = m.Ancestor
-			from.Snapshot, from.Cut, from.Round, from.Examples = m.Number, m.Cut, m.Round, m.Examples
+			from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
 			r.offer.committed(m)
 			r.dead.committed(m)
 		}

@@ -181,9 +181,13 @@ func (r *run) watchTopic(ctx context.Context) {
 			r.log.Info("partitions were added to the topic", "topic", r.spec.Stream.Topic, "partitions", len(origins))
 			r.post(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
 		}
-		// To ask costs a little for each partition.
-		wait = max(time.Second, time.Duration(r.topicParts())*50*time.Millisecond)
+		wait = growthEvery(r.topicParts())
 	}
+}
+
+// growthEvery returns how often a topic is asked for new partitions. The request costs a little for each partition.
+func growthEvery(partitions int) time.Duration {
+	return max(time.Second, time.Duration(partitions)*50*time.Millisecond)
 }
 
 // joining returns the partitions of the topic that the job does not read yet.
@@ -198,9 +202,13 @@ func (r *run) joining(ctx context.Context) ([]tidemill.Origin, error) {
 	if info.Identity != identity {
 		return nil, fmt.Errorf("topic %q was made again: %w", info.Name, tidemill.ErrInvalid)
 	}
-	var out []tidemill.Origin
-	for p := r.topicParts(); p < info.Partitions; p++ {
+	return r.newPartitions(info, r.topicParts()), nil
+}
+
+// newPartitions returns the partitions of the job's topic after the first known ones.
+func (r *run) newPartitions(info source.Info, known int) (out []tidemill.Origin) {
+	for p := known; p < info.Partitions; p++ {
 		out = append(out, tidemill.Origin{Topic: r.spec.Stream.Topic, Partition: p, First: info.First[p]})
 	}
-	return out, nil
+	return out
 }

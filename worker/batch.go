@@ -259,8 +259,8 @@ func (b *batcher) compute(ctx context.Context) error {
 		}
 		b.m.Plan.Start(b.in, b.state)
 		b.keys()
-		if end, p := b.m.Spec.Train.End, b.o.partition; b.deriver != nil {
-			b.deriver.Final(p < len(end) && b.rng.Next == end[p])
+		if b.deriver != nil {
+			b.deriver.Final(b.o.rank(b.rng.Next-1)+1 == b.o.final)
 		}
 		b.result = b.step.Step(b.derived, b.look, &b.params)
 		if err := b.step.Err(); err != nil {

@@ -218,6 +218,9 @@ func (b *batcher) tell() error {
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
 	slices.SortFunc(b.tag.Bad, func(x, y snapshot.BadRow) int { return cmp.Compare(x.Offset, y.Offset) })
+	if b.o.log != nil {
+		b.o.in.lane.locate(b.tag.Bad)
+	}
 	b.peers[b.home].push.Tag = &b.tag
 	return nil
 }

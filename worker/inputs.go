@@ -125,11 +125,13 @@ func (b *batcher) keys() {
 	if !b.m.Keyed() {
 		return
 	}
+	// The key of a lane's row depends on its rank alone, and equals that of the same row in a topic of one partition.
+	partition, shift := max(0, b.o.source), b.o.rank(b.rng.First)-b.rng.First
 	for i := range b.in.N {
 		off := b.rng.First + int64(i)
 		if b.rowOf != nil {
 			off = b.rowOf[i]
 		}
-		b.in.Keys = append(b.in.Keys, engine.Key(b.m.Spec.Seed, b.o.partition, off))
+		b.in.Keys = append(b.in.Keys, engine.Key(b.m.Spec.Seed, partition, off+shift))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -26,7 +27,10 @@ type loop struct {
 	generation uint64
 	epoch      uint64
 	routes     uint64
+	log        *mergedLog // of a lane; nil for a partition, which reads origin
+	source     int        // the job's partition that origin is
 	origin     tidemill.Origin
+	final      int64        // offset, or of a lane rank, after the job's last row; -1: none
 	identity   string       // of the origin's topic; "": not known
 	end        atomic.Int64 // of what is to be read; -1: no end. Any goroutine may set it.
 	linger     time.Duration
@@ -59,17 +63,16 @@ type loop struct {
 	computed time.Duration
 }
 
-func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *link, s *survey) *loop {
+func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *link, s *survey, log *mergedLog) *loop {
 	o := &loop{
 		w: w, job: a.Job, partition: partition, generation: a.Generation, epoch: a.Partitions[partition].Epoch, routes: a.Routes(),
-		origin: a.Origin(partition), linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
+		source: order.PartsOf(a).Partition(partition), final: -1, linger: a.Spec.Train.Linger, step: int64(a.Spec.Train.Batch), m: m,
 		grants: grants{wake: make(chan struct{}, 1)}, relinked: make(chan struct{}, 1), survey: s,
 	}
-	if o.first = o.origin.First; partition < len(a.Spec.Train.Begun) {
-		o.first = a.Spec.Train.Begun[partition]
-	}
-	if o.identity = o.origin.Identity; o.origin.Topic == a.Spec.Stream.Topic {
-		o.identity = a.Identity
+	if o.source < 0 {
+		o.setLane(a, log)
+	} else {
+		o.setPartition(a)
 	}
 	o.end.Store(endOf(a, partition))
 	for _, p := range a.Partitions {
@@ -86,8 +89,46 @@ func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l
 	return o
 }
 
-// endOf returns the offset at which a partition of the job ends, or -1.
-func endOf(a *tidemill.Assignment, partition int) int64 {
+// setPartition has the loop read one of the job's partitions.
+func (o *loop) setPartition(a *tidemill.Assignment) {
+	t := &a.Spec.Train
+	o.origin = a.Origin(o.source)
+	if o.first = o.origin.First; o.source < len(t.Begun) {
+		o.first = t.Begun[o.source]
+	}
+	own := o.origin.Topic == a.Spec.Stream.Topic
+	if o.identity = o.origin.Identity; own {
+		o.identity = a.Identity
+	}
+	if o.source < len(t.End) && (own || t.Lanes == 0) {
+		o.final = t.End[o.source]
+	}
+}
+
+// setLane has the loop read its share of the merged log.
+func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
+	if o.log = log; len(a.Lanes) == 1 { // as in every job with windows; its offsets are the ranks
+		o.first = order.FirstRank(a)
+	}
+	if a.Spec.Train.End != nil {
+		o.final = order.EndRank(a)
+	}
+}
+
+// rank returns the rank of a lane's offset in the current batch, and a partition's offset as it is.
+func (o *loop) rank(offset int64) int64 {
+	if o.log == nil {
+		return offset
+	}
+	return o.in.lane.rank(offset)
+}
+
+// endOf returns the offset at which a part of the job ends, or -1. A lane has no end of its own.
+func endOf(a *tidemill.Assignment, part int) int64 {
+	partition := order.PartsOf(a).Partition(part)
+	if partition < 0 {
+		return -1
+	}
 	if e := a.Spec.Train.End; partition < len(e) {
 		return e[partition]
 	}
@@ -154,6 +195,9 @@ func (o *loop) open(ctx context.Context) error {
 			}
 			o.ps = append(o.ps, ps)
 		}
+		if o.in == nil && o.log != nil {
+			o.in = &reading{}
+		}
 		if o.in != nil {
 			return nil
 		}
@@ -164,12 +208,8 @@ func (o *loop) open(ctx context.Context) error {
 		info, err := o.survey.of(ctx, o.origin.Topic, topic, func(i *source.Info) bool {
 			return (o.identity == "" || i.Identity == o.identity) && o.origin.Partition < i.Partitions
 		})
-		switch {
-		case err != nil:
-		case o.identity != "" && info.Identity != o.identity:
-			err = fmt.Errorf("topic %q was made again since the job began: %w", o.origin.Topic, tidemill.ErrInvalid)
-		case o.origin.Partition >= info.Partitions:
-			err = fmt.Errorf("partition %d of topic %q is not known here yet: %w", o.origin.Partition, o.origin.Topic, tidemill.ErrNotReady)
+		if err == nil {
+			err = checkTopic(&info, o.identity, o.origin.Partition)
 		}
 		if err != nil {
 			topic.Close()
@@ -178,6 +218,17 @@ func (o *loop) open(ctx context.Context) error {
 		o.in = &reading{topic: topic}
 		return nil
 	})
+}
+
+// checkTopic returns an error unless a topic has a partition, and the given identity if that is not "".
+func checkTopic(info *source.Info, identity string, partition int) error {
+	switch {
+	case identity != "" && info.Identity != identity:
+		return fmt.Errorf("topic %q was made again since the job began: %w", info.Name, tidemill.ErrInvalid)
+	case partition >= info.Partitions:
+		return fmt.Errorf("partition %d of topic %q is not known here yet: %w", partition, info.Name, tidemill.ErrNotReady)
+	}
+	return nil
 }
 
 // again repeats try until it succeeds, fails in a way that will not pass, or ctx ends.
@@ -259,6 +310,12 @@ func (o *loop) granted(g wire.Grant) (core.Event, bool) {
 		o.fresh = true
 		return core.Event{}, false
 	}
+	if o.log != nil {
+		if err := o.in.lane.add(&g, o.core.Next()); err != nil {
+			o.in.rows.err = err // offer reports it
+			return core.Event{}, false
+		}
+	}
 	return core.Event{Kind: core.Granted, Run: g.Run}, true
 }
 
@@ -270,8 +327,8 @@ func (o *loop) offer() (time.Duration, error) {
 		return idle, nil
 	}
 	end, err := o.in.rows.logEnd()
-	if err != nil {
-		return 0, err
+	if err != nil || o.log != nil { // the trainer knows a lane's rows without offers
+		return idle, err
 	}
 	last := o.end.Load()
 	bounded := last >= 0

@@ -11,7 +11,7 @@ func (b *batcher) undecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {
 		for _, r := range p.Bad {
-			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.partition, Offset: r.Offset, Cause: tidemill.BadDecode, Reason: r.Reason})
+			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: tidemill.BadDecode, Reason: r.Reason})
 		}
 	}
 	b.tellBad(b.bad[from:])
@@ -25,7 +25,7 @@ func (b *batcher) drop(bad []feature.BadRow) {
 	b.number()
 	from := len(b.bad)
 	for _, r := range bad {
-		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.partition, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
+		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
 	}
 	b.remove(bad)
 	b.tellBad(b.bad[from:])

@@ -11,7 +11,8 @@ import (
 // reading is a partition's log as a loop reads it. It outlives the loop when only the owners of
 // shards change, so that training stands still for no longer than they need.
 type reading struct {
-	topic  source.Topic
+	topic  source.Topic       // nil for a lane
+	lane   *lane              // nil for a partition
 	cancel context.CancelFunc // of the reader's own context
 	rows   *readAhead
 }
@@ -27,7 +28,9 @@ func (r *reading) close() {
 	if r.cancel != nil {
 		r.cancel()
 	}
-	r.topic.Close()
+	if r.topic != nil {
+		r.topic.Close()
+	}
 }
 
 // begin makes o.in read from what the core has joined at.
@@ -40,6 +43,15 @@ func (o *loop) begin(ctx context.Context) error {
 		in.rows.close()
 		in.cancel()
 		in.rows = nil
+	}
+	if o.log != nil {
+		fetcher, err := o.log.open(ctx)
+		if err != nil {
+			return err
+		}
+		in.lane, in.cancel = newLane(o.log, fetcher, o.partition, from), func() {}
+		in.rows = newReadAhead(context.WithoutCancel(ctx), in.lane, o.batch.early, o.partitions, o.step, from, from)
+		return nil
 	}
 	info, err := o.survey.of(ctx, o.origin.Topic, in.topic, func(i *source.Info) bool {
 		return o.origin.Partition < len(i.Next) && from <= i.Next[o.origin.Partition]

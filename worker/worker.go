@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -131,6 +132,7 @@ type job struct {
 	model *model.Model
 	spec  string // hash of the spec that model was compiled from
 	link  *link
+	log   *mergedLog // nil without lanes
 	loops map[int]*running
 	said  time.Time // that it waits for a graph file
 }
@@ -155,6 +157,8 @@ func (r *running) stop() *reading {
 func (j *job) stop() {
 	end(slices.Collect(maps.Values(j.loops)))
 	clear(j.loops)
+	j.log.close()
+	j.log = nil
 	if j.link != nil {
 		j.link.stop()
 		j.link = nil
@@ -198,6 +202,11 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		delete(j.loops, p)
 	}
 	end(over)
+	// A new generation and new partitions of the topic both give all lanes new epochs, so no lane is left that reads the old log.
+	if g := j.log; g != nil && (g.generation != a.Generation || len(g.parts.Topic) != len(order.PartsOf(&a).Topic)) {
+		g.close()
+		j.log = nil
+	}
 	// A worker without a partition needs neither the model nor a link: there would be workers × jobs of each.
 	if !slices.ContainsFunc(a.Partitions, func(o tidemill.Owner) bool { return o.Member == j.w.cfg.Member }) {
 		j.stop()
@@ -229,6 +238,9 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		}
 		j.link = newLink(ctx, j.w, a.Job, a.Leader)
 	}
+	if j.log == nil && len(a.Lanes) > 0 {
+		j.log = newMergedLog(j.w, &a)
+	}
 	survey := newSurvey()
 	for p, o := range a.Partitions {
 		if o.Member != j.w.cfg.Member || j.loops[p] != nil {
@@ -236,7 +248,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		}
 		lctx, cancel := context.WithCancel(ctx)
 		r := &running{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
-		r.loop = newLoop(j.w, &a, p, j.model, j.link, survey)
+		r.loop = newLoop(j.w, &a, p, j.model, j.link, survey, j.log)
 		r.loop.in = kept[p]
 		delete(kept, p)
 		j.loops[p] = r

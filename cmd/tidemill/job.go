@@ -481,12 +481,20 @@ func showJob(w io.Writer, st jobs.Status) {
 		}
 		row("recent", "%s%s over %s examples", s, auc(p), count(p.Examples))
 	}
-	if len(st.Partitions) > 0 {
-		var on []string
-		for i, m := range st.Partitions {
-			on = append(on, fmt.Sprintf("%d%s on %s", i, reads(st, i), m))
+	var lanes, partitions []string
+	for i, m := range st.Lanes {
+		lanes = append(lanes, fmt.Sprintf("%d on %s", i, m))
+	}
+	for i, m := range st.Partitions {
+		if len(lanes) == 0 || i < len(st.Origins) && st.Origins[i].Topic != "" && st.Origins[i].Topic != st.Topic {
+			partitions = append(partitions, fmt.Sprintf("%d%s on %s", i, reads(st, i), m))
 		}
-		row("partitions", "%s", strings.Join(on, ", "))
+	}
+	if len(lanes) > 0 {
+		row("lanes", "%s", strings.Join(lanes, ", "))
+	}
+	if len(partitions) > 0 {
+		row("partitions", "%s", strings.Join(partitions, ", "))
 	}
 	if len(st.PSLoads) > 0 {
 		showLoad(w, st.PSLoads)

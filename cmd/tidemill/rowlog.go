@@ -6,14 +6,17 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/kafka"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -149,7 +152,36 @@ func topicLog(ctx context.Context, p *peer, url, name string, doc *spec.Document
 	for _, first := range info.First {
 		l.cut = append(l.cut, first > 0)
 	}
+	if s := doc.Spec; info.Partitions > 1 && s.Remembers() && merged.InTimeOrder(s) {
+		l.merge(t, info, *s)
+	}
 	return l, nil
+}
+
+// merge makes l a log of one partition, with the rows of a topic in the order in which a job reads them.
+func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
+	var (
+		batch tidemill.Batch // that is being passed on
+		span  order.Span
+	)
+	place := l.place
+	l.partitions, l.cut = 1, []bool{slices.Contains(l.cut, true)}
+	l.read = func(ctx context.Context, _ int, _ int64, f func(int64, arrow.RecordBatch) error) (err error) {
+		if s.Train.OrderBy, err = merged.Column(ctx, &s, t, info); err != nil {
+			return err
+		}
+		return merged.Scan(ctx, t, info, &s, info.First, info.Next, func(b tidemill.Batch, of order.Span) (bool, error) {
+			defer b.Rows.Release()
+			batch, span = b, of
+			return true, f(0, b.Rows)
+		})
+	}
+	l.place = func(_ int, row int64) string {
+		for p, offset := range span.Locate([]int64{batch.Offset(int(row))}) {
+			return place(p, offset)
+		}
+		return ""
+	}
 }
 
 // readPartition gives f the rows of a range, at most so many.

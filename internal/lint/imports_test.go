@@ -159,7 +159,8 @@ var pure = []struct {
 	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", "."}},
 	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}}, // durations, no clock
 	// The cores: the protocol's state of each role, which only Step changes. The compiler keeps others from it.
-	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/wire"}},
+	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/order", "internal/wire"}},
+	{"internal/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/wire"}},
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},

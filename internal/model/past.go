@@ -15,7 +15,7 @@ import (
 // Past is what a job remembers at a cut, by the partitions of its topic.
 type Past struct {
 	Cut   tidemill.Cut
-	Pages []*windowed.Pages
+	Pages []*windowed.Pages // of the merged log: one for all partitions
 }
 
 // mostPages is how many pages of a length are kept of a partition where the job has no bound.
@@ -23,7 +23,8 @@ const mostPages = 1 << 26
 
 // ReadPast reads what a job remembered at the newest of its snapshots that does not lie behind a cut of its topic (nil: at the newest) and
 // has all that plan remembers: a job that was submitted again may have other columns. It returns nil where there is none any more.
-func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, until tidemill.Cut) (*Past, error) {
+// merged asks for the pages of the merged log instead of those of each partition.
+func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*Past, error) {
 	if snapshot.CheckName("job", job) != nil {
 		return nil, nil
 	}
@@ -34,7 +35,8 @@ func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Pl
 	_, m, err := snapshot.Latest(ctx, chain)
 	for err == nil && m != nil {
 		cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
-		if (until == nil || slices.Equal(until, until.Max(cut))) && remembers(m, plan) {
+		fits := len(cut) == 1 || merged == (m.Spec.Train.Lanes > 0)
+		if fits && (until == nil || slices.Equal(until, until.Max(cut))) && remembers(m, plan) {
 			past, perr := pastOf(ctx, b, m, cut, plan)
 			if perr == nil || !gone(perr) {
 				return past, perr
@@ -77,7 +79,9 @@ func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidem
 	}
 	r := pastReader{m: m, past: &Past{Cut: cut}}
 	for range cut {
-		r.past.Pages = append(r.past.Pages, plan.Pages(most))
+		if r.past.Pages = append(r.past.Pages, plan.Pages(most)); m.Spec.Train.Lanes > 0 {
+			break
+		}
 	}
 	for _, t := range m.Layout.Tables {
 		r.tables = append(r.tables, slices.IndexFunc(plan.Tables(), func(own windowed.Table) bool { return own.Name == t.Name && own.Dim == t.Dim }))

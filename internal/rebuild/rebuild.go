@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -139,6 +140,9 @@ func (r *Result) run(ctx context.Context, cfg *Config, v tidemill.Version) error
 	if err := checkStream(ctx, cfg.Source, path); err != nil {
 		return err
 	}
+	if err := path.readOrder(ctx, cfg.Store); err != nil {
+		return err
+	}
 	r.Rounds, r.Rows = path.size()
 	if path.base != nil {
 		if err := copySnapshot(ctx, cfg, path.base); err != nil {
@@ -196,6 +200,7 @@ func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage 
 type path struct {
 	base      *snapshot.Manifest
 	manifests []*snapshot.Manifest
+	order     *order.Queue // of the rows that lanes train on again; nil without lanes
 }
 
 func (p *path) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
@@ -270,7 +275,7 @@ func whole(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok bool, 
 // checkStream makes sure that the streams hold all that is to be read again.
 func checkStream(ctx context.Context, s source.Stream, p *path) error {
 	last := p.last()
-	from, err := p.start()
+	from, err := p.offsets()
 	if err != nil {
 		return err
 	}
@@ -318,16 +323,16 @@ func describe(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, n
 	return topic.Info(ctx)
 }
 
-// start returns the cut to read from, as long as the last one. The schedule must lead from it to
+// start returns the cut to train from, by parts and as long as the last one. The schedule must lead from it to
 // the last cut without a gap.
 func (p *path) start() (tidemill.Cut, error) {
-	last := p.last()
-	var from tidemill.Cut
-	round := int64(0)
+	from, round := p.begin(), int64(0)
 	if p.base != nil {
-		from, round = p.base.Cut.Clone(), p.base.Round
-	} else {
-		from = tidemill.Cut(last.Spec.Stream.Offsets).Clone()
+		round = p.base.Round
+	}
+	end := order.Start(assignmentAt(p.last()))
+	if len(p.last().Lanes) > 0 {
+		from = order.Start(p.assignment())
 	}
 	at := from.Clone()
 	for _, m := range p.manifests {
@@ -350,11 +355,11 @@ func (p *path) start() (tidemill.Cut, error) {
 			return nil, cannot("the schedule of snapshot %d ends with round %d, and the snapshot is of round %d", m.Number, round, m.Round)
 		}
 	}
-	for i := len(at); i < len(last.Cut); i++ {
-		from, at = append(from, last.Cut[i]), append(at, last.Cut[i])
+	for i := len(at); i < len(end); i++ {
+		from, at = append(from, end[i]), append(at, end[i])
 	}
-	if !slices.Equal(at, last.Cut) {
-		return nil, cannot("the schedule leads to %v, and the version's cut is %v", []int64(at), []int64(last.Cut))
+	if !slices.Equal(at, end) {
+		return nil, cannot("the schedule leads to %v, and the version's cut is %v", []int64(at), []int64(end))
 	}
 	return from, nil
 }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -43,6 +45,10 @@ func replay(ctx context.Context, cfg *Config, p *path) (*snapshot.Manifest, erro
 	}
 	if p.base != nil {
 		a.Snapshot, a.Round, a.Examples = p.base.Number, p.base.Round, p.base.Examples
+	}
+	if p.order != nil {
+		begin := p.assignment()
+		a.Cut, a.Lanes = begin.Cut, begin.Lanes
 	}
 	for range from {
 		a.Partitions = append(a.Partitions, tidemill.Owner{Member: self, Epoch: 1})
@@ -99,7 +105,7 @@ func replay(ctx context.Context, cfg *Config, p *path) (*snapshot.Manifest, erro
 
 // capture takes the snapshot of the state at the version's cut.
 func capture(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*snapshot.Manifest, error) {
-	req := &wire.SnapshotRequest{Job: last.Job, Generation: generation, Routes: routes, Number: last.Number, Round: last.Round, Cut: last.Cut.Clone()}
+	req := &wire.SnapshotRequest{Job: last.Job, Generation: generation, Routes: routes, Number: last.Number, Round: last.Round, Cut: order.Start(assignmentAt(last))}
 	for {
 		w, err := server.Snapshot(ctx, req, func() {})
 		if errors.Is(err, tidemill.ErrNotReady) { // nothing was to be trained, and it is still being restored
@@ -121,31 +127,35 @@ func capture(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*
 // replayer stands in for the trainer: it grants the recorded runs, some at a time.
 type replayer struct {
 	runs     []tidemill.Run
+	spans    []order.Span // by run: the ranks of its lanes
+	lanes    int
 	end      tidemill.Cut
 	all      int64
 	progress func(done, all int64)
 	done     chan error // capacity 1: nil once everything is acknowledged
 
-	mu    sync.Mutex
-	parts []replayed
-	rows  int64 // acknowledged
-	link  *link
-	over  bool
+	mu       sync.Mutex
+	parts    []replayed
+	rows     int64 // acknowledged
+	finished int   // the runs before it have no lane that is still at work
+	link     *link
+	over     bool
 }
 
 // replayed is how far one partition is.
 type replayed struct {
-	run   int   // next run to look at for it
-	next  int64 // granted below
-	acked int64
-	out   []int64 // ends of the runs that are granted and not acknowledged
+	joined bool
+	run    int   // next run to look at for it
+	next   int64 // granted below
+	acked  int64
+	out    []int64 // ends of the runs that are granted and not acknowledged
 }
 
 // ahead is how many runs of a partition are granted before the first of them is acknowledged.
 const ahead = 64
 
 func newReplayer(p *path, from tidemill.Cut, progress func(done, all int64)) *replayer {
-	c := &replayer{end: p.last().Cut.Clone(), done: make(chan error, 1), progress: progress, parts: make([]replayed, len(from))}
+	c := &replayer{end: order.Start(assignmentAt(p.last())), lanes: len(p.last().Lanes), done: make(chan error, 1), progress: progress, parts: make([]replayed, len(from))}
 	_, c.all = p.size()
 	for i, o := range from {
 		c.parts[i].next, c.parts[i].acked = o, o
@@ -156,11 +166,42 @@ func newReplayer(p *path, from tidemill.Cut, progress func(done, all int64)) *re
 			for _, s := range r.Steps {
 				run.Parts = append(run.Parts, tidemill.PartRun{Partition: s.Partition, First: s.First, Step: s.Rows})
 			}
-			c.runs = append(c.runs, run)
+			c.add(run, p.order)
 		}
 	}
 	c.check()
 	return c
+}
+
+// spanRows is the number of ranks from which a run is granted in pieces, since a lane holds all rows of a run in memory.
+const spanRows = 1 << 13
+
+// add appends a run. If lanes take part in it, it takes their ranks from log.
+func (c *replayer) add(run tidemill.Run, log *order.Queue) {
+	rows := order.ShareOf(&run, 0, c.lanes).Every
+	if rows == 0 {
+		c.runs, c.spans = append(c.runs, run), append(c.spans, order.Span{})
+		return
+	}
+	for done := int64(0); done < run.Count; {
+		piece := tidemill.Run{Round: run.Round + done, Count: min(run.Count-done, max(1, spanRows/rows))}
+		for _, p := range run.Parts {
+			piece.Parts = append(piece.Parts, tidemill.PartRun{Partition: p.Partition, First: p.Batch(done).First, Step: p.Step})
+		}
+		c.runs, c.spans, done = append(c.runs, piece), append(c.spans, log.Take(rows*piece.Count)), done+piece.Count
+	}
+}
+
+// floor returns the first rank of the oldest run that is not finished.
+func (c *replayer) floor() int64 {
+	for ; c.finished < len(c.runs); c.finished++ {
+		run, span := &c.runs[c.finished], &c.spans[c.finished]
+		open := func(p tidemill.PartRun) bool { return c.parts[p.Partition].acked < p.Batch(run.Count-1).Next }
+		if span.Rows > 0 && slices.ContainsFunc(run.Parts, open) {
+			return span.Rank
+		}
+	}
+	return 0
 }
 
 // Connect implements wire.Coordinator. There is one worker in this process, and one link.
@@ -192,13 +233,29 @@ func (c *replayer) report(r *wire.Report) {
 		// Also said when a grant was lost: grant again from there.
 		p.run, p.next, p.out = 0, r.Next, nil
 		c.ack(p, r.Next)
-		c.grant(r.Partition, tidemill.Run{})
+		p.joined = true
+		c.grant(r.Partition, tidemill.Run{}, order.Span{})
 	}
 	c.ack(p, r.Acked)
-	for p.run < len(c.runs) && len(p.out) < ahead {
-		run := c.runs[p.run]
+	c.grantNext(r.Partition)
+	for lane := range c.lanes { // they may have waited for this one
+		c.grantNext(lane)
+	}
+	c.check()
+}
+
+// grantNext grants a part its next runs. A lane gets none far beyond the oldest unfinished one, whose rows would have to wait in memory.
+func (c *replayer) grantNext(partition int) {
+	p := &c.parts[partition]
+	for p.joined && p.run < len(c.runs) && len(p.out) < ahead {
+		run, span := c.runs[p.run], c.spans[p.run]
+		if partition >= c.lanes {
+			span = order.Span{}
+		} else if span.Rank > c.floor()+4*spanRows {
+			return
+		}
 		p.run++
-		part, ok := run.Part(r.Partition)
+		part, ok := run.Part(partition)
 		if !ok {
 			continue
 		}
@@ -207,9 +264,8 @@ func (c *replayer) report(r *wire.Report) {
 			continue
 		}
 		p.next, p.out = end, append(p.out, end)
-		c.grant(r.Partition, run)
+		c.grant(partition, run, span)
 	}
-	c.check()
 }
 
 func (c *replayer) ack(p *replayed, below int64) {
@@ -226,9 +282,9 @@ func (c *replayer) ack(p *replayed, below int64) {
 	}
 }
 
-func (c *replayer) grant(partition int, run tidemill.Run) {
+func (c *replayer) grant(partition int, run tidemill.Run, span order.Span) {
 	if c.link != nil {
-		c.link.put(wire.Grant{Generation: generation, Partition: partition, Epoch: 1, Routes: routes, Run: run, Next: c.parts[partition].next})
+		c.link.put(wire.Grant{Generation: generation, Partition: partition, Epoch: 1, Routes: routes, Run: run, Next: c.parts[partition].next, Order: span, Floor: c.floor()})
 	}
 }
 

@@ -250,6 +250,14 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		delete(c.seen, r.Number)
 		done.Records++
 	}
+	for _, name := range names {
+		if n, ok := orderFolder(name, c.chain.prefix); ok && n < below {
+			if err := c.remove(ctx, name); err != nil {
+				return done, err
+			}
+			done.Blobs++
+		}
+	}
 	// The last record says it all. A few more stay, so that a collector that comes late finds its number
 	// taken; one that comes later still adds a record in front of them, which says nothing to anybody.
 	old, err := c.taken.numbers(ctx)

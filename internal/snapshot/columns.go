@@ -14,9 +14,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Format is the highest number of a manifest's format that this package writes: 5 where there are
+// Format is the highest number of a manifest's format that this package writes: 6 for a job with lanes, 5 where there are
 // tables of pages, 3 where rows have uses, else 2. It also reads format 1, in which every blob belonged to the snapshot that named it.
-const Format = 5
+const Format = lanesFormat
+
+const (
+	pagesFormat = 5
+	lanesFormat = 6
+)
 
 // fileFormat is in the metadata of every Arrow file.
 const fileFormat = 1

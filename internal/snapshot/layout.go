@@ -107,7 +107,7 @@ func (l Layout) format() int {
 	for _, t := range l.Tables {
 		switch {
 		case t.Lasts > 0:
-			return Format
+			return pagesFormat
 		case t.Uses:
 			n = 3
 		}

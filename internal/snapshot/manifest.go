@@ -41,6 +41,10 @@ type Manifest struct {
 	WatermarkMS int64 `json:"watermark_ms,omitempty"`
 	// Schedule holds the rounds since the parent.
 	Schedule Schedule `json:"schedule,omitempty"`
+	// Lanes holds the lanes' offsets at Cut, as Assignment.Lanes does. With lanes the partitions of Schedule are parts (order.Parts),
+	// and Order names the order of the rows in these rounds, if there are any.
+	Lanes tidemill.Cut `json:"lanes,omitempty"`
+	Order *OrderFile   `json:"order,omitempty"`
 	// BadRows lists the rows put aside and not known to be in the dead-letter topic when this
 	// snapshot began, by partition and offset: each is in at least one manifest.
 	BadRows []BadRow `json:"bad_rows,omitempty"`
@@ -196,6 +200,9 @@ func (m *Manifest) Validate() error {
 			return tidemill.Invalid("manifest %d cuts partition %d at %d", "offsets are not negative", m.Number, p, offset)
 		}
 	}
+	if len(m.Lanes) > 0 && (len(m.Lanes) != m.Spec.Train.Lanes || slices.Min(m.Lanes) < 0) {
+		return tidemill.Invalid("manifest %d has the offsets %v for %d lanes", "give each lane an offset that is not negative", m.Number, m.Lanes, m.Spec.Train.Lanes)
+	}
 	if err := m.Layout.Validate(); err != nil {
 		return err
 	}
@@ -273,7 +280,9 @@ func SumParts(parts []Part) Digest {
 // equal bytes. It refuses what Validate refuses, and does not change m.
 func (m *Manifest) Encode() ([]byte, error) {
 	out := *m
-	out.Format = m.Layout.format()
+	if out.Format = m.Layout.format(); len(m.Lanes) > 0 {
+		out.Format = lanesFormat
+	}
 	out.Created = m.Created.Round(0).UTC()
 	if err := out.Validate(); err != nil {
 		return nil, err

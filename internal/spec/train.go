@@ -31,6 +31,8 @@ func trainDefaults(s *tidemill.Spec) {
 func trainZeros(t *tidemill.TrainSpec, refuse noZero) {
 	refuse("train.batch", t.Batch == 0, DefaultBatch, "give 1 or more rows")
 	refuse("train.first_batch", t.FirstBatch == 0, 1, "give 1 or more rows")
+	refuse("train.lanes", t.Lanes == 0, "chosen from the topic's partitions", "give 1 or more lanes")
+	refuse("train.round", t.Round == 0, "train.batch times train.lanes", "give 1 or more rows")
 	refuse("train.linger", t.Linger == 0, "200ms", "give a short time such as 1ms")
 }
 
@@ -51,9 +53,14 @@ func reduction(s *tidemill.Spec) string {
 func (c *checker) train() {
 	t := &c.s.Train
 	c.between("train.batch", t.Batch, 1, 1<<20)
-	if t.FirstBatch < 0 || t.FirstBatch > max(1, t.Batch) {
-		c.add("train.first_batch", "", "train.first_batch must be 1 to train.batch, which is %d, not %d", t.Batch, t.FirstBatch)
+	if t.FirstBatch < 0 || t.FirstBatch > max(1, t.Batch, t.Round) {
+		key := "train.batch"
+		if t.Round > t.Batch {
+			key = "train.round"
+		}
+		c.add("train.first_batch", "", "train.first_batch must be 1 to %s, which is %d, not %d", key, max(t.Batch, t.Round), t.FirstBatch)
 	}
+	c.lanes()
 	if t.Linger < 0 {
 		c.add("train.linger", "", "train.linger is negative: %v", t.Linger)
 	}
@@ -69,6 +76,35 @@ func (c *checker) train() {
 	c.atLeast("train.max_rows", t.MaxRows, 0)
 	c.atLeast("train.parallelism", int64(t.Parallelism), 0)
 	c.atLeast("train.ps", int64(t.PS), 0)
+}
+
+// mostLanes bounds train.lanes.
+const mostLanes = 256
+
+// lanes checks the keys of a job that reads its topic as one log.
+func (c *checker) lanes() {
+	t := &c.s.Train
+	c.between("train.lanes", t.Lanes, 0, mostLanes)
+	c.between("train.round", t.Round, 0, 1<<20)
+	if all := []string{tidemill.OrderTime, tidemill.OrderOff}; t.Order != "" && !slices.Contains(all, t.Order) {
+		c.add("train.order", suggest(t.Order, all), "unknown order %q", t.Order)
+	}
+	for _, k := range []struct {
+		path string
+		set  bool
+	}{{"train.order", t.Order != ""}, {"train.lanes", t.Lanes != 0}, {"train.round", t.Round != 0}} {
+		switch {
+		case !k.set:
+		case c.s.Rules < tidemill.RulesLanes:
+			c.add(k.path, "write rules: 3, or leave it out", "%s needs rules: %d, and the job has rules: %d", k.path, tidemill.RulesLanes, c.s.Rules)
+		case t.Order == tidemill.OrderOff && k.path != "train.order":
+			c.add(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
+		}
+	}
+	if t.Lanes > 1 && c.s.Remembers() {
+		c.add("train.lanes", "leave it out; or, if the topic is partitioned by the windows' key, write train.order: off to train each partition by itself",
+			"a job with windowed columns has one lane, because each row's windows need the rows just before it")
+	}
 }
 
 // hot checks what a job says of rows that workers keep.

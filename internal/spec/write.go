@@ -22,6 +22,9 @@ func Write(s *tidemill.Spec) []byte {
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
+	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || c.Remembers()) {
+		c.Train.Lanes = 0 // its default
+	}
 	if c.Gate.Clip == gateClip {
 		c.Gate.Clip = 0 // it has no effect, and whoever names it is told so
 	}

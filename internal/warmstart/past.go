@@ -23,6 +23,10 @@ func (p *Plan) remembered(from Source, to Target) {
 		return // another stream is read one window back instead
 	}
 	names, all := p.to.Memory.Lacks(p.from.Memory)
+	// A job with lanes has one set of pages for all partitions, and any other job a set for each.
+	if len(from.Cut) > 1 && (p.from.Spec.Train.Lanes > 0) != (p.to.Spec.Train.Lanes > 0) {
+		names, all = p.to.Memory.Made(), true
+	}
 	for i, was := range from.Cut {
 		if to.Offsets && p.begin[i] > was { // rows that are passed over were never remembered
 			names, all = p.to.Memory.Made(), true

@@ -84,6 +84,9 @@ type JobLive struct {
 	// Notices say how the newest rows differ from what the job expects.
 	Notices []Notice
 	Lag     []Lag // by partition, as measured within the last seconds
+	// Offsets converts a parameter server's cut in generation OffsetsOf to one by the job's partitions; nil: the job has no lanes.
+	Offsets   func(tidemill.Cut) tidemill.Cut
+	OffsetsOf uint64
 	// Blocked are nodes that cannot call each other, and so do not share the job's work.
 	Blocked []Blocked
 	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
@@ -161,4 +164,15 @@ func (b Blocked) String() string {
 		return fmt.Sprintf("node %s (%s) cannot connect to the node that carries the object store: open its RPC port between the two machines", b.From, b.FromAddr)
 	}
 	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
+}
+
+// Trained returns the cut that a parameter server has reached, by the job's partitions, or nil if that is not known. l may be nil.
+func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
+	switch {
+	case len(a.Lanes) == 0:
+		return s.Cut
+	case l == nil || l.Offsets == nil || l.OffsetsOf != s.Generation:
+		return nil
+	}
+	return l.Offsets(s.Cut)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 )
 
 // Offer is Count batches that a worker can take next: batch k is [First+k·Step, First+(k+1)·Step).
@@ -45,6 +46,9 @@ type Grant struct {
 	Run        tidemill.Run `json:"run"`
 	// Next: everything of the partition below it is granted, to whomever; offers begin there.
 	Next int64 `json:"next"`
+	// Order, in a grant to a lane, is the ranks of all lanes in Run. All ranks below Floor are trained.
+	Order order.Span `json:"order,omitzero"`
+	Floor int64      `json:"floor,omitempty"`
 }
 
 // Window is how many rows of a partition the trainer grants ahead of what is acknowledged: enough

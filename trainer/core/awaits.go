@@ -44,6 +44,9 @@ func (c *Core) Awaits() Wait {
 	if b != nil {
 		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.serversNotIn(b.marked), b.number), 0}
 	}
+	if c.lanes() > 0 && len(c.parts) > 0 && !c.parts[0].atEnd && !c.paused {
+		return Wait{"the stream, to read the topic and order its rows", acked}
+	}
 	if who := c.workersOf(func(p *part) bool { return len(p.offers) == 0 && !p.atEnd }); who != "" && !c.paused {
 		return Wait{who + " to read the topic", acked}
 	}

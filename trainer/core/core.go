@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -28,7 +29,8 @@ type Core struct {
 	routes  uint64          // the assignment's, as the parts have it
 	plan    plan            // what changes while training goes on
 
-	parts   []part
+	parts   []part // the lanes, if any, and then the partitions that are read directly (order.Parts)
+	log     merged
 	partsOf uint64 // the generation that parts are of
 	round   int64  // next round to grant
 	rows    int64  // granted since the last cut
@@ -70,7 +72,7 @@ type Config struct {
 	Window     int64   // rows granted ahead of what is acknowledged, at least two batches
 	Every      int64   // rows between cuts; 0: only when asked
 	Proofs     []int64 // sums of the offsets at which there is a cut in any case, ascending
-	Partitions int
+	Partitions int     // of the job, whatever its lanes
 	Shards     int
 	End        tidemill.Cut       // of a bounded job; nil otherwise
 	MaxBadRows tidemill.BadBudget // beyond it the job pauses
@@ -91,7 +93,9 @@ type part struct {
 
 type barrier struct {
 	number  int64
-	cut     tidemill.Cut
+	cut     tidemill.Cut // by parts
+	offsets tidemill.Cut // by the job's partitions
+	order   order.Span
 	round   int64
 	marked  map[string]bool
 	written map[string]bool
@@ -108,7 +112,7 @@ const (
 	// a new job whose Assignment carries spec, schema, cut and identity).
 	Lead EventKind = iota + 1
 	// Recovered: the fence record is appended; Number is the next free number, and
-	// Assignment's Snapshot, Cut, Round, Examples and Generation say where to go back to and
+	// Assignment's Snapshot, Cut, Lanes, Round, Examples and Generation say where to go back to and
 	// the largest generation found anywhere; Bad and Read as in Committed.
 	Recovered
 	// Members: who holds a session lease now: Workers (with slots), PS, and those of either
@@ -156,6 +160,9 @@ const (
 	DeltaMissed
 	// Damaged: what is stored of snapshot Number is. The next one is written whole, and soon.
 	Damaged
+	// Ordered: sequencer Number has given a rank to the offsets of Picks. Ranks below Due no longer wait for a full round.
+	// CaughtUp: the topic has no further rows.
+	Ordered
 )
 
 // Event is one input of the core. Fields that a kind does not name are ignored.
@@ -177,6 +184,9 @@ type Event struct {
 	Written    *wire.Written // Written: kept by the runner
 	Routes     uint64
 	Loads      []int64
+	Picks      order.Picks
+	Due        int64
+	CaughtUp   bool
 }
 
 // EffectKind says what the runner has to do.
@@ -207,6 +217,8 @@ const (
 	// TakeDelta asks every ps of PS for delta Number: what has changed up to Cut, after Round, since delta Base or, where that is 0,
 	// snapshot Since. Either stands at From. Then it reports DeltaFrozen, and DeltaTaken or DeltaMissed.
 	TakeDelta
+	// Sequence replaces the job's sequencer by number Number, which begins at rank Next and at Cut of the topic, and reports Ordered.
+	Sequence
 )
 
 // Effect is one output of the core, to be carried out in order.
@@ -226,6 +238,11 @@ type Effect struct {
 	PS         []string
 	Schedule   tidemill.Rounds
 	Shard      int
+	// Cut and From are by parts. Offsets, in Commit and TakeDelta, and FromOffsets are the same cuts by the job's partitions.
+	Offsets, FromOffsets tidemill.Cut
+	// Order is the ranks of Run in a Grant to a lane, with Floor as in wire.Grant. In Commit it is the ranks since the last cut.
+	Order order.Span
+	Floor int64
 }
 
 // New returns a core that does not lead yet.
@@ -320,10 +337,12 @@ func (c *Core) Step(ev *Event) []Effect {
 		c.deltas.due = true
 	case DeltaFrozen, DeltaTaken, DeltaMissed:
 		c.deltaOver(ev)
+	case Ordered:
+		c.ordered(ev)
 	case Grow:
 		c.plan.grow = append(c.plan.grow, ev.Origins...)
 	}
-	if c.phase == phaseRunning {
+	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // else the generation still waits for members
 		c.schedule()
 		c.takeDelta()
 	}
@@ -358,19 +377,21 @@ func (c *Core) recovered(ev *Event) {
 	c.number, c.base = ev.Number, r.Snapshot
 	c.counted(ev)
 	c.asg.Generation = max(c.asg.Generation, r.Generation) + 1
-	n := c.count()
+	n := c.partitions()
 	c.asg.Snapshot, c.asg.Cut, c.asg.Round, c.asg.Examples = r.Snapshot, r.Cut.Clone(), r.Round, r.Examples
 	for p := len(c.asg.Cut); p < n; p++ { // those that joined after the cut begin again
 		c.asg.Cut = append(c.asg.Cut, c.asg.Origin(p).First)
 	}
-	c.deltas.begins(r.Snapshot, c.asg.Cut)
+	if c.asg.Lanes = r.Lanes.Clone(); len(r.Lanes) == 0 {
+		c.asg.Lanes = order.FirstLanes(&c.asg)
+	}
+	c.beginLog()
+	c.deltas.begins(r.Snapshot, order.Start(&c.asg), c.asg.Cut)
 	c.round = r.Round + 1
 	c.phase = phaseAssigning
 	// Shards may only move when everything is restored anyway.
 	c.asg.Shards = nil
-	for i := range c.asg.Partitions {
-		c.asg.Partitions[i] = tidemill.Owner{}
-	}
+	c.asg.Partitions = make([]tidemill.Owner, min(len(c.asg.Partitions), c.count()))
 	c.place(true)
 }
 
@@ -406,8 +427,33 @@ func (c *Core) works(id string) bool {
 	return ok || c.leaving[id]
 }
 
-// count returns how many partitions the job has.
-func (c *Core) count() int { return max(c.cfg.Partitions, len(c.asg.Origins), len(c.asg.Cut)) }
+// partitions returns how many partitions the job has.
+func (c *Core) partitions() int { return max(c.cfg.Partitions, len(c.asg.Origins), len(c.asg.Cut)) }
+
+// count returns how many parts the job has.
+func (c *Core) count() int {
+	if c.lanes() == 0 {
+		return c.partitions()
+	}
+	n := c.lanes()
+	for _, o := range c.asg.Origins {
+		if o.Topic != "" && o.Topic != c.asg.Spec.Stream.Topic {
+			n++
+		}
+	}
+	return n
+}
+
+// partitionOf returns the job's partition that a part reads, or -1 for a lane.
+func (c *Core) partitionOf(part int) int {
+	switch {
+	case c.lanes() == 0:
+		return part
+	case part < c.lanes():
+		return -1
+	}
+	return order.PartsOf(&c.asg).Partition(part)
+}
 
 // place gives what nobody alive owns to somebody; when everything is restored anyway (fresh)
 // it gives out everything anew. What a living member owns and another should have moves at a
@@ -509,10 +555,11 @@ func (c *Core) adopt() {
 		c.partsOf = c.asg.Generation
 		c.parts = nil
 	}
+	start := order.Start(&c.asg)
 	for p := len(c.parts); p < c.count(); p++ {
 		var from int64
-		if p < len(c.asg.Cut) {
-			from = c.asg.Cut[p]
+		if p < len(start) {
+			from = start[p]
 		}
 		c.parts = append(c.parts, part{next: from, acked: from})
 	}
@@ -578,7 +625,9 @@ func (c *Core) report(r *wire.Report) {
 	if !p.joined {
 		return
 	}
-	c.ack(p, r.Acked)
+	if c.ack(p, r.Acked); r.Partition < c.lanes() {
+		return
+	}
 	known := p.next
 	for _, o := range p.offers {
 		known = o.First + o.Step*o.Count

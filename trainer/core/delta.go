@@ -21,10 +21,14 @@ type deltas struct {
 	// since is the last snapshot that was asked for, and from its cut; 0: there is none.
 	since int64
 	from  tidemill.Cut
+	// offsets and fromOffsets are cut and from by the job's partitions.
+	offsets, fromOffsets tidemill.Cut
 }
 
 // begins notes where the state of a generation, or the next snapshot, stands.
-func (d *deltas) begins(snapshot int64, cut tidemill.Cut) { d.since, d.from = snapshot, cut.Clone() }
+func (d *deltas) begins(snapshot int64, cut, offsets tidemill.Cut) {
+	d.since, d.from, d.fromOffsets = snapshot, cut.Clone(), offsets.Clone()
+}
 
 // takeDelta asks for a delta if one is due and something was granted since the last.
 func (c *Core) takeDelta() {
@@ -32,17 +36,20 @@ func (c *Core) takeDelta() {
 	if !d.due || d.open || c.writing || d.since == 0 || len(c.psIDs) == 0 {
 		return
 	}
-	cut, from := c.granted(), d.from
+	cut, from, fromOffsets := c.granted(), d.from, d.fromOffsets
 	if d.base != 0 {
-		from = d.cut
+		from, fromOffsets = d.cut, d.offsets
 	}
 	if slices.Equal(cut, from) {
 		return
 	}
 	d.number++
 	d.due, d.open, d.holds = false, true, c.cfg.Staleness != 0
-	c.emit(Effect{Kind: TakeDelta, Number: d.number, Base: d.base, Since: d.since, Round: c.round - 1, Cut: cut.Clone(), From: from.Clone(), PS: c.psIDs})
-	d.cut = cut
+	d.cut, d.offsets = cut, c.grantedOffsets()
+	c.emit(Effect{
+		Kind: TakeDelta, Number: d.number, Base: d.base, Since: d.since, Round: c.round - 1, PS: c.psIDs,
+		Cut: cut.Clone(), From: from.Clone(), Offsets: d.offsets.Clone(), FromOffsets: fromOffsets.Clone(),
+	})
 }
 
 // deltaOver takes the news of a delta.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 )
 
 // This file is the part of Core that changes a job while it is trained. Planned changes wait
@@ -57,7 +58,7 @@ func (c *Core) changing() bool {
 	if c.quiet() {
 		c.change()
 	}
-	return c.writing || c.ready()
+	return c.writing || c.ready() || c.phase != phaseRunning
 }
 
 // heard reports whether every partition has said what it has to train since it was last joined.
@@ -83,6 +84,10 @@ func (c *Core) change() {
 	}
 	changed := c.grown()
 	c.plan.partitions = false
+	if changed && c.lanes() == 0 && order.FirstLanes(&c.asg) != nil {
+		c.rewind() // the only partition has got others, and the next generation merges them
+		return
+	}
 	if len(c.workers) > 0 {
 		for i, m := range c.partitionOwners() {
 			if o := &c.asg.Partitions[i]; o.Member != m {
@@ -160,7 +165,7 @@ func (c *Core) moved(ev *Event) {
 func (c *Core) grown() bool {
 	a := &c.asg
 	raised := false
-	n := c.count()
+	n, was := c.partitions(), c.partitions()
 	for _, o := range c.plan.grow {
 		if i := slices.IndexFunc(c.origins(), o.SameLog); i >= 0 {
 			if i < len(a.Origins) && a.Origins[i].Topic != "" && o.End > a.Origins[i].End {
@@ -175,18 +180,21 @@ func (c *Core) grown() bool {
 			a.Origins = append(a.Origins, tidemill.Origin{})
 		}
 		a.Origins = append(a.Origins, o)
-		a.Partitions = append(a.Partitions, tidemill.Owner{})
 		a.Cut = append(a.Cut, o.First)
 		n++
 	}
-	grew := len(c.plan.grow) > 0 && n > len(c.parts)
-	c.plan.grow = nil
-	return grew || raised
+	for len(a.Partitions) < c.count() {
+		a.Partitions = append(a.Partitions, tidemill.Owner{})
+	}
+	if c.plan.grow = nil; c.lanes() > 0 {
+		c.growLog()
+	}
+	return n > was || raised
 }
 
 // origins lists what the job reads, by partition.
 func (c *Core) origins() []tidemill.Origin {
-	all := make([]tidemill.Origin, c.count())
+	all := make([]tidemill.Origin, c.partitions())
 	for p := range all {
 		all[p] = c.asg.Origin(p)
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 )
 
 // This file is the half of Core that decides what is trained when: which batches make up each
@@ -13,7 +14,12 @@ import (
 func (c *Core) regrant(partition int, next int64) {
 	p := &c.parts[partition]
 	c.emit(Effect{Kind: Grant, Member: p.owner.Member, Partition: partition, Next: p.next})
+	spans := c.log.tail
 	for _, run := range c.tail {
+		var span order.Span
+		if c.hasLanes(&run) {
+			span, spans = spans[0], spans[1:]
+		}
 		q, ok := run.Part(partition)
 		if !ok {
 			continue
@@ -25,7 +31,10 @@ func (c *Core) regrant(partition int, next int64) {
 		if skip >= run.Count {
 			continue
 		}
-		c.emit(Effect{Kind: Grant, Member: p.owner.Member, Partition: partition, Run: cutRun(run, skip), Next: p.next})
+		if partition < c.lanes() {
+			skip = 0 // the span is of the whole run, and the lane skips the finished batches itself
+		}
+		c.emit(c.grantTo(partition, cutRun(run, skip), span))
 	}
 }
 
@@ -44,6 +53,7 @@ func (c *Core) schedule() {
 		return
 	}
 	c.trim()
+	c.offerLanes()
 	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
 		return // draining to the cut
 	}
@@ -63,6 +73,8 @@ func (c *Core) schedule() {
 	case c.cfg.Staleness == 0:
 		c.grantRounds()
 	default:
+		for c.grantLanesFree() {
+		}
 		c.grantFree()
 	}
 	if turn && c.plan.inARow > 0 && (still || c.heard()) { // there is nothing to train
@@ -84,12 +96,16 @@ func (c *Core) finished() bool {
 	if c.cfg.End == nil {
 		return false
 	}
-	for p := range c.parts {
+	if c.lanes() > 0 && c.log.queue.Rank() < order.EndRank(&c.asg) {
+		return false
+	}
+	for i := c.lanes(); i < len(c.parts); i++ {
+		p := c.partitionOf(i)
 		end := c.asg.Origin(p).End
 		if p < len(c.cfg.End) {
 			end = c.cfg.End[p]
 		}
-		if c.parts[p].next < end {
+		if c.parts[i].next < end {
 			return false
 		}
 	}
@@ -110,8 +126,11 @@ func (c *Core) end() string {
 // reached reports whether everything is granted that was when the job was told to end; after a rewind it
 // takes a while. Of a paused job nothing more is.
 func (c *Core) reached() bool {
+	if c.lanes() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.lanes())].Rows() {
+		return c.paused
+	}
 	for p, next := range c.until {
-		if p < len(c.parts) && c.parts[p].next < next {
+		if p >= c.lanes() && p < len(c.parts) && c.parts[p].next < next {
 			return c.paused
 		}
 	}
@@ -158,11 +177,11 @@ func (c *Core) takeCut() {
 		cut[p] = c.parts[p].next
 	}
 	c.bar = &barrier{
-		number: c.number, cut: cut, round: c.round - 1, sched: c.sched,
+		number: c.number, cut: cut, offsets: c.grantedOffsets(), order: c.cutLog(), round: c.round - 1, sched: c.sched,
 		marked: map[string]bool{}, written: map[string]bool{},
 	}
 	c.sched, c.rows, c.wanted = nil, 0, false
-	c.deltas.begins(c.bar.number, cut)
+	c.deltas.begins(c.bar.number, cut, c.bar.offsets)
 	base := c.base
 	if c.renew {
 		base, c.renew, c.whole = 0, false, c.bar.number
@@ -187,7 +206,7 @@ func (c *Core) written(ev *Event) {
 	b.marked[ev.Member], b.written[ev.Member] = true, true
 	if len(b.written) == len(c.psIDs) && !b.commits {
 		b.commits = true
-		c.emit(Effect{Kind: Commit, Number: b.number, Cut: b.cut, Round: b.round, Schedule: b.sched})
+		c.emit(Effect{Kind: Commit, Number: b.number, Cut: b.cut, Offsets: b.offsets, Order: b.order, Round: b.round, Schedule: b.sched})
 	}
 }
 
@@ -231,9 +250,10 @@ func (c *Core) formRounds(early bool) bool {
 	run.Round = c.round
 	run.Count = 1 << 40
 	var perRound int64
+	c.offerLanes()
 	for p := range c.parts {
 		q := &c.parts[p]
-		if first := c.asg.Origin(p).Round; first > c.round && !early {
+		if first := c.firstRound(p); first > c.round && !early {
 			run.Count = min(run.Count, first-c.round)
 			continue
 		}
@@ -271,6 +291,14 @@ func (c *Core) formRounds(early bool) bool {
 	return true
 }
 
+// firstRound returns the first round in which a part takes part.
+func (c *Core) firstRound(part int) int64 {
+	if part < c.lanes() {
+		return 0
+	}
+	return c.asg.Origin(c.partitionOf(part)).Round
+}
+
 // whileMoving is how many batches of a partition may be outstanding while a shard is on its way: the next
 // quiet point is never further away.
 const whileMoving = 16
@@ -296,13 +324,13 @@ func (c *Core) grantFree() {
 	for progress := true; progress; {
 		progress = false
 		slowest := int64(1) << 62
-		for p := range c.parts {
+		for p := c.lanes(); p < len(c.parts); p++ {
 			q := &c.parts[p]
 			if q.joined && (len(q.offers) > 0 || q.issued > q.done) {
 				slowest = min(slowest, q.done)
 			}
 		}
-		for p := range c.parts {
+		for p := c.lanes(); p < len(c.parts); p++ {
 			q := &c.parts[p]
 			if !q.joined || len(q.offers) == 0 {
 				continue
@@ -347,32 +375,36 @@ func (c *Core) grant(run tidemill.Run) {
 	if c.cfg.Staleness == 0 { // elsewhere there are no rounds that could be gone through again
 		c.sched = c.sched.Append(cutRun(run, 0))
 	}
+	span := c.takeSpan(&run)
 	for _, p := range run.Parts {
-		q := &c.parts[p.Partition]
-		c.emit(Effect{Kind: Grant, Member: q.owner.Member, Partition: p.Partition, Run: run, Next: q.next})
+		c.emit(c.grantTo(p.Partition, run, span))
 	}
 }
 
 // trim forgets runs that every part has on every ps, and counts finished batches.
 func (c *Core) trim() {
-	keep := c.tail[:0]
+	keep, spans := c.tail[:0], 0
 	for _, run := range c.tail {
-		open := false
+		open := spans > 0 && c.hasLanes(&run) // the lanes' runs are forgotten in their order
 		for _, p := range run.Parts {
 			if c.parts[p.Partition].acked < p.First+run.Count*p.Step {
 				open = true
 			}
 		}
-		if open {
-			keep = append(keep, run)
+		if !open {
+			continue
+		}
+		if keep = append(keep, run); c.hasLanes(&run) {
+			spans++
 		}
 	}
+	c.log.tail = slices.Delete(c.log.tail, 0, len(c.log.tail)-spans)
 	clear(c.tail[len(keep):])
 	c.tail = keep
 	if c.cfg.Staleness == 0 {
 		return
 	}
-	for p := range c.parts {
+	for p := c.lanes(); p < len(c.parts); p++ {
 		q := &c.parts[p]
 		out := int64(0)
 		for _, run := range c.tail {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
@@ -142,6 +143,13 @@ func decodeGrant(m *trainerpb.Grant) (wire.Grant, error) {
 			return bad("a run leaves the range of offsets")
 		}
 		g.Run.Parts = append(g.Run.Parts, q)
+	}
+	if len(m.GetOrder()) > 0 {
+		var err error
+		if g.Order, err = order.DecodeSpan(m.GetOrder()); err != nil || g.Order.Rows == 0 {
+			return bad("the order of its rows is malformed")
+		}
+		g.Floor = m.GetFloor()
 	}
 	return g, nil
 }

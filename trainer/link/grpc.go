@@ -159,6 +159,9 @@ func encodeGrant(g *wire.Grant) *trainerpb.Grant {
 		Job: g.Job, Generation: g.Generation, Partition: int32(g.Partition), Epoch: g.Epoch, Next: g.Next, Routes: g.Routes,
 		Run: &trainerpb.Run{Round: g.Run.Round, Count: g.Run.Count},
 	}
+	if g.Order.Rows > 0 {
+		m.Order, m.Floor = g.Order.Encode(), g.Floor
+	}
 	for _, p := range g.Run.Parts {
 		m.Run.Parts = append(m.Run.Parts, &trainerpb.PartRun{Partition: int32(p.Partition), First: p.First, Step: p.Step})
 	}

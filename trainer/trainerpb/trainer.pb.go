@@ -403,6 +403,8 @@ type Grant struct {
 	Run           *Run                   `protobuf:"bytes,5,opt,name=run,proto3" json:"run,omitempty"`
 	Next          int64                  `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
 	Routes        uint64                 `protobuf:"varint,7,opt,name=routes,proto3" json:"routes,omitempty"`
+	Order         []byte                 `protobuf:"bytes,8,opt,name=order,proto3" json:"order,omitempty"`  // for a lane: the order of the rows of all lanes in run, as an encoded span
+	Floor         int64                  `protobuf:"varint,9,opt,name=floor,proto3" json:"floor,omitempty"` // for a lane: all ranks below it are trained
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,6 +484,20 @@ func (x *Grant) GetNext() int64 {
 func (x *Grant) GetRoutes() uint64 {
 	if x != nil {
 		return x.Routes
+	}
+	return 0
+}
+
+func (x *Grant) GetOrder() []byte {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *Grant) GetFloor() int64 {
+	if x != nil {
+		return x.Floor
 	}
 	return 0
 }
@@ -4260,7 +4276,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04step\x18\x02 \x01(\x03R\x04step\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x03R\x05count\"8\n" +
 	"\x04Down\x120\n" +
-	"\x05grant\x18\x01 \x01(\v2\x1a.tidemill.trainer.v1.GrantR\x05grant\"\xc5\x01\n" +
+	"\x05grant\x18\x01 \x01(\v2\x1a.tidemill.trainer.v1.GrantR\x05grant\"\xf1\x01\n" +
 	"\x05Grant\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1e\n" +
 	"\n" +
@@ -4270,7 +4286,9 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12*\n" +
 	"\x03run\x18\x05 \x01(\v2\x18.tidemill.trainer.v1.RunR\x03run\x12\x12\n" +
 	"\x04next\x18\x06 \x01(\x03R\x04next\x12\x16\n" +
-	"\x06routes\x18\a \x01(\x04R\x06routes\"e\n" +
+	"\x06routes\x18\a \x01(\x04R\x06routes\x12\x14\n" +
+	"\x05order\x18\b \x01(\fR\x05order\x12\x14\n" +
+	"\x05floor\x18\t \x01(\x03R\x05floor\"e\n" +
 	"\x03Run\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\x03R\x05round\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x122\n" +

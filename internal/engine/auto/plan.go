@@ -93,6 +93,9 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 				p.ends++
 			}
 		}
+		if s.Train.Lanes > 0 { // the merged log has one last batch
+			p.ends = min(p.ends, 1)
+		}
 		for g, name := range shape.FieldNames {
 			// Trees see a number's order, which says all that it does as a category too.
 			if !slices.Contains(shape.DenseNames, strings.TrimSuffix(name, "=")) {

@@ -1,0 +1,13 @@
+// Package order puts the partitions of a topic into one log, and shares that log among a job's lanes.
+//
+// The position of an offset in the merged log is its rank. Every offset has a rank, also one that holds no row,
+// so the first n ranks are always the offsets below some cut of the topic.
+//
+//   - [Merge] decides the order from the rows' times and stamps.
+//   - [Picks] records the order, and a [Span] is a part of it that can be read without any other.
+//   - [Next] cuts the log into rounds, and each round into the batches of its lanes.
+//   - [Parts] maps a job's partitions to the parts of the training protocol.
+//
+// The package does no I/O and reads no clock. Package source/merged connects it to a topic.
+// docs/design/lanes.md has the reasons, and docs/format/snapshot.md the stored form.
+package order

@@ -1,0 +1,279 @@
+package order
+
+import (
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// NoTime is the Time of a row that has none.
+const NoTime = math.MinInt64
+
+// lookahead is the number of later rows of its partition that limit a row's time. A row with a wrong clock in the future would
+// otherwise hold up its partition until all others have reached that time.
+const lookahead = 8
+
+// A Row is the part of a row that decides its rank.
+type Row struct {
+	Offset int64
+	// Time is the event time. A row with NoTime follows the row before it at once.
+	Time int64
+	// Written and Index order the rows of equal Time: when the producer wrote the row, and its number in that write.
+	Written int64
+	Index   int32
+}
+
+// MergeConfig says which offsets a Merge orders. All cuts are by the topic's partitions.
+type MergeConfig struct {
+	// From is the first offset of each partition.
+	From tidemill.Cut
+	// Stops are cuts that the merged log passes through, in this order. A partition beyond a stop's length waits for the next stop.
+	Stops []tidemill.Cut
+	// Bounded ends the log at the last stop.
+	Bounded bool
+	// Begin and Backlog are the cuts between which the topic held rows when the job was submitted.
+	// Rows between them that have neither a time nor a stamp are ordered by their position between the two.
+	Begin, Backlog tidemill.Cut
+}
+
+// A Merge orders the rows of several partitions. It repeatedly takes the first row of the partition where that row has the
+// smallest key, and never changes a partition's own order. The key is the row's time, then its stamp, its position, and its partition.
+//
+// Up to the last stop the order depends on the log alone: not on how rows arrive in Add, and not on the cut of that order at which
+// the Merge began. A job that restarts from a snapshot therefore finds the same order again.
+type Merge struct {
+	parts    []partition
+	stops    []tidemill.Cut // not yet reached
+	bounded  bool
+	even     bool  // the partitions' stretches end within one offset of each other
+	heads    []int // a heap of the partitions that have a row to take
+	buffered int
+}
+
+// partition is the state of one partition in a Merge.
+type partition struct {
+	rows []Row // read and not taken
+	// Offsets below next have a rank, below read were added, and below end exist. Those below released must get a rank soon.
+	next, read, end, released int64
+	limit                     int64 // the next stop
+	from, to                  int64 // the stretch in which positions are measured
+	time                      int64 // of rows[0], as it is compared
+	position                  float64
+}
+
+// NewMerge returns a Merge that has no rows yet. end is the present end of each partition.
+func NewMerge(cfg MergeConfig, end tidemill.Cut) *Merge {
+	m := &Merge{parts: make([]partition, len(cfg.From)), stops: slices.Clone(cfg.Stops), bounded: cfg.Bounded}
+	for p, from := range cfg.From {
+		m.parts[p] = partition{next: from, read: from, end: max(from, at(end, p)), from: at(cfg.Begin, p), to: at(cfg.Backlog, p)}
+	}
+	m.measure()
+	m.passStops()
+	return m
+}
+
+// at returns a component of a cut, or 0 if the cut is shorter.
+func at(c tidemill.Cut, p int) int64 {
+	if p < len(c) {
+		return c[p]
+	}
+	return 0
+}
+
+// Add appends the rows of a partition's offsets below read. end is the partition's end as far as it is known.
+func (m *Merge) Add(p int, rows []Row, read, end int64) {
+	q := &m.parts[p]
+	q.rows, q.read, q.end = append(q.rows, rows...), read, max(q.end, read, end)
+	m.buffered += len(rows)
+}
+
+// Release lets Take go on until a partition's offsets below next have a rank. Rows that are not released get a rank only if they
+// come before a released row.
+func (m *Merge) Release(p int, next int64) { m.parts[p].released = max(m.parts[p].released, next) }
+
+// Buffered returns the number of rows that were added and have no rank yet.
+func (m *Merge) Buffered() int { return m.buffered }
+
+// Low reports whether a partition has so few rows here that Take may soon have to wait for its next ones.
+func (m *Merge) Low(p int) bool { return len(m.parts[p].rows) <= lookahead }
+
+// CaughtUp reports whether every released offset has a rank, and no partition is known to have offsets that were not added.
+func (m *Merge) CaughtUp() bool {
+	return m.Done() || !slices.ContainsFunc(m.parts, func(q partition) bool { return q.owes() || q.read < min(q.end, q.limit) })
+}
+
+// Done reports whether a bounded Merge has reached its last stop.
+func (m *Merge) Done() bool { return m.bounded && len(m.stops) == 0 }
+
+// owes reports whether the partition has released offsets without a rank before the next stop.
+func (q *partition) owes() bool { return q.next < min(q.released, q.read, q.limit) }
+
+// starved reports whether the key of the partition's first row depends on rows that exist and were not added yet.
+func (q *partition) starved() bool { return len(q.rows) <= lookahead && q.read < min(q.end, q.limit) }
+
+// passStops drops the stops that were reached, and sets each partition's limit. It reports whether it dropped any.
+func (m *Merge) passStops() (passed bool) {
+	for ; len(m.stops) > 0; m.stops, passed = m.stops[1:], true {
+		reached := true
+		for p := range m.parts {
+			q := &m.parts[p]
+			q.limit = at(m.stops[0], p)
+			reached = reached && q.next >= q.limit
+		}
+		if !reached {
+			return passed
+		}
+	}
+	for p := range m.parts {
+		if m.parts[p].limit = math.MaxInt64; m.bounded {
+			m.parts[p].limit = 0
+		}
+	}
+	return passed
+}
+
+// measure begins a new stretch, up to the known ends, once every partition has passed the present one.
+func (m *Merge) measure() {
+	passed := !slices.ContainsFunc(m.parts, func(q partition) bool { return q.next < q.to })
+	least, most := int64(math.MaxInt64), int64(0)
+	for p := range m.parts {
+		q := &m.parts[p]
+		if passed {
+			q.from, q.to = q.next, q.end
+		}
+		least, most = min(least, q.to), max(most, q.to)
+	}
+	m.even = most-least <= 1
+}
+
+// Take gives a rank to the next offsets, about most of them at most, and appends their order to picks.
+// It returns fewer if it needs more rows of some partition, or if no released offset is left.
+func (m *Merge) Take(picks Picks, most int64) (_ Picks, taken int64) {
+	w := pickWriter{picks: picks}
+	for again := true; again && w.taken < most; again = m.passStops() {
+		m.take(&w, most)
+	}
+	w.flush()
+	return w.picks, w.taken
+}
+
+// take is Take up to the next stop.
+func (m *Merge) take(w *pickWriter, most int64) {
+	m.measure()
+	m.heads = m.heads[:0]
+	owing := 0
+	for p := range m.parts {
+		q := &m.parts[p]
+		if q.starved() {
+			return
+		}
+		if q.owes() {
+			owing++
+		}
+		if m.setKey(q) {
+			m.heads = append(m.heads, p)
+		}
+	}
+	for i := len(m.heads)/2 - 1; i >= 0; i-- {
+		m.sink(i)
+	}
+	for len(m.heads) > 0 && owing > 0 {
+		p := m.heads[0]
+		q := &m.parts[p]
+		owed, next := q.owes(), q.rows[0].Offset+1
+		w.add(p, next-q.next) // with the offsets before the row that hold none
+		q.next, q.rows = next, q.rows[1:]
+		m.buffered--
+		if owed && !q.owes() {
+			owing--
+		}
+		if q.starved() || w.taken >= most {
+			return
+		}
+		if !m.setKey(q) {
+			last := len(m.heads) - 1
+			m.heads[0], m.heads = m.heads[last], m.heads[:last]
+		}
+		m.sink(0)
+	}
+	if len(m.heads) > 0 {
+		return
+	}
+	for p := range m.parts { // offsets without a row after the last row
+		if q := &m.parts[p]; q.owes() {
+			next := min(q.read, q.limit)
+			w.add(p, next-q.next)
+			q.next = next
+		}
+	}
+}
+
+// setKey computes the key of a partition's first row. It reports false if there is no row before the next stop.
+func (m *Merge) setKey(q *partition) bool {
+	if len(q.rows) == 0 || q.rows[0].Offset >= q.limit {
+		return false
+	}
+	if q.time = q.rows[0].Time; q.time != NoTime {
+		for _, r := range q.rows[1:min(len(q.rows), 1+lookahead)] {
+			if r.Time < q.time && r.Time != NoTime && r.Offset < q.limit {
+				q.time = r.Time
+			}
+		}
+	}
+	if q.position = float64(q.rows[0].Offset); !m.even {
+		q.position = (float64(q.rows[0].Offset-q.from) + 0.5) / float64(max(1, q.to-q.from))
+	}
+	return true
+}
+
+// before reports whether the first row of partition a has a smaller key than that of b.
+func (m *Merge) before(a, b int) bool {
+	x, y := &m.parts[a], &m.parts[b]
+	if x.time != y.time {
+		return x.time < y.time
+	}
+	switch r, s := &x.rows[0], &y.rows[0]; {
+	case r.Written != s.Written:
+		return r.Written < s.Written
+	case r.Index != s.Index:
+		return r.Index < s.Index
+	case x.position != y.position:
+		return x.position < y.position
+	}
+	return a < b
+}
+
+// sink restores the heap below position i.
+func (m *Merge) sink(i int) {
+	for h := m.heads; 2*i+1 < len(h); {
+		child := 2*i + 1
+		if child+1 < len(h) && m.before(h[child+1], h[child]) {
+			child++
+		}
+		if !m.before(h[child], h[i]) {
+			return
+		}
+		h[i], h[child], i = h[child], h[i], child
+	}
+}
+
+// pickWriter joins consecutive offsets of one partition into one entry.
+type pickWriter struct {
+	picks          Picks
+	partition      int
+	pending, taken int64
+}
+
+func (w *pickWriter) add(partition int, n int64) {
+	if partition != w.partition {
+		w.flush()
+	}
+	w.partition, w.pending, w.taken = partition, w.pending+n, w.taken+n
+}
+
+func (w *pickWriter) flush() {
+	if w.pending > 0 {
+		w.picks, w.pending = w.picks.Append(w.partition, w.pending), 0
+	}
+}

@@ -1,0 +1,77 @@
+package order
+
+import (
+	"cmp"
+	"github.com/tidemill/tidemill"
+)
+
+// turnRows is the number of ranks after which other lanes take over rounds that are too small for all lanes.
+const turnRows = 4096
+
+// RoundRows returns the most rows of a round of a job with lanes.
+func RoundRows(t *tidemill.TrainSpec) int64 {
+	if t.Round > 0 {
+		return int64(t.Round)
+	}
+	return int64(t.Batch) * int64(max(1, t.Lanes))
+}
+
+// Rounds is Count consecutive rounds of Rows ranks each. The lanes from FirstLane on share each round: the first has its first
+// Step(0) ranks, the second the next Step(1), and so on.
+type Rounds struct {
+	Rows, Count      int64
+	FirstLane, Lanes int
+}
+
+// Step returns the number of ranks that the i-th of the lanes has in each round.
+func (r Rounds) Step(i int) int64 {
+	n := int64(r.Lanes)
+	return (r.Rows + n - 1 - int64(i)) / n
+}
+
+// SizeAt returns the size of the rounds that follow so many rows of the job, and their number before they grow.
+// They are the batches that a topic of one partition would have with a train.batch of RoundRows.
+// Where batches do not grow, rounds begin with one batch.
+func SizeAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
+	whole := tidemill.TrainSpec{Batch: int(RoundRows(t)), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
+	return whole.BatchesAt(rows)
+}
+
+// Next returns the rounds that follow so many rows of the job, where available more have a rank. Count is 0 if these are too few
+// for a round, unless short allows a round of all of them.
+//
+// A round gets only as many lanes as it needs, because each push has a fixed cost. The shares of a round depend on its size alone.
+func Next(t *tidemill.TrainSpec, rows, available int64, short bool) Rounds {
+	size, count := SizeAt(t, rows)
+	if available < size && available > 0 && short {
+		size = available
+	}
+	lanes := int64(t.Lanes)
+	share := (RoundRows(t) + lanes - 1) / lanes
+	r := Rounds{Rows: size, Count: min(count, available/size), Lanes: int((size + share - 1) / share)}
+	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
+		r.FirstLane = int(rows/turnRows%groups) * r.Lanes
+		r.Count = min(r.Count, (turnRows-rows%turnRows+size-1)/size)
+	}
+	return r
+}
+
+// A Share is the ranks that one lane has of a span: Rows of them in each round of Every ranks, after the first Skip.
+type Share struct{ Skip, Rows, Every int64 }
+
+// ShareOf returns a lane's share of a run. The parts below lanes are lanes.
+func ShareOf(run *tidemill.Run, lane, lanes int) Share {
+	var s Share
+	for _, p := range run.Parts {
+		if p.Partition == lane {
+			s.Skip, s.Rows = s.Every, p.Step
+		}
+		if p.Partition < lanes {
+			s.Every += p.Step
+		}
+	}
+	return s
+}
+
+// Rank returns the rank of the share's i-th offset, counted from the beginning of the span.
+func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }

@@ -1,0 +1,93 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file finds where a path begins, and the recorded order of its rows if the job has lanes.
+
+// assignmentAt returns the assignment of a job that stands at a snapshot, without owners.
+func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
+	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
+}
+
+// begin returns the cut at which the path begins, by the partitions that the job had then.
+func (p *path) begin() tidemill.Cut {
+	if p.base != nil {
+		return p.base.Cut.Clone()
+	}
+	return tidemill.Cut(p.last().Spec.Stream.Offsets).Clone()
+}
+
+// assignment returns the assignment of a job with lanes at the path's beginning, with the partitions that joined later.
+func (p *path) assignment() *tidemill.Assignment {
+	a := assignmentAt(p.last())
+	for a.Cut = p.begin(); len(a.Cut) < len(p.last().Cut); {
+		a.Cut = append(a.Cut, a.Origin(len(a.Cut)).First)
+	}
+	a.Lanes = a.Lanes.Clone()
+	for _, m := range p.manifests {
+		for _, run := range m.Schedule {
+			for _, s := range run.Steps {
+				if s.Partition < len(a.Lanes) {
+					a.Lanes[s.Partition] -= s.Next - s.First
+				}
+			}
+		}
+	}
+	return a
+}
+
+// offsets returns the cut to read from, by the job's partitions and as long as the last one.
+func (p *path) offsets() (tidemill.Cut, error) {
+	from, err := p.start()
+	if err == nil && len(p.last().Lanes) > 0 {
+		from = p.assignment().Cut
+	}
+	return from, err
+}
+
+// readOrder sets p.order, and checks that the order leads to the cut of each manifest.
+func (p *path) readOrder(ctx context.Context, b *blob.Bucket) error {
+	if len(p.last().Lanes) == 0 {
+		return nil
+	}
+	a := p.assignment()
+	all := order.Span{Rank: a.Lanes.Rows(), From: order.OfTopic(a, a.Cut)}
+	p.order = order.NewQueue(all.Rank, all.From)
+	for _, m := range p.manifests {
+		var span order.Span
+		var err error
+		cut := order.OfTopic(assignmentAt(m), m.Cut)
+		if m.Order != nil {
+			span, err = snapshot.ReadOrder(ctx, b, m.Order)
+		} else if n := cut[0] - all.From[0]; len(m.Lanes) == 0 && n > 0 { // the topic had one partition then
+			span.Picks, span.Rows = span.Picks.Append(0, n), n
+		}
+		if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
+			return cannot("the order of the rows of snapshot %d cannot be read: %v", m.Number, err)
+		} else if err != nil {
+			return err
+		}
+		if len(span.From) > len(all.From) {
+			return cannot("the order of the rows of snapshot %d has more partitions than the job", m.Number)
+		}
+		all.Picks, all.Rows = span.Picks, span.Rows
+		if all.From, all.Rank = all.CutAt(all.End()), all.End(); len(cut) > len(all.From) || !slices.Equal(all.From[:len(cut)], cut) {
+			return cannot("the order of the rows of snapshot %d leads to %v, and its cut is %v", m.Number, []int64(all.From), []int64(cut))
+		}
+		p.order.Add(span.Picks)
+	}
+	if rank := p.last().Lanes.Rows(); all.Rank != rank {
+		return cannot("the order of the rows ends at rank %d, and the schedule at %d", all.Rank, rank)
+	}
+	return nil
+}

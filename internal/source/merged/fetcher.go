@@ -1,0 +1,302 @@
+package merged
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// skipRows is the number of offsets that a reader passes over at most. For a longer distance a new reader is opened.
+const skipRows = 1 << 15
+
+// A Fetcher returns the rows of spans. It reads each partition once for all its callers, as long as they ask for spans in rank order
+// and above the rank given to Forget. Any other request is slower and has the same result. It is safe for concurrent use.
+type Fetcher struct {
+	topic  source.Topic
+	parts  []fetched
+	open   func(p int, offset int64) (source.Reader, error)
+	cancel context.CancelFunc
+
+	mu    sync.Mutex
+	marks []order.Span // guarded by mu; Rank and From of the spans that were opened, ascending
+}
+
+// fetched is the rows of one partition that were read.
+type fetched struct {
+	turn    chan struct{} // holds a token while a goroutine uses the other fields
+	reader  source.Reader
+	batches []tidemill.Batch // contiguous
+}
+
+// NewFetcher returns a Fetcher of a topic's first partitions. It takes the topic over.
+func NewFetcher(topic source.Topic, partitions int) *Fetcher {
+	ctx, cancel := context.WithCancel(context.Background()) // readers outlive the calls that open them
+	f := &Fetcher{topic: topic, parts: make([]fetched, partitions), cancel: cancel}
+	f.open = func(p int, offset int64) (source.Reader, error) { return topic.Reader(ctx, p, offset) }
+	for p := range f.parts {
+		f.parts[p].turn = make(chan struct{}, 1)
+	}
+	return f
+}
+
+// Close releases all rows and closes the topic. No other call may be under way.
+func (f *Fetcher) Close() {
+	f.cancel()
+	var all errgroup.Group // closing a reader takes a request
+	all.SetLimit(opening)
+	for p := range f.parts {
+		all.Go(func() error { f.parts[p].reset(); return nil })
+	}
+	_ = all.Wait()
+	f.topic.Close()
+}
+
+// reset closes the reader and releases all rows.
+func (q *fetched) reset() {
+	if q.reader != nil {
+		q.reader.Close()
+	}
+	for _, b := range q.batches {
+		b.Rows.Release()
+	}
+	q.reader, q.batches = nil, nil
+}
+
+// drop releases the batches below an offset.
+func (q *fetched) drop(below int64) {
+	n := 0
+	for ; n < len(q.batches) && q.batches[n].Range.Next <= below; n++ {
+		q.batches[n].Rows.Release()
+	}
+	q.batches = slices.Delete(q.batches, 0, n)
+}
+
+// Forget tells the Fetcher that no span which begins below a rank will be asked for any more.
+func (f *Fetcher) Forget(rank int64) {
+	var below tidemill.Cut
+	f.mu.Lock()
+	for len(f.marks) > 0 && f.marks[0].Rank <= rank {
+		below, f.marks = f.marks[0].From, f.marks[1:]
+	}
+	f.mu.Unlock()
+	for p, offset := range below {
+		select {
+		case f.parts[p].turn <- struct{}{}:
+			f.parts[p].drop(offset)
+			<-f.parts[p].turn
+		default: // the next call drops them
+		}
+	}
+}
+
+// has reports whether all offsets of rng were read.
+func (q *fetched) has(rng tidemill.Range) bool {
+	n := len(q.batches)
+	return n > 0 && q.batches[0].Range.First <= rng.First && q.batches[n-1].Range.Next >= rng.Next
+}
+
+// retain returns the batches that overlap rng. The caller releases them.
+func (q *fetched) retain(rng tidemill.Range) (out []tidemill.Batch) {
+	for _, b := range q.batches {
+		if b.Range.Overlaps(rng) {
+			b.Rows.Retain()
+			out = append(out, b)
+		}
+	}
+	return out
+}
+
+// load reads the offsets rng of a partition. The caller holds the partition's turn.
+func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (err error) {
+	q := &f.parts[p]
+	for !q.has(rng) {
+		if q.reader != nil {
+			first := q.reader.Position()
+			if len(q.batches) > 0 {
+				first = q.batches[0].Range.First
+			}
+			if rng.First < first || rng.First > q.reader.Position()+skipRows {
+				q.reset()
+			}
+		}
+		if q.reader == nil {
+			q.reset()
+			if q.reader, err = f.open(p, rng.First); err != nil {
+				q.reader = nil
+				return err
+			}
+		}
+		skipping := q.reader.Position() < rng.First
+		b, err := q.reader.Next(ctx, readRows)
+		switch {
+		case err == nil:
+			q.batches = append(q.batches, b)
+		case ctx.Err() != nil:
+			return ctx.Err()
+		default:
+			if q.reset(); !skipping { // retention may have dropped rows that are passed over
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Open waits for the rows of a span, and returns a View of a share of them. The caller closes it.
+func (f *Fetcher) Open(ctx context.Context, span order.Span, share order.Share) (*View, error) {
+	f.mu.Lock()
+	if n := len(f.marks); n == 0 || f.marks[n-1].Rank < span.Rank {
+		f.marks = append(f.marks, order.Span{Rank: span.Rank, From: span.From})
+	}
+	f.mu.Unlock()
+	v := &View{share: share, picks: span.Picks, parts: make([]viewed, len(span.From)), left: span.Rows / share.Every * share.Rows}
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(opening)
+	for p, next := range span.CutAt(span.End()) {
+		q, rng := &f.parts[p], tidemill.Range{First: span.From[p], Next: next}
+		if v.parts[p].next = rng.First; rng.Empty() {
+			continue
+		}
+		select {
+		case q.turn <- struct{}{}:
+			if q.has(rng) {
+				v.parts[p].batches = q.retain(rng)
+			}
+			if <-q.turn; v.parts[p].batches != nil {
+				continue
+			}
+		default:
+		}
+		all.Go(func() error {
+			select {
+			case q.turn <- struct{}{}:
+				defer func() { <-q.turn }()
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+			err := f.load(ctx, p, rng)
+			if err == nil {
+				v.parts[p].batches = q.retain(rng)
+			}
+			return err
+		})
+	}
+	if err := all.Wait(); err != nil {
+		v.Close()
+		return nil, err
+	}
+	return v, nil
+}
+
+// A View yields a share of a span in rank order. It belongs to one goroutine.
+type View struct {
+	share order.Share
+	parts []viewed
+	left  int64 // offsets of the share that were not yielded
+	// The walk stands inRound ranks into a round, before the last pending offsets of an entry of partition, and before picks.
+	picks            order.Picks
+	partition        int
+	pending, inRound int64
+
+	calls int // of Next
+	from  []arrow.RecordBatch
+	refs  []rows.Ref
+}
+
+// viewed is the position of a View in one partition.
+type viewed struct {
+	batches []tidemill.Batch
+	at      int   // the batch that the last offset was in
+	next    int64 // offset
+	// batches[at] is from[source] in call number call of Next.
+	call   int
+	source int32
+}
+
+// Left returns the number of offsets that Next has yet to yield.
+func (v *View) Left() int64 { return v.left }
+
+// Close releases the rows.
+func (v *View) Close() {
+	for _, q := range v.parts {
+		for _, b := range q.batches {
+			b.Rows.Release()
+		}
+	}
+	v.parts = nil
+}
+
+// Next returns the next offsets of the share, at least one and at most most, as a batch whose range begins at first.
+// Offsets that hold no row are gaps in the batch.
+func (v *View) Next(first, most int64) (out tidemill.Batch, err error) {
+	out.Range = tidemill.Range{First: first, Next: first}
+	v.calls, v.from, v.refs = v.calls+1, v.from[:0], v.refs[:0]
+	end := first + min(most, v.left)
+	for s := v.share; out.Range.Next < end; {
+		if v.pending == 0 {
+			v.partition, v.pending, v.picks = v.picks.First()
+		}
+		var n int64
+		switch q := &v.parts[v.partition]; {
+		case v.inRound < s.Skip:
+			n = min(v.pending, s.Skip-v.inRound)
+		case v.inRound >= s.Skip+s.Rows:
+			n = min(v.pending, s.Every-v.inRound)
+		default:
+			n = v.copy(&out, q, min(v.pending, s.Skip+s.Rows-v.inRound, end-out.Range.Next))
+		}
+		v.parts[v.partition].next += n
+		if v.pending, v.inRound = v.pending-n, v.inRound+n; v.inRound == s.Every {
+			v.inRound = 0
+		}
+	}
+	v.left -= end - first
+	out.Rows, err = rows.Gather(v.from, v.refs)
+	return out, err
+}
+
+// copy adds the next offsets of a partition to out: n of them, or fewer where a batch ends. It returns their number.
+func (v *View) copy(out *tidemill.Batch, q *viewed, n int64) int64 {
+	for q.batches[q.at].Range.Next <= q.next {
+		q.at, q.call = q.at+1, 0
+	}
+	b := &q.batches[q.at]
+	if q.call != v.calls {
+		q.call, q.source, v.from = v.calls, int32(len(v.from)), append(v.from, b.Rows)
+		if b.Appended.After(out.Appended) {
+			out.Appended = b.Appended
+		}
+	}
+	n = min(n, b.Range.Next-q.next)
+	lo, hi, shift := int(q.next-b.Range.First), int(q.next+n-b.Range.First), out.Range.Next-q.next
+	if b.Offsets != nil {
+		lo, _ = slices.BinarySearch(b.Offsets, q.next)
+		hi, _ = slices.BinarySearch(b.Offsets, q.next+n)
+		bad, _ := slices.BinarySearchFunc(b.Bad, q.next, func(r tidemill.BadRecord, offset int64) int { return int(r.Offset - offset) })
+		for ; bad < len(b.Bad) && b.Bad[bad].Offset < q.next+n; bad++ {
+			out.Bad = append(out.Bad, b.Bad[bad])
+			out.Bad[len(out.Bad)-1].Offset += shift
+		}
+	}
+	if int64(hi-lo) < n && out.Offsets == nil { // the first gap
+		out.Offsets = make([]int64, len(v.refs), len(v.refs)+1)
+		for i := range out.Offsets {
+			out.Offsets[i] = out.Range.First + int64(i)
+		}
+	}
+	for i := lo; i < hi; i++ {
+		if v.refs = append(v.refs, rows.Ref{Batch: q.source, Row: int32(i)}); out.Offsets != nil {
+			out.Offsets = append(out.Offsets, b.Offset(i)+shift)
+		}
+	}
+	out.Range.Next += n
+	return n
+}

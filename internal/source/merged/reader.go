@@ -1,0 +1,105 @@
+package merged
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// A Reader returns the rows of all partitions in time order. For rows that were in the topic when a job was submitted, this is the
+// job's order. Later rows may be in another order if they arrive out of time order. A Reader belongs to one goroutine.
+type Reader struct {
+	seq   *Sequencer
+	fetch *Fetcher
+	queue *order.Queue
+}
+
+// readerAhead is the number of rows that a Reader holds beyond those which its merge needs.
+const readerAhead = 1 << 17
+
+// NewReader begins to read the partitions of cfg.From. info describes the topic now. The caller closes the Reader, and then the topic.
+func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Reader, error) {
+	// The Fetcher gets every batch from the Sequencer, and so never reads.
+	f := NewFetcher(borrowed{topic}, len(cfg.From))
+	seq, err := newSequencer(ctx, topic, info, cfg, readerAhead, func(b tidemill.Batch) {
+		f.parts[b.Partition].batches = append(f.parts[b.Partition].batches, b)
+	})
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return &Reader{seq: seq, fetch: f, queue: order.NewQueue(0, cfg.From)}, nil
+}
+
+// borrowed is a topic that another owner closes.
+type borrowed struct{ source.Topic }
+
+func (borrowed) Close() error { return nil }
+
+// Close stops reading.
+func (r *Reader) Close() {
+	r.seq.Close()
+	r.fetch.Close()
+}
+
+// Cut returns the offsets below which Next has returned all rows.
+func (r *Reader) Cut() tidemill.Cut { return r.queue.Cut() }
+
+// Next waits for the next rows, about most of them at most. The batch's offsets are the ranks of span, which count from the Reader's
+// first row. The caller releases the rows. At the end of a bounded Reader the error is io.EOF.
+func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span order.Span, err error) {
+	next, err := r.seq.Next(ctx, most, time.Time{})
+	if err != nil {
+		return b, span, err
+	}
+	if next.Rows == 0 {
+		return b, span, io.EOF
+	}
+	r.queue.Add(next.Picks)
+	span = r.queue.Take(next.Rows)
+	v, err := r.fetch.Open(ctx, span, order.Share{Rows: span.Rows, Every: span.Rows})
+	if err != nil {
+		return b, span, err
+	}
+	defer v.Close()
+	r.fetch.Forget(span.Rank)
+	b, err = v.Next(span.Rank, span.Rows)
+	return b, span, err
+}
+
+// Split returns the rows of a batch of Reader.Next by partition, with their offsets in the topic. Rows may have been removed from
+// the batch, and columns added. The caller releases the results, and still owns b.
+func Split(b tidemill.Batch, span order.Span) (out []tidemill.Batch, err error) {
+	ranks := make([]int64, b.Rows.NumRows())
+	for i := range ranks {
+		ranks[i] = b.Offset(i)
+	}
+	index, offsets, i := make([][]int, len(span.From)), make([][]int64, len(span.From)), 0
+	for p, offset := range span.Locate(ranks) {
+		index[p], offsets[p], i = append(index[p], i), append(offsets[p], offset), i+1
+	}
+	for p, next := range span.CutAt(span.End()) {
+		part := tidemill.Batch{Partition: p, Range: tidemill.Range{First: span.From[p], Next: next}, Appended: b.Appended}
+		if part.Range.Empty() {
+			continue
+		}
+		if int64(len(index[p])) < next-part.Range.First {
+			part.Offsets = append([]int64{}, offsets[p]...)
+		}
+		if len(index[p]) == 0 {
+			part.Rows = b.Rows.NewSlice(0, 0)
+		} else if part.Rows, err = rows.Take(b.Rows, index[p], nil); err != nil {
+			for _, part := range out {
+				part.Rows.Release()
+			}
+			return nil, err
+		}
+		out = append(out, part)
+	}
+	return out, nil
+}

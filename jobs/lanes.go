@@ -1,0 +1,61 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source/merged"
+)
+
+// defaultLanes is the default of train.lanes for a topic with at least as many partitions. It does not depend on the cluster,
+// so that one node and many compute the same bits.
+const defaultLanes = 8
+
+// setLanes sets the job's lanes, and the column by which it merges the partitions.
+func (j *newJob) setLanes(ctx context.Context) (err error) {
+	s, t := j.doc.Spec, &j.doc.Spec.Train
+	if t.OrderBy, t.Backlog = "", nil; !merged.InTimeOrder(s) {
+		return nil
+	}
+	switch {
+	case t.Lanes > 0:
+	case s.Architecture.Kind == tidemill.Auto, s.Remembers(), s.Optimizer.ClipNorm > 0:
+		// auto learns row by row within a batch, a row's windows need the rows just before it, and the norm is that of one push.
+		t.Lanes = 1
+	default:
+		t.Lanes = min(j.info.Partitions, defaultLanes)
+	}
+	switch share := (t.Round + t.Lanes - 1) / t.Lanes; {
+	case share > t.Batch && j.doc.Says("train.batch"):
+		return &tidemill.InputError{
+			Place:  j.doc.Place("train.round"),
+			What:   fmt.Sprintf("train.round is %d, and %d lanes with a train.batch of %d hold only %d rows", t.Round, t.Lanes, t.Batch, t.Lanes*t.Batch),
+			Remedy: "raise train.lanes or train.batch, or leave train.batch out",
+		}
+	case share > t.Batch, share > 0 && t.Lanes == 1:
+		t.Batch = share
+	}
+	t.FirstBatch = min(t.FirstBatch, int(order.RoundRows(t)))
+	if !order.Merges(t, j.info.Partitions) {
+		t.OrderBy = s.Time.Column // for partitions that are added later
+		return nil
+	}
+	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" {
+		j.note(fmt.Sprintf("the times in column %q do not rise within the topic's partitions, so rows are trained in the order in which they were written", s.Time.Column))
+	}
+	return err
+}
+
+// setBacklog records which rows a job with lanes finds in its topic.
+func (j *newJob) setBacklog() {
+	t := &j.doc.Spec.Train
+	if !order.Merges(t, j.info.Partitions) {
+		return
+	}
+	t.Backlog = j.info.Next.Clone()
+	for p, end := range t.End[:min(len(t.End), len(t.Backlog))] {
+		t.Backlog[p] = min(t.Backlog[p], end)
+	}
+}

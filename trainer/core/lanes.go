@@ -1,0 +1,210 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// This file is the part of Core that shares the merged log of a job's topic among its lanes (PROTOCOL 34 to 36).
+// Lanes offer nothing: the core learns from the sequencer which ranks there are, and grants each round to its lanes together.
+// Every cut therefore lies at one rank, and so at one cut of the topic.
+
+// merged is the merged log, as far as the core needs it.
+type merged struct {
+	sequencer int64        // number of the sequencer whose results count
+	queue     *order.Queue // ranks that were not granted yet; nil: the job has no lanes
+	due       int64        // ranks below it no longer wait for a full round
+	caughtUp  bool         // the topic has no further rows, as last heard
+	since     order.Span   // the ranks that were granted since the last cut
+	tail      []order.Span // the ranks of those runs in Core.tail that have lanes
+}
+
+const (
+	// orderedAhead is the number of ranks that the sequencer may be ahead of the grants.
+	orderedAhead = 1 << 17
+	// mostOrderBytes is the size of the order since the last cut at which the next cut is taken.
+	mostOrderBytes = 32 << 20
+)
+
+// lanes returns the number of lanes; 0 if the job reads its partitions directly.
+func (c *Core) lanes() int { return len(c.asg.Lanes) }
+
+// sequence starts a new sequencer at the first rank that is not granted, whose cut of the topic is at.
+func (c *Core) sequence(rank int64, at tidemill.Cut) {
+	m := &c.log
+	m.sequencer++
+	m.queue, m.due, m.caughtUp = order.NewQueue(rank, at), 0, false
+	c.emit(Effect{Kind: Sequence, Number: m.sequencer, Next: rank, Cut: at.Clone()})
+}
+
+// beginLog begins the merged log of a generation, if the job has lanes.
+func (c *Core) beginLog() {
+	c.log = merged{sequencer: c.log.sequencer}
+	if c.lanes() > 0 {
+		at := order.OfTopic(&c.asg, c.asg.Cut)
+		c.log.since = order.Span{Rank: c.asg.Lanes.Rows(), From: at}
+		c.sequence(c.asg.Lanes.Rows(), at)
+	}
+}
+
+// growLog adds the partitions of the topic that have just joined the job to the merged log.
+// The lanes get new epochs, so that only workers which know these partitions take the next grants.
+func (c *Core) growLog() {
+	at, all := c.log.queue.Cut(), order.OfTopic(&c.asg, c.asg.Cut)
+	if len(all) == len(at) {
+		return
+	}
+	c.log.since.From = slices.Concat(c.log.since.From, all[len(at):])
+	c.sequence(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))
+	for lane := range c.lanes() {
+		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1
+	}
+}
+
+// ordered takes a result of the sequencer.
+func (c *Core) ordered(ev *Event) {
+	if m := &c.log; m.queue != nil && ev.Number == m.sequencer {
+		m.queue.Add(ev.Picks)
+		m.due, m.caughtUp = max(m.due, ev.Due), ev.CaughtUp
+	}
+}
+
+// WantsOrder reports whether the core has room for further results of the sequencer.
+func (c *Core) WantsOrder() bool {
+	return c.log.queue != nil && c.log.queue.Rows() < orderedAhead+order.RoundRows(&c.asg.Spec.Train)
+}
+
+// nextRounds returns the rounds that the lanes can be granted next.
+func (c *Core) nextRounds() order.Rounds {
+	q := c.log.queue
+	last := c.cfg.End != nil && q.Rank()+q.Rows() >= order.EndRank(&c.asg)
+	return order.Next(&c.asg.Spec.Train, q.Rank()-order.FirstRank(&c.asg), q.Rows(), last || q.Rank() < c.log.due)
+}
+
+// offerLanes sets the lanes' offers to their shares of the next rounds.
+func (c *Core) offerLanes() {
+	if c.lanes() == 0 {
+		return
+	}
+	r := c.nextRounds()
+	for lane := range c.lanes() {
+		q := &c.parts[lane]
+		q.offers, q.atEnd = q.offers[:0], r.Count > 0 || c.log.caughtUp
+		if i := lane - r.FirstLane; r.Count > 0 && i >= 0 && i < r.Lanes {
+			q.offers = append(q.offers, wire.Offer{First: q.next, Step: r.Step(i), Count: r.Count})
+		}
+	}
+}
+
+// grantLanesFree grants the lanes their next rounds at a staleness other than 0, and reports whether it did.
+// A positive staleness bounds the rounds that are granted after the oldest unfinished one.
+func (c *Core) grantLanesFree() bool {
+	c.offerLanes()
+	run, rows := tidemill.Run{Count: 1 << 40}, int64(0)
+	for lane := range c.lanes() {
+		q := &c.parts[lane]
+		if !q.joined {
+			return false
+		}
+		for _, o := range q.offers {
+			run.Parts = append(run.Parts, tidemill.PartRun{Partition: lane, First: o.First, Step: o.Step})
+			run.Count, rows = min(run.Count, o.Count, c.room(q)/o.Step), rows+o.Step
+		}
+	}
+	if rows == 0 {
+		return false
+	}
+	if run.Count = min(run.Count, (c.untilCut()+rows-1)/rows); c.cfg.Staleness > 0 {
+		run.Count = min(run.Count, int64(c.cfg.Staleness)+1-c.unfinishedRounds())
+	}
+	if run.Count <= 0 {
+		return false
+	}
+	for _, p := range run.Parts {
+		c.take(p.Partition, run.Count)
+	}
+	c.rows += rows * run.Count
+	c.grant(run)
+	return true
+}
+
+// unfinishedRounds returns the number of the lanes' rounds from the oldest one that some lane has not finished.
+func (c *Core) unfinishedRounds() (n int64) {
+	for _, run := range c.tail {
+		if !c.hasLanes(&run) {
+			continue
+		}
+		finished := int64(0)
+		if n == 0 {
+			finished = run.Count
+			for _, p := range run.Parts {
+				finished = min(finished, max(0, c.parts[p.Partition].acked-p.First)/p.Step)
+			}
+		}
+		n += run.Count - finished
+	}
+	return n
+}
+
+// hasLanes reports whether lanes take part in a run.
+func (c *Core) hasLanes(run *tidemill.Run) bool { return run.Parts[0].Partition < c.lanes() }
+
+// takeSpan removes the ranks of a run that is being granted from the queue.
+func (c *Core) takeSpan(run *tidemill.Run) order.Span {
+	if !c.hasLanes(run) {
+		return order.Span{}
+	}
+	m := &c.log
+	span := m.queue.Take(run.Count * order.ShareOf(run, 0, c.lanes()).Every)
+	m.tail = append(m.tail, span)
+	m.since.Rows, m.since.Picks = m.since.Rows+span.Rows, append(m.since.Picks, span.Picks...)
+	c.wanted = c.wanted || len(m.since.Picks) > mostOrderBytes
+	return span
+}
+
+// grantTo returns the effect that grants a run to one of its parts. span is the run's ranks.
+func (c *Core) grantTo(part int, run tidemill.Run, span order.Span) Effect {
+	q := &c.parts[part]
+	e := Effect{Kind: Grant, Member: q.owner.Member, Partition: part, Run: run, Next: q.next}
+	if part < c.lanes() {
+		e.Order, e.Floor = span, c.log.tail[0].Rank
+	}
+	return e
+}
+
+// cutLog returns the order since the last cut, and begins that of the next.
+func (c *Core) cutLog() order.Span {
+	m := &c.log
+	since := m.since
+	if m.queue != nil {
+		m.since = order.Span{Rank: m.queue.Rank(), From: m.queue.Cut()}
+	}
+	return since
+}
+
+// grantedOffsets returns the cut below which everything is granted, by the job's partitions.
+func (c *Core) grantedOffsets() tidemill.Cut {
+	if c.lanes() == 0 {
+		return c.granted()
+	}
+	return order.PartsOf(&c.asg).Offsets(c.granted(), c.log.queue.Cut())
+}
+
+// Offsets returns a function that converts a parameter server's cut in this generation to one by the job's partitions.
+// The function stays valid after further steps, but knows only the ranks that were granted before this call.
+func (c *Core) Offsets() func(tidemill.Cut) tidemill.Cut {
+	if c.log.queue == nil {
+		return tidemill.Cut.Clone
+	}
+	parts, tail, granted := order.PartsOf(&c.asg), slices.Clone(c.log.tail), c.log.queue.Cut()
+	return func(cut tidemill.Cut) tidemill.Cut {
+		rank := cut[:min(len(cut), parts.Lanes)].Rows()
+		if i := slices.IndexFunc(tail, func(s order.Span) bool { return rank < s.End() }); i >= 0 {
+			return parts.Offsets(cut, tail[i].CutAt(rank))
+		}
+		return parts.Offsets(cut, granted)
+	}
+}

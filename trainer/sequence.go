@@ -1,0 +1,153 @@
+package trainer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/trainer/core"
+)
+
+const (
+	// spanRows is the number of ranks that the core is handed at a time.
+	spanRows = 1 << 15
+	// growthWait bounds how long a sequencer waits for its successor after it has found new partitions.
+	growthWait = 5 * time.Second
+)
+
+// sequencer orders the rows of a job with lanes and hands the order to the job's core. Its fields belong to its goroutine.
+type sequencer struct {
+	r      *run
+	a      tidemill.Assignment // only its spec, origins and identity are used
+	number int64
+	rank   int64
+	at     tidemill.Cut // of the topic, at rank
+	// waiting lists the results that may still wait for a full round, oldest first.
+	waiting []waitingRanks
+}
+
+// waitingRanks is the ranks below next, which stop waiting for a full round at until.
+type waitingRanks struct {
+	next  int64
+	until time.Time
+}
+
+// startSequencer replaces the job's sequencer. The goroutine of main calls it.
+func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
+	r.stopSequencer()
+	s := &sequencer{r: r, a: r.core.Assignment(), number: e.Number, rank: e.Next, at: e.Cut}
+	s.a.Origins = append([]tidemill.Origin(nil), s.a.Origins...) // the core changes them
+	ctx, r.stopSequencer = context.WithCancel(ctx)
+	r.sequencers.Go(func() { s.run(ctx) })
+}
+
+// run orders rows until ctx ends or a bounded job has all of them. An error that retrying cannot cure fails the job.
+func (s *sequencer) run(ctx context.Context) {
+	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
+		rank := s.rank
+		err := s.read(ctx)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) {
+			s.r.log.Error("training failed", "err", err)
+			s.r.post(ctx.Done(), core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
+			return
+		}
+		s.r.log.Warn("will try again", "what", "order the topic's rows", "err", err)
+		if s.rank > rank {
+			wait.Reset()
+		}
+		if !wait.Wait(ctx) {
+			return
+		}
+	}
+}
+
+// read is one attempt of run.
+func (s *sequencer) read(ctx context.Context) error {
+	spec := &s.a.Spec
+	topic, err := source.OpenSpec(ctx, s.r.t.cfg.Source, &spec.Stream)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if s.a.Identity != "" && info.Identity != s.a.Identity {
+		return fmt.Errorf("topic %q was made again since the job began: %w", info.Name, tidemill.ErrInvalid)
+	}
+	s.awaitGrowth(ctx, info)
+	seq, err := merged.NewSequencer(ctx, topic, info, merged.ConfigOf(spec, s.r.schema, order.MergeOf(&s.a, s.at.Clone())))
+	if err != nil {
+		return err
+	}
+	defer seq.Close()
+	// The first result comes soon, also without rows, so that the core hears when there are none.
+	until, lastRows := time.Now().Add(spec.Train.Linger), time.Now()
+	for {
+		next, err := seq.Next(ctx, spanRows, until)
+		if err != nil {
+			return err
+		}
+		if next.Rows > 0 {
+			// Partitions are often added while no rows come, and then the first rows go to the new ones too.
+			if spec.Train.End == nil && next.Arrived.Sub(lastRows) > growthEvery(len(s.at)) {
+				if info, err := topic.Info(ctx); err == nil {
+					s.awaitGrowth(ctx, info)
+				}
+			}
+			lastRows = time.Now()
+		}
+		ev := s.advance(next)
+		select {
+		case s.r.ordered <- ev:
+		case <-ctx.Done():
+			return nil
+		}
+		if seq.Done() {
+			return nil
+		}
+		if until = (time.Time{}); len(s.waiting) > 0 {
+			until = s.waiting[0].until
+		}
+		if soonest := time.Now().Add(20 * time.Millisecond); !next.CaughtUp && until.Before(soonest) {
+			until = soonest // to tell the core when the sequencer has caught up
+		}
+	}
+}
+
+// advance returns the event for a result. While the topic has further rows nothing becomes due,
+// so that the rounds of a backlog do not depend on timing.
+func (s *sequencer) advance(next merged.Ordered) *core.Event {
+	for p, n := range next.Picks.All() {
+		s.at[p] += n
+	}
+	if s.rank += next.Rows; next.Rows > 0 {
+		if !next.CaughtUp {
+			s.waiting = s.waiting[:0]
+		}
+		s.waiting = append(s.waiting, waitingRanks{s.rank, next.Arrived.Add(s.a.Spec.Train.Linger)})
+	}
+	ev := &core.Event{Kind: core.Ordered, Number: s.number, Picks: next.Picks, CaughtUp: next.CaughtUp}
+	for next.CaughtUp && len(s.waiting) > 0 && time.Until(s.waiting[0].until) <= 0 {
+		ev.Due, s.waiting = s.waiting[0].next, s.waiting[1:]
+	}
+	return ev
+}
+
+// awaitGrowth adds the topic's new partitions to the job, if there are any, and then waits until the core replaces this sequencer.
+func (s *sequencer) awaitGrowth(ctx context.Context, info source.Info) {
+	if origins := s.r.newPartitions(info, len(s.at)); len(origins) > 0 && s.a.Spec.Train.End == nil {
+		s.r.post(ctx.Done(), core.Event{Kind: core.Grow, Origins: origins})
+		retry.Sleep(ctx, growthWait)
+	}
+}

@@ -1,0 +1,214 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// mergedLog is the topic of a job with lanes, as all of the job's lanes on this worker read it in one generation.
+type mergedLog struct {
+	w          *Worker
+	stream     tidemill.StreamSpec
+	identity   string
+	generation uint64
+	parts      order.Parts
+
+	turn    chan struct{} // holds a token while a goroutine uses fetcher
+	fetcher *merged.Fetcher
+}
+
+func newMergedLog(w *Worker, a *tidemill.Assignment) *mergedLog {
+	return &mergedLog{w: w, stream: a.Spec.Stream, identity: a.Identity, generation: a.Generation, parts: order.PartsOf(a), turn: make(chan struct{}, 1)}
+}
+
+// open returns the fetcher, which the first call opens.
+func (g *mergedLog) open(ctx context.Context) (*merged.Fetcher, error) {
+	select {
+	case g.turn <- struct{}{}:
+		defer func() { <-g.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if g.fetcher != nil {
+		return g.fetcher, nil
+	}
+	topic, err := source.OpenSpec(ctx, g.w.cfg.Source, &g.stream)
+	if err != nil {
+		return nil, err
+	}
+	info, err := topic.Info(ctx)
+	if err == nil {
+		err = checkTopic(&info, g.identity, len(g.parts.Topic)-1)
+	}
+	if err != nil {
+		topic.Close()
+		return nil, err
+	}
+	g.fetcher = merged.NewFetcher(topic, len(g.parts.Topic))
+	return g.fetcher, nil
+}
+
+// close ends the reading, after all lanes have ended. g may be nil.
+func (g *mergedLog) close() {
+	if g != nil && g.fetcher != nil {
+		g.fetcher.Close()
+	}
+}
+
+// lane is a source.Reader of the rows that are granted to one lane. Its offsets count these rows.
+type lane struct {
+	log     *mergedLog
+	fetcher *merged.Fetcher
+	number  int
+	wake    chan struct{} // capacity 1: a run was added
+
+	mu   sync.Mutex
+	runs []laneRun // guarded by mu; contiguous, from the one that is being trained on
+	end  int64     // guarded by mu; offset after the last run
+
+	// Of the goroutine that reads.
+	position int64
+	view     *merged.View // of the run that holds position; nil between two runs
+}
+
+// laneRun is a lane's share of a granted run.
+type laneRun struct {
+	tidemill.Range
+	span  order.Span
+	share order.Share
+	floor int64 // wire.Grant.Floor
+}
+
+func newLane(log *mergedLog, fetcher *merged.Fetcher, number int, from int64) *lane {
+	return &lane{log: log, fetcher: fetcher, number: number, wake: make(chan struct{}, 1), end: from, position: from}
+}
+
+// add appends the rows of a grant, unless the lane has them or an earlier grant was lost. The lane has trained the offsets below done.
+func (l *lane) add(g *wire.Grant, done int64) error {
+	part, _ := g.Run.Part(l.number)
+	run := laneRun{
+		Range: tidemill.Range{First: part.First, Next: part.First + g.Run.Count*part.Step},
+		span:  g.Order, share: order.ShareOf(&g.Run, l.number, l.log.parts.Lanes), floor: g.Floor,
+	}
+	if g.Order.Rows != g.Run.Count*run.share.Every || len(g.Order.From) > len(l.log.parts.Topic) {
+		return fmt.Errorf("the order of a grant for lane %d does not fit its rounds or the topic: %w", l.number, tidemill.ErrCorrupt)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.runs = slices.DeleteFunc(l.runs, func(r laneRun) bool { return r.Next <= done })
+	if run.First <= l.end && l.end < run.Next {
+		l.runs, l.end = append(l.runs, run), run.Next
+		select {
+		case l.wake <- struct{}{}:
+		default:
+		}
+	}
+	return nil
+}
+
+// runAt returns the run that holds an offset.
+func (l *lane) runAt(offset int64) (laneRun, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := slices.IndexFunc(l.runs, func(r laneRun) bool { return offset < r.Next })
+	if i < 0 {
+		return laneRun{}, false
+	}
+	return l.runs[i], true
+}
+
+// rank returns the rank of an offset of the batch that is being trained on. The ranks of a batch are consecutive.
+func (l *lane) rank(offset int64) int64 {
+	run, _ := l.runAt(offset)
+	return run.span.Rank + run.share.Rank(offset-run.First)
+}
+
+// locate replaces the lane's offsets in the bad rows of one batch, which ascend, by the job's partitions and their offsets.
+func (l *lane) locate(bad []snapshot.BadRow) {
+	var (
+		ranks []int64
+		kept  []*snapshot.BadRow
+	)
+	if len(bad) == 0 {
+		return
+	}
+	run, _ := l.runAt(bad[0].Offset)
+	for i := range bad {
+		if b := &bad[i]; !tidemill.PassedOver(b.Cause) { // the others are only counted
+			ranks, kept = append(ranks, run.span.Rank+run.share.Rank(b.Offset-run.First)), append(kept, b)
+		}
+	}
+	for p, offset := range run.span.Locate(ranks) {
+		kept[0].Partition, kept[0].Offset, kept = l.log.parts.Topic[p], offset, kept[1:]
+	}
+}
+
+// Next implements source.Reader.
+func (l *lane) Next(ctx context.Context, most int) (tidemill.Batch, error) {
+	if l.view == nil {
+		if err := l.openRun(ctx); err != nil {
+			return tidemill.Batch{}, err
+		}
+	}
+	b, err := l.view.Next(l.position, int64(most))
+	if b.Partition, l.position = l.number, b.Range.Next; l.view.Left() == 0 {
+		l.view.Close()
+		l.view = nil
+	}
+	return b, err
+}
+
+// openRun waits for the next run and its rows.
+func (l *lane) openRun(ctx context.Context) (err error) {
+	run, ok := l.runAt(l.position)
+	for ; !ok; run, ok = l.runAt(l.position) {
+		select {
+		case <-l.wake:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); ; {
+		if l.view, err = l.fetcher.Open(ctx, run.span, run.share); err == nil {
+			break
+		}
+		if !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) || !wait.Wait(ctx) {
+			return err
+		}
+		l.log.w.cfg.Logger.Warn("will try again", "what", "read the rows of a lane", "topic", l.log.stream.Topic, "lane", l.number, "err", err)
+	}
+	l.fetcher.Forget(run.floor)
+	if l.position > run.First { // the lane's former owner has trained on these
+		skipped, err := l.view.Next(run.First, l.position-run.First)
+		if err != nil {
+			return err
+		}
+		skipped.Rows.Release()
+	}
+	return nil
+}
+
+// Buffered implements source.Reader.
+func (l *lane) Buffered() (rows int, end int64) { return 0, l.position }
+
+// Position implements source.Reader.
+func (l *lane) Position() int64 { return l.position }
+
+// Close implements source.Reader.
+func (l *lane) Close() error {
+	if l.view != nil {
+		l.view.Close()
+	}
+	return nil
+}
