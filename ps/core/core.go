@@ -135,7 +135,8 @@ const (
 	// Serve answers the pull ID from the current state.
 	Serve
 	// Apply applies Payload of Partition's Range; Before is the number of examples applied
-	// before it.
+	// before it. At staleness 0 the Apply effects of a round are consecutive, by ascending
+	// partition, and all but the last have More set.
 	Apply
 	// Accept answers the push ID: its range is applied or buffered.
 	Accept
@@ -185,6 +186,7 @@ type Effect struct {
 	Round      int64
 	Cut        tidemill.Cut
 	Ledger     *wire.Ledger
+	More       bool // Apply: the next effect is another Apply of the same round
 }
 
 // New returns a core that has no assignment yet and refuses everything but Assign.
@@ -419,7 +421,7 @@ func (c *Core) push(ev *Event) {
 	}
 	e := entry{ev.Partition, ev.Range, ev.Examples, ev.Payload}
 	if c.staleness != 0 {
-		c.apply(e, ev.Floor)
+		c.apply(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
 		c.finishSnapshot()
 		c.finishDelta()
@@ -451,8 +453,8 @@ func (c *Core) push(ev *Event) {
 	m.trim(ev.Floor)
 	c.gathered = slices.Insert(c.gathered, at, e)
 	if len(c.gathered) == len(c.members) {
-		for _, e := range c.gathered {
-			c.apply(e, c.ledger[e.partition].floor)
+		for i, e := range c.gathered {
+			c.apply(e, c.ledger[e.partition].floor, i+1 < len(c.gathered))
 		}
 		clear(c.gathered)
 		c.gathered = c.gathered[:0]
@@ -493,12 +495,12 @@ func (m *mark) trim(floor int64) {
 	}
 }
 
-func (c *Core) apply(e entry, floor int64) {
+func (c *Core) apply(e entry, floor int64, more bool) {
 	m := &c.ledger[e.partition]
 	m.trim(floor)
 	m.last = append(m.last, e.rng)
 	m.next = e.rng.Next
-	c.emit(Effect{Kind: Apply, Partition: e.partition, Range: e.rng, Before: c.examples, Payload: e.payload})
+	c.emit(Effect{Kind: Apply, Partition: e.partition, Range: e.rng, Before: c.examples, Payload: e.payload, More: more})
 	c.examples += e.examples
 }
 

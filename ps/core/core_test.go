@@ -173,7 +173,7 @@ func play(t *testing.T, c *Core, line string, out *strings.Builder) *Core {
 		case Serve:
 			fmt.Fprintf(out, "serve %d\n", e.ID)
 		case Apply:
-			fmt.Fprintf(out, "apply partition %d %v after %d examples\n", e.Partition, e.Range, e.Before)
+			fmt.Fprintf(out, "apply partition %d %v after %d examples%s\n", e.Partition, e.Range, e.Before, map[bool]string{true: ", more follow"}[e.More])
 		case Accept:
 			fmt.Fprintf(out, "accept %d\n", e.ID)
 		case Fenced:
