@@ -48,6 +48,7 @@ type job struct {
 	arrivals       map[int]*arrival        // by shard
 	handouts       map[int]*handout        // by shard
 	places         places
+	sum            *roundSum // nil until a round of several pushes is summed
 	// fault, once set, answers everything: the state of this generation cannot be used.
 	fault error
 }
@@ -161,16 +162,18 @@ func (j *job) step(ev *core.Event) {
 	if j.record != nil {
 		j.record(j.name, ev, effects)
 	}
-	for _, e := range effects {
+	first := 0 // index of the first Apply of a round
+	for i, e := range effects {
+		if i == 0 || !effects[i-1].More {
+			first = i
+		}
 		switch e.Kind {
 		case core.Restore:
 			j.fault = nil // of the generation before
 			j.restore(e.Generation)
 		case core.Apply:
-			p := e.Payload.(*Pushed)
-			j.apply(p, e.Before)
-			if p.Done != nil {
-				p.Done()
+			if !e.More {
+				j.applyRound(effects[first : i+1])
 			}
 		case core.Fetch, core.FetchRest:
 			j.fetch(e)
@@ -413,8 +416,33 @@ func (j *job) homeShard() *home {
 	return nil
 }
 
-// apply applies a push. mu is held; check has passed.
-func (j *job) apply(req *Pushed, before int64) {
+// applyRound applies the pushes of a round, given as their Apply effects. At a staleness other than 0 every push is a round
+// of its own. mu is held; check has passed.
+func (j *job) applyRound(round []core.Effect) {
+	summed := len(round) > 1 && j.model.Spec.Rules >= tidemill.RulesLanes
+	if summed {
+		if j.sum == nil || j.sum.model != j.model {
+			j.sum = newRoundSum(j)
+		}
+		j.sum.apply(round)
+	}
+	for i := range round {
+		p := round[i].Payload.(*Pushed)
+		if !summed || j.sum.partial {
+			j.apply(p, round[i].Before, summed)
+		} else if p.Tag != nil {
+			if err := j.homeShard().apply(p.PushRequest); err != nil {
+				j.fault = err
+			}
+		}
+		if p.Done != nil {
+			p.Done()
+		}
+	}
+}
+
+// apply applies a push. If its round was summed, it skips the tables and tensors that the sum has updated. mu is held.
+func (j *job) apply(req *Pushed, before int64, summed bool) {
 	k := req.Examples
 	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.DecayAt(before)
 	// What is not of tables: the blocks, and the tag.
@@ -429,12 +457,18 @@ func (j *job) apply(req *Pushed, before int64) {
 		}
 		b := req.Blocks[i]
 		rule := j.model.TensorRule(b.Tensor)
+		if summed && summable(rule) {
+			return
+		}
 		if _, moving := rule.(optim.Moving); moving && k == 0 {
 			return // a batch without examples says nothing of their statistics
 		}
 		j.block(b.Tensor, b.Index).apply(rule, b.Values, dense, decay, before, k)
 	}
 	for t, ids := range req.IDs {
+		if summed && summable(j.model.Sparse[t].Rule) {
+			continue
+		}
 		scale := optim.Scale(j.model.Sparse[t].Schedule, before)
 		j.pushed += int64(len(ids))
 		j.updateTable(t, ids, &req.parts[t], req.Grads[t], j.places.of(req.Partition, t, len(ids)), scale, before, k, others, other)
@@ -445,6 +479,9 @@ func (j *job) apply(req *Pushed, before int64) {
 	}
 	clean := func(i int) {
 		for _, t := range j.owned[i].tables {
+			if summed && summable(t.rule) {
+				continue
+			}
 			t.expire(before, k)
 			t.forget(req.Partition, req.Clock, req.Range)
 		}

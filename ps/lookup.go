@@ -142,10 +142,16 @@ func (j *job) readRows(t int, dst []float32, ids []uint64, rows []int32) bool {
 // are all here, in the order of ids. rows, if any, are the numbers that readRows found for them, as
 // long ago as may be. mu is held.
 func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, scale float32, before, k int64) {
+	if len(ids) == 0 {
+		return
+	}
+	u := newUpdates(j.shards[tidemill.ShardOf(ids[0], len(j.shards))].tables[t], scale, before, k)
+	if u != nil {
+		defer u.release() // outside the loop, where a defer would allocate
+	}
 	var f found
-	var u *updates
 	dim := j.model.Layout.Tables[t].Dim
-	for first := true; len(ids) > 0; first = false {
+	for len(ids) > 0 {
 		some := ids[:min(len(ids), blockRows)]
 		j.route(&f, t, some, true)
 		size := 4 * f.runs[0].tab.stride
@@ -154,11 +160,6 @@ func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, sca
 			rows = rows[len(some):]
 		} else {
 			f.look(some, size)
-		}
-		if first {
-			if u = newUpdates(f.runs[0].tab, scale, before, k); u != nil {
-				defer u.release()
-			}
 		}
 		for _, r := range f.runs[:f.n] {
 			plain := u != nil && r.tab.plain() // most of its rows need nothing but the optimizer
