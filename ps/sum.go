@@ -25,6 +25,8 @@ import (
 const (
 	// groupIDs is the number of pushed ids that a group of shards should have at least, so that its fixed costs are small.
 	groupIDs = 512
+	// spanIDs is the number of ids that a span should have at least on average. It limits the groups in rounds of many small pushes.
+	spanIDs = 12
 	// parallelValues is the number of pushed dense values from which the blocks alone are worth several processors.
 	parallelValues = 1 << 17
 )
@@ -158,7 +160,8 @@ func (s *roundSum) listIDs() {
 			total += len(p.IDs[t])
 		}
 	}
-	shift := bits.Len(uint((v - 1) / max(1, total/groupIDs))) // a group has 1<<shift shards
+	groups := max(1, total/max(groupIDs, spanIDs*len(s.terms)*len(s.tables))) // at most
+	shift := bits.Len(uint((v - 1) / groups))                                 // a group has 1<<shift shards
 	s.groups = resize(s.groups, (v-1)>>shift+1)
 	for i := range s.groups {
 		g := &s.groups[i]

@@ -60,7 +60,8 @@ func benchRound(b *testing.B, keys string, pushes, rows int) {
 	var reply wire.PullReply
 	var spent [2]time.Duration
 	run := func(round []core.Effect) {
-		for i, j := range jobs {
+		for _, i := range rng.Perm(len(jobs)) { // the second job finds the pushes in the cache
+			j := jobs[i]
 			for _, e := range round {
 				pullFor(b, j, e.Payload.(*Pushed).PushRequest, &reply)
 			}
