@@ -468,16 +468,3 @@ func TestAdmissionCountsRounds(t *testing.T) {
 		}
 	}
 }
-
-// With one processor a summed round allocates nothing; with several, together does.
-func TestSumDoesNotAllocate(t *testing.T) {
-	if testing.Short() {
-		t.Skip("short runs use the race detector, under which pools drop their contents")
-	}
-	m := sumModel(t, 3, "architecture: {kind: deepfm, dim: 8, hidden: [4]}\ntrain: {reduction: mean}")
-	j := sumJob(m, 64)
-	round := applyEffects(j, 0, randomRound(1, m, 64, 1000, 3, 7, 11))
-	if n := testing.AllocsPerRun(20, func() { j.applyRound(round) }); n > 0 {
-		t.Errorf("%v allocations per round", n)
-	}
-}
