@@ -25,7 +25,7 @@ type ahead struct {
 	done   chan struct{} // closed when the goroutine has ended
 
 	// decode makes batches of records of [from, next), in order. It belongs to the goroutine.
-	decode func(ctx context.Context, got fetched, from int64) ([]tidemill.Batch, error)
+	decode func(ctx context.Context, got fetched, from int64) ([]decoded, error)
 	// free releases what decode keeps, once the goroutine has ended.
 	free func()
 
@@ -33,14 +33,21 @@ type ahead struct {
 	room chan struct{} // holds one: something was taken
 
 	mu    sync.Mutex
-	queue []tidemill.Batch // guarded by mu
-	sizes []int            // guarded by mu; bytes of each in queue
-	bytes int              // guarded by mu; sum of sizes
-	nrows int              // guarded by mu; of queue
-	end   int64            // guarded by mu; the log's end as heard, in the offsets of the batches
-	err   error            // guarded by mu; why there will be no more
+	queue []decoded // guarded by mu
+	sizes []int     // guarded by mu; bytes of each in queue
+	bytes int       // guarded by mu; sum of sizes
+	nrows int       // guarded by mu; of queue
+	end   int64     // guarded by mu; the log's end as heard, in the offsets of the batches
+	err   error     // guarded by mu; why there will be no more
 
 	at int64 // Kafka's offset to go on from; the goroutine's
+}
+
+// decoded is a batch with the data that its stamps are made of.
+type decoded struct {
+	tidemill.Batch
+	write string  // for a frame, the value of its source.WriteHeader, or "" if it has none
+	times []int64 // for plain records, the timestamp of each row in Unix nanoseconds
 }
 
 func (s *Stream) newAhead(topic string, id topicID, p int, holes bool, at, end int64) *ahead {
@@ -173,6 +180,9 @@ func (a *ahead) step(ctx context.Context) error {
 	size := 0
 	for _, r := range got.records {
 		size += len(r.Value) + 64
+		for _, h := range r.Headers {
+			size += len(h.Value)
+		}
 	}
 	a.at = got.next
 	if len(batches) == 0 {
@@ -192,14 +202,14 @@ func (a *ahead) step(ctx context.Context) error {
 }
 
 // take removes the queue's first batch.
-func (a *ahead) take() (tidemill.Batch, bool) {
+func (a *ahead) take() (decoded, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.queue) == 0 {
-		return tidemill.Batch{}, false
+		return decoded{}, false
 	}
 	b := a.queue[0]
-	a.queue[0] = tidemill.Batch{}
+	a.queue[0] = decoded{}
 	a.bytes -= a.sizes[0]
 	a.nrows -= int(b.Rows.NumRows())
 	a.queue, a.sizes = a.queue[1:], a.sizes[1:]
@@ -248,7 +258,7 @@ func (a *ahead) close() {
 }
 
 // release frees batches that will not be queued, and returns err.
-func release(batches []tidemill.Batch, err error) ([]tidemill.Batch, error) {
+func release(batches []decoded, err error) ([]decoded, error) {
 	for _, b := range batches {
 		b.Rows.Release()
 	}

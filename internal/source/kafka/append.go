@@ -179,11 +179,25 @@ func (x *index) own(ctx context.Context, f func() error) error {
 // offset that the other has taken. When an answer is lost, the id is taken anew, which settles
 // whether the transaction counts, and the rows are looked for where they would be.
 func (t *arrowTopic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
+	return t.append(ctx, p, rs, key, "")
+}
+
+// AppendWrite implements source.WriteAppender. If the message is too large with w, it is stored without.
+func (t *arrowTopic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
+	write, err := source.EncodeWrite(w, rs.NumRows())
+	if err != nil {
+		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
+	}
+	return t.append(ctx, p, rs, key, write)
+}
+
+// append stores rows with write, an encoded source.Write or "".
+func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	part, err := t.partition(p)
 	if err != nil {
 		return tidemill.Range{}, err
 	}
-	a := &attempt{p: part, mark: t.s.cfg.Rand()}
+	a := &attempt{p: part, mark: t.s.cfg.Rand(), write: write}
 	if a.key, err = source.AppendKey(key); err != nil {
 		return tidemill.Range{}, err
 	}
@@ -193,11 +207,16 @@ func (t *arrowTopic) Append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 		}
 	}
 	var got tidemill.Range
-	err = part.lead(ctx, func(prod *kgo.Client) error {
-		var err error
+	try := func(prod *kgo.Client) (err error) {
 		got, err = a.run(ctx, prod)
 		return err
-	})
+	}
+	err = part.lead(ctx, try)
+	if write != "" && (errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge)) {
+		t.s.cfg.Logger.Warn("the message is too large with its row numbers; storing it without them", "partition", part.String(), "err", err)
+		a.write = ""
+		err = part.lead(ctx, try)
+	}
 	if err != nil {
 		return tidemill.Range{}, wrap(err, "append to %v", part)
 	}
@@ -210,6 +229,7 @@ type attempt struct {
 	key    source.Key
 	mark   uint64
 	rows   int64
+	write  string  // value of source.WriteHeader, or "" for none
 	data   []byte  // the frame, sealed anew for each try; nil: no rows
 	unsure []int64 // offsets at which the rows may have been stored
 }
@@ -281,6 +301,9 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 		return r, err
 	}
 	record := &kgo.Record{Topic: a.p.t.name, Partition: int32(a.p.p), Value: data}
+	if a.write != "" {
+		record.Headers = []kgo.RecordHeader{{Key: source.WriteHeader, Value: []byte(a.write)}}
+	}
 	if err := a.p.transact(ctx, prod, record, entry); err != nil {
 		if !slices.Contains(a.unsure, r.First) {
 			a.unsure = append(a.unsure, r.First)

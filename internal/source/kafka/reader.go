@@ -8,8 +8,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/frame"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
@@ -37,7 +39,7 @@ func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
 }
 
 // decode turns the frames of one fetch into batches whose ranges count rows.
-func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []tidemill.Batch, err error) {
+func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []decoded, err error) {
 	expect := r.expect
 	for _, rec := range got.records {
 		f, err := frame.Parse(rec.Value)
@@ -63,21 +65,32 @@ func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []t
 		case err != nil:
 			return release(out, err)
 		default:
-			out = append(out, tidemill.Batch{Partition: r.part.p, Range: tidemill.Range{First: f.First, Next: expect}, Rows: b, Appended: rec.Timestamp})
+			batch := tidemill.Batch{Partition: r.part.p, Range: tidemill.Range{First: f.First, Next: expect}, Rows: b, Appended: rec.Timestamp}
+			out = append(out, decoded{Batch: batch, write: writeOf(rec)})
 		}
 	}
 	r.expect = expect
 	return out, nil
 }
 
+// writeOf returns the value of a record's source.WriteHeader, or "" if it has none.
+func writeOf(rec *kgo.Record) string {
+	for _, h := range rec.Headers {
+		if h.Key == source.WriteHeader {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
+
 // lost says that nobody can read the rows of [first, next) any more, by a batch without a row.
-func (r *arrowReader) lost(first, next int64, why string) tidemill.Batch {
+func (r *arrowReader) lost(first, next int64, why string) decoded {
 	r.part.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.part.String(), "first", first, "next", next, "why", why)
 	none := array.NewRecordBuilder(memory.DefaultAllocator, r.part.t.schema())
 	defer none.Release()
-	return tidemill.Batch{
+	return decoded{Batch: tidemill.Batch{
 		Partition: r.part.p, Range: tidemill.Range{First: first, Next: next}, Rows: none.NewRecordBatch(), Bad: []tidemill.BadRecord{{Offset: first, Reason: why}},
-	}
+	}}
 }
 
 // dropped returns an error if the log no longer begins where offset is.
@@ -97,7 +110,7 @@ func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 			b.Rows.Release()
 			return rows.Piece{First: b.Range.First, Lost: b.Range.Next - b.Range.First, Why: b.Bad[0].Reason}, ok
 		}
-		return rows.Piece{First: b.Range.First, Rows: b.Rows, Appended: b.Appended}, ok
+		return rows.Piece{First: b.Range.First, Rows: b.Rows, Appended: b.Appended, Write: b.write}, ok
 	}
 	for {
 		b, ok, err := r.cur.Next(limit, fetch, r.part.t.schema)
@@ -112,6 +125,9 @@ func (r *arrowReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 		}
 	}
 }
+
+// AppendStamps implements source.Stamper.
+func (r *arrowReader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.AppendStamps(dst) }
 
 // Buffered implements source.Reader.
 func (r *arrowReader) Buffered() (int, int64) {
@@ -144,7 +160,8 @@ type plainReader struct {
 	a     *ahead
 	dec   recordDecoder // the goroutine's
 	names *registry     // nil: records name no schema
-	cur   tidemill.Batch
+	cur   decoded
+	last  []int64 // the timestamps of the rows that Next returned last
 	pos   int64
 	name  string
 }
@@ -162,7 +179,7 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 }
 
 // decode makes one batch of [from, got.next), which may hold no row.
-func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]tidemill.Batch, error) {
+func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]decoded, error) {
 	if r.names != nil {
 		// Before a row is made of them: a registry that does not answer makes no bad rows.
 		if err := r.names.learn(ctx, got.records); err != nil {
@@ -170,6 +187,7 @@ func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]ti
 		}
 	}
 	b := tidemill.Batch{Partition: r.p, Range: tidemill.Range{First: from, Next: got.next}, Offsets: make([]int64, 0, len(got.records))}
+	times := make([]int64, 0, len(got.records))
 	for _, rec := range got.records {
 		b.Appended = rec.Timestamp
 		if hollow(rec) && r.a.fetch.holes {
@@ -185,13 +203,13 @@ func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]ti
 			})
 			continue
 		}
-		b.Offsets = append(b.Offsets, rec.Offset)
+		b.Offsets, times = append(b.Offsets, rec.Offset), append(times, rows.UnixNano(rec.Timestamp))
 	}
 	b.Rows = r.dec.Take()
 	if int64(len(b.Offsets)) == b.Range.Next-b.Range.First {
 		b.Offsets = nil
 	}
-	return []tidemill.Batch{b}, nil
+	return []decoded{{Batch: b, times: times}}, nil
 }
 
 // Next implements source.Reader.
@@ -209,16 +227,25 @@ func (r *plainReader) Next(ctx context.Context, limit int) (tidemill.Batch, erro
 	b := r.cur
 	limit = max(1, limit)
 	if b.Rows.NumRows() <= int64(limit) {
-		r.cur = tidemill.Batch{}
+		r.cur, r.last = decoded{}, b.times
 		r.pos = b.Range.Next
-		return b, nil
+		return b.Batch, nil
 	}
 	at := b.Offset(limit)
 	out := b.Slice(tidemill.Range{First: b.Range.First, Next: at})
-	r.cur = b.Slice(tidemill.Range{First: at, Next: b.Range.Next})
+	r.cur = decoded{Batch: b.Slice(tidemill.Range{First: at, Next: b.Range.Next}), times: b.times[limit:]}
+	r.last = b.times[:limit]
 	b.Rows.Release()
 	r.pos = at
 	return out, nil
+}
+
+// AppendStamps implements source.Stamper.
+func (r *plainReader) AppendStamps(dst []source.Stamp) []source.Stamp {
+	for _, t := range r.last {
+		dst = append(dst, source.Stamp{Time: t, Of: source.OwnTime})
+	}
+	return dst
 }
 
 // Buffered implements source.Reader.
@@ -238,7 +265,7 @@ func (r *plainReader) Close() error {
 	r.a.close()
 	if r.cur.Rows != nil {
 		r.cur.Rows.Release()
-		r.cur = tidemill.Batch{}
+		r.cur = decoded{}
 	}
 	return nil
 }

@@ -121,6 +121,20 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 // Append implements source.Topic. It keeps rows, which must not change afterwards. No rows
 // add nothing, whatever the key.
 func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
+	return t.append(p, rs, key, "")
+}
+
+// AppendWrite implements source.WriteAppender.
+func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
+	write, err := source.EncodeWrite(w, rs.NumRows())
+	if err != nil {
+		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
+	}
+	return t.append(p, rs, key, write)
+}
+
+// append stores rows with write, an encoded source.Write or "".
+func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	k, err := source.AppendKey(key)
 	if err != nil {
 		return tidemill.Range{}, err
@@ -157,7 +171,7 @@ func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key str
 		fit.Release()
 		return tidemill.Range{}, fmt.Errorf("topic %q: %w", t.name, err)
 	}
-	size := int64(rows.Size(fit))
+	size := int64(rows.Size(fit) + len(write))
 	if limit := t.s.cfg.MaxBytes; limit > 0 && t.s.bytes+size > limit/5*4 {
 		t.drop()
 		if t.s.bytes+size > limit {
@@ -166,7 +180,7 @@ func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key str
 		}
 	}
 	r := tidemill.Range{First: part.next, Next: part.next + fit.NumRows()}
-	part.pieces = append(part.pieces, stored{rows.Piece{First: r.First, Rows: fit, Appended: t.s.cfg.Now()}, size})
+	part.pieces = append(part.pieces, stored{rows.Piece{First: r.First, Rows: fit, Appended: t.s.cfg.Now(), Write: write}, size})
 	part.next = r.Next
 	t.s.bytes += size
 	if key != "" {
@@ -352,6 +366,9 @@ func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	}
 	return b, nil, nil
 }
+
+// AppendStamps implements source.Stamper.
+func (r *reader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.AppendStamps(dst) }
 
 // Buffered implements source.Reader.
 func (r *reader) Buffered() (int, int64) {

@@ -84,7 +84,7 @@ func (s *Stream) Bring(ctx context.Context, other *Stream) (n int64, err error) 
 			return err
 		}
 		n += m.Rows
-		_, err = to.Append(ctx, p.p, rs, m.broughtAs(p))
+		_, err = source.AppendWrite(ctx, to, p.p, rs, m.broughtAs(p), source.DecodeWrite(m.write, m.Rows))
 		return err
 	})
 	return n, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -27,11 +28,25 @@ import (
 // only when it is not there is it sent again. A repeated key is known by the last message
 // under its prefix, and an older one by search among them.
 func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
+	return t.append(ctx, p, rs, key, "")
+}
+
+// AppendWrite implements source.WriteAppender. If the message is too large with w, it is stored without.
+func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
+	write, err := source.EncodeWrite(w, rs.NumRows())
+	if err != nil {
+		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
+	}
+	return t.append(ctx, p, rs, key, write)
+}
+
+// append stores rows with write, an encoded source.Write or "".
+func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	part, err := t.partition(p)
 	if err != nil {
 		return tidemill.Range{}, err
 	}
-	a := &attempt{p: part, token: noPrefix, mark: t.s.cfg.Rand()}
+	a := &attempt{p: part, token: noPrefix, mark: t.s.cfg.Rand(), write: write}
 	if a.key, err = source.AppendKey(key); err != nil {
 		return tidemill.Range{}, err
 	}
@@ -68,6 +83,7 @@ type attempt struct {
 	key    source.Key
 	mark   uint64
 	rows   int64
+	write  string    // value of source.WriteHeader, or "" for none
 	data   []byte    // the frame, sealed anew for each try; nil: no rows
 	unsure []uint64  // sequences after which the message may have been stored
 	rooms  int       // how often room was made
@@ -164,6 +180,9 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 		switch {
 		case isConflict(err):
 			// Another producer was faster, or an earlier try of this append landed.
+		case isTooLarge(err) && a.write != "":
+			p.t.s.cfg.Logger.Warn("the message is too large with its row numbers; storing it without them", "partition", p.String(), "err", err)
+			a.write = ""
 		case isTooLarge(err):
 			return tidemill.Range{}, p.tooLarge(ctx, len(a.data), err)
 		case p.t.s.ending(ctx, err, link): // it has refused the rows, and is back soon
@@ -182,7 +201,7 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 				continue
 			}
 			if a.rooms++; !room || a.rooms > maxRooms {
-				return tidemill.Range{}, p.full(ctx, len(a.data), err)
+				return tidemill.Range{}, p.full(ctx, len(a.data)+len(a.write), err)
 			}
 		case isTransient(err):
 			if !slices.Contains(a.unsure, exp) {
@@ -203,11 +222,16 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 	}
 }
 
-// expect is the header of a message that is stored only right after sequence seq. The number has so many
-// digits that the header's bytes, which lie before the data in a reader's memory, are a multiple
-// of 8: then values can be read where they are.
-func expect(seq uint64) nats.Header {
-	return nats.Header{jetstream.ExpectedLastSeqHeader: {fmt.Sprintf("%013d", seq)}}
+// headers returns the headers of a message that is stored only right after sequence seq. write is an encoded source.Write or "".
+// Both values are padded so that the headers, which lie before the data in a reader's memory, take a multiple of 8 bytes.
+// Column values can then be read in place.
+func headers(seq uint64, write string) nats.Header {
+	h := nats.Header{jetstream.ExpectedLastSeqHeader: {fmt.Sprintf("%013d", seq)}}
+	if write != "" {
+		line := len(source.WriteHeader) + len(": ") + len(write) + len("\r\n")
+		h.Set(source.WriteHeader, write+strings.Repeat("=", -line&7))
+	}
+	return h
 }
 
 func (a *attempt) publish(ctx context.Context) (uint64, error) {
@@ -217,7 +241,7 @@ func (a *attempt) publish(ctx context.Context) (uint64, error) {
 	defer cancel()
 	ack, err := p.t.s.js.PublishMsg(actx, &nats.Msg{
 		Subject: subject(p.t.name, p.t.identity, p.p, a.token),
-		Header:  expect(p.tail.seq),
+		Header:  headers(p.tail.seq, a.write),
 		Data:    a.data,
 	}, jetstream.WithRetryAttempts(0))
 	if err != nil {

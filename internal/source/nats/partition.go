@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/frame"
 )
 
@@ -95,8 +96,9 @@ func (p *partition) String() string { return fmt.Sprintf("topic %q partition %d"
 // message is a stored message's frame and where it lies.
 type message struct {
 	frame.Frame
-	seq  uint64
-	time time.Time
+	seq   uint64
+	time  time.Time
+	write string // value of source.WriteHeader, or "" if it has none
 }
 
 // parse reads a stored message. With tidemill.ErrCorrupt it says where it lies, and which rows it
@@ -110,7 +112,7 @@ func (p *partition) parse(m *jetstream.RawStreamMsg) (message, error) {
 		}
 		return torn, fmt.Errorf("%v sequence %d: %w", p, m.Sequence, err)
 	}
-	return message{Frame: f, seq: m.Sequence, time: Appended(m.Header, m.Time)}, nil
+	return message{Frame: f, seq: m.Sequence, time: Appended(m.Header, m.Time), write: m.Header.Get(source.WriteHeader)}, nil
 }
 
 // AppendedHeader is of messages that were restored from a backup: when their rows were appended first, in Unix nanoseconds.

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
 )
 
 const (
@@ -168,7 +169,7 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 		if err != nil {
 			return got, wrap(err, "read %v", r.p)
 		}
-		if err := r.accept(ctx, meta.Sequence.Stream, Appended(m.Header, meta.Timestamp), m.Data); err != nil {
+		if err := r.accept(ctx, meta.Sequence.Stream, Appended(m.Header, meta.Timestamp), m.Header.Get(source.WriteHeader), m.Data); err != nil {
 			return got, err
 		}
 		got++

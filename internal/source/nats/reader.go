@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/frame"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
@@ -136,6 +137,9 @@ func (r *reader) take(pos int64) (rows.Piece, bool) {
 	return f.Piece, true
 }
 
+// AppendStamps implements source.Stamper.
+func (r *reader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.AppendStamps(dst) }
+
 // Buffered implements source.Reader.
 func (r *reader) Buffered() (int, int64) {
 	heard := r.p.heard.Load()
@@ -217,15 +221,16 @@ func fatal(err error) bool {
 		errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, tidemill.ErrDenied)
 }
 
-// accept checks, decodes and queues one message.
-func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, data []byte) error {
+// accept checks, decodes and queues one message. write is the value of its source.WriteHeader.
+func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write string, data []byte) error {
 	if seq < r.nextSeq {
 		return nil // delivered before
 	}
+	size := len(write) + len(data)
 	if r.usual == 0 {
-		r.usual = len(data)
+		r.usual = size
 	}
-	r.usual = max(1, r.usual+(len(data)-r.usual)/8)
+	r.usual = max(1, r.usual+(size-r.usual)/8)
 	f, err := frame.Parse(data)
 	if err != nil {
 		r.nextSeq = seq + 1
@@ -254,7 +259,7 @@ func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, data []by
 		r.nextSeq = seq
 		return err
 	}
-	r.put(rows.Piece{First: f.First, Rows: rec, Appended: at}, len(data))
+	r.put(rows.Piece{First: f.First, Rows: rec, Appended: at, Write: write}, size)
 	return nil
 }
 

@@ -18,6 +18,7 @@ type Piece struct {
 	Lost     int64             // how many, where Rows is nil
 	Why      string            // and what became of them, one clause
 	Appended time.Time
+	Write    string // value of the message's source.WriteHeader, or "" if it has none
 }
 
 // Next is the offset after the piece.
@@ -37,6 +38,7 @@ type Cursor struct {
 	cur       Piece // it may be behind pos
 	fitter    *Fitter
 	parts     []arrow.RecordBatch
+	stamps    stamps // of the last batch
 }
 
 // NewCursor returns a Cursor at offset pos. mem nil means Go's heap.
@@ -78,6 +80,9 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 			c.cur = p
 		}
 		n := min(want, c.cur.Next()-pos)
+		if pos == first {
+			c.stamps.reset()
+		}
 		if c.cur.Rows == nil {
 			if pos > first {
 				break
@@ -91,6 +96,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 		} else {
 			c.parts = append(c.parts, c.cur.Rows.NewSlice(pos-c.cur.First, pos-c.cur.First+n))
 		}
+		c.stamps.add(c.cur, pos, n)
 		appended = c.cur.Appended
 		pos, want = pos+n, want-n
 	}

@@ -51,6 +51,8 @@ func Run(t *testing.T, open Open, opts Options) {
 		{"WaitsAtTail", testWaits},
 		{"PositionAndBuffered", testPosition},
 		{"OffsetAt", testOffsetAt},
+		{"Stamps", testStamps},
+		{"LargeWrites", testLargeWrites},
 		{"Retain", testRetain},
 		{"Grow", testGrow},
 		{"Deleted", testDeleted},

@@ -1,0 +1,65 @@
+package rows
+
+import (
+	"time"
+
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// stamps records which pieces the rows of a batch came from. A piece's Write is decoded only when stamps are asked for.
+type stamps struct {
+	spans []span
+
+	// decoded is the Write of the piece that ends at offset decodedNext, which is 0 before the first one is decoded.
+	// It is kept because many small batches may come from one piece.
+	decoded     source.Write
+	decodedNext int64
+}
+
+// span is the rows [from, to) of the piece that holds the offsets [first, next).
+type span struct {
+	first, next int64
+	from, to    int64
+	appended    time.Time
+	write       string
+}
+
+func (s *stamps) reset() {
+	clear(s.spans)
+	s.spans = s.spans[:0]
+}
+
+// add records that the batch continues with the n rows of p from offset pos on.
+func (s *stamps) add(p Piece, pos, n int64) {
+	from := pos - p.First
+	s.spans = append(s.spans, span{first: p.First, next: p.Next(), from: from, to: from + n, appended: p.Appended, write: p.Write})
+}
+
+// AppendStamps appends one stamp for each row of the batch that Next returned last.
+func (c *Cursor) AppendStamps(dst []source.Stamp) []source.Stamp {
+	s := &c.stamps
+	for _, sp := range s.spans {
+		if s.decodedNext != sp.next {
+			s.decoded, s.decodedNext = source.DecodeWrite(sp.write, sp.next-sp.first), sp.next
+		}
+		if w := s.decoded; w.Of > 0 {
+			for _, index := range w.Index[sp.from:sp.to] {
+				dst = append(dst, source.Stamp{Time: w.Time, Index: index, Of: w.Of})
+			}
+			continue
+		}
+		stamp := source.Stamp{Time: UnixNano(sp.appended), Of: source.AppendTime}
+		for range sp.to - sp.from {
+			dst = append(dst, stamp)
+		}
+	}
+	return dst
+}
+
+// UnixNano returns t as the Time of a stamp. Times before 1970 give 0: they stand for an unknown time in Go and in Kafka.
+func UnixNano(t time.Time) int64 {
+	if t.Unix() < 0 {
+		return 0
+	}
+	return t.UnixNano()
+}

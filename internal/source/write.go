@@ -1,0 +1,108 @@
+package source
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file encodes a Write as the value of a message header. docs/format/stream-message.md describes the format.
+
+// WriteHeader is the name of the NATS header, and of the Kafka record header, that holds a Write.
+const WriteHeader = "Tidemill-Write"
+
+// MaxWriteRows is the number of rows up to which the Write of an append always fits into its header.
+const MaxWriteRows = 8192
+
+const (
+	writeVersion = 1
+	// maxWriteBytes bounds the header's value. JetStream allows 64 KiB for all headers of a message. With the largest
+	// rows and key, a message also stays below the default limits of NATS (1 MiB) and of Kafka (1,000,012 bytes).
+	maxWriteBytes = 60 << 10
+)
+
+// AppendWrite appends rows as a part of w. If w is the zero Write, or t is no WriteAppender, it appends the rows alone.
+func AppendWrite(ctx context.Context, t Topic, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error) {
+	if a, ok := t.(WriteAppender); ok && w.Of != 0 {
+		return a.AppendWrite(ctx, partition, rows, key, w)
+	}
+	return t.Append(ctx, partition, rows, key)
+}
+
+// EncodeWrite returns the header value for an append of n rows. It returns "" if there are no rows, or if the value would be
+// too large; the rows are then stored without a Write. A Write that does not describe n rows is tidemill.ErrInvalid.
+func EncodeWrite(w Write, n int64) (string, error) {
+	if int64(len(w.Index)) != n {
+		return "", fmt.Errorf("%w: a write numbers %d rows of an append of %d", tidemill.ErrInvalid, len(w.Index), n)
+	}
+	if n == 0 {
+		return "", nil
+	}
+	strided := true
+	for i, at := range w.Index {
+		if at < 0 || at >= w.Of || i > 0 && at <= w.Index[i-1] {
+			return "", fmt.Errorf("%w: the row numbers of a write must rise within [0,%d), and row %d has %d", tidemill.ErrInvalid, w.Of, i, at)
+		}
+		strided = strided && (i < 2 || at-w.Index[i-1] == w.Index[1]-w.Index[0])
+	}
+	index := w.Index
+	if strided {
+		index = index[:min(2, n)]
+	}
+	b := append(make([]byte, 0, 32+2*len(index)), writeVersion)
+	b = binary.LittleEndian.AppendUint64(b, uint64(w.Time))
+	b = binary.AppendUvarint(b, uint64(w.Of))
+	b = binary.AppendUvarint(b, uint64(n))
+	previous := int32(0)
+	for _, at := range index {
+		b = binary.AppendUvarint(b, uint64(at-previous))
+		previous = at
+	}
+	b = binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
+	if base64.RawStdEncoding.EncodedLen(len(b)) > maxWriteBytes {
+		return "", nil
+	}
+	return base64.RawStdEncoding.EncodeToString(b), nil
+}
+
+// DecodeWrite parses the header value of a message of n rows. Any number of '=' may follow the value.
+// It returns the zero Write if the value is empty, damaged or of an unknown version.
+func DecodeWrite(value string, n int64) Write {
+	const fixed, checksum = 1 + 8, 4
+	b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "="))
+	end := len(b) - checksum
+	if err != nil || end < fixed || b[0] != writeVersion || crc32.ChecksumIEEE(b[:end]) != binary.LittleEndian.Uint32(b[end:]) {
+		return Write{}
+	}
+	numbers := make([]int32, 0, end-fixed)
+	for rest := b[fixed:end]; len(rest) > 0; {
+		v, size := binary.Uvarint(rest)
+		if size <= 0 || v >= 1<<31 {
+			return Write{}
+		}
+		numbers, rest = append(numbers, int32(v)), rest[size:]
+	}
+	if len(numbers) < 3 || int64(numbers[1]) != n {
+		return Write{}
+	}
+	of, steps := numbers[0], numbers[2:]
+	if strided := len(steps) == 2 && n > 2; !strided && int64(len(steps)) != n {
+		return Write{}
+	}
+	index, at := make([]int32, n), int64(0)
+	for i := range index {
+		step := steps[min(i, len(steps)-1)]
+		if at += int64(step); at >= int64(of) || i > 0 && step == 0 {
+			return Write{}
+		}
+		index[i] = int32(at)
+	}
+	return Write{Time: int64(binary.LittleEndian.Uint64(b[1:])), Of: of, Index: index}
+}
