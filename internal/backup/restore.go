@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/lease/natskv"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
@@ -69,10 +70,10 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 }
 
 func copyBlob(ctx context.Context, from *blob.Bucket, b Blob, to *blob.Bucket, name string) error {
-	source := b.name(name)
-	in, err := from.NewReader(ctx, source, nil)
+	file := b.name(name)
+	in, err := from.NewReader(ctx, file, nil)
 	if err != nil {
-		return snapshot.StoreError("read", source, err)
+		return snapshot.StoreError("read", file, err)
 	}
 	defer in.Close()
 	kind := "application/octet-stream"
@@ -84,7 +85,7 @@ func copyBlob(ctx context.Context, from *blob.Bucket, b Blob, to *blob.Bucket, n
 		return snapshot.StoreError("write", name, err)
 	}
 	if b.Sum != "" && sum != b.Sum {
-		return damaged(source, errors.New("its checksum is another one"))
+		return damaged(file, errors.New("its checksum is another one"))
 	}
 	return nil
 }
@@ -170,14 +171,16 @@ func log(ctx context.Context, js jetstream.JetStream, from *blob.Bucket, s *Stre
 			if m.seq < s.First || m.seq >= s.Next {
 				return nil
 			}
-			a, err := js.PublishMsgAsync(&nats.Msg{
-				Subject: m.subject, Data: m.data, Header: nats.Header{natsource.AppendedHeader: {strconv.FormatInt(m.at.UnixNano(), 10)}},
-			})
+			h := nats.Header{natsource.AppendedHeader: {strconv.FormatInt(m.at.UnixNano(), 10)}}
+			if m.write != "" {
+				h.Set(source.WriteHeader, m.write)
+			}
+			a, err := js.PublishMsgAsync(&nats.Msg{Subject: m.subject, Data: m.data, Header: h})
 			if err != nil {
 				return err
 			}
 			acks = append(acks, a)
-			r.Messages, r.Bytes = r.Messages+1, r.Bytes+int64(len(m.data))
+			r.Messages, r.Bytes = r.Messages+1, r.Bytes+int64(len(m.write)+len(m.data))
 			if len(acks) < inFlight {
 				return nil
 			}

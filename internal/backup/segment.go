@@ -11,6 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
 )
 
 // message is one of a stream's.
@@ -19,7 +20,12 @@ type message struct {
 	at      time.Time
 	subject string
 	data    []byte
+	write   string // value of the message's source.WriteHeader, or "" if it has none
 }
+
+// headerSeq is the sequence of an entry that holds a header of the next message: its name as the subject and its value as the
+// data. No message has this sequence, so releases that know no such entries skip them.
+const headerSeq = 0
 
 const headSize = 8 + 8 + 2 + 4
 
@@ -35,6 +41,15 @@ func newSegmentWriter(w io.Writer) (*segmentWriter, error) {
 }
 
 func (s *segmentWriter) write(m message) error {
+	if m.write != "" {
+		if err := s.entry(message{seq: headerSeq, at: m.at, subject: source.WriteHeader, data: []byte(m.write)}); err != nil {
+			return err
+		}
+	}
+	return s.entry(m)
+}
+
+func (s *segmentWriter) entry(m message) error {
 	var head [headSize]byte
 	binary.LittleEndian.PutUint64(head[0:], m.seq)
 	binary.LittleEndian.PutUint64(head[8:], uint64(m.at.UnixNano()))
@@ -58,7 +73,7 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 	}
 	defer z.Close()
 	in := bufio.NewReaderSize(z, 1<<20)
-	for next := uint64(0); ; {
+	for next, write := uint64(0), ""; ; {
 		var head [headSize]byte
 		if _, err := io.ReadFull(in, head[:]); errors.Is(err, io.EOF) && next == g.Next {
 			return nil
@@ -75,6 +90,13 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 			return damaged(g.Name, err)
 		}
 		m.subject, m.data, next = string(b[:subject]), b[subject:], m.seq+1
+		if m.seq == headerSeq {
+			if m.subject == source.WriteHeader {
+				write = string(m.data)
+			}
+			continue
+		}
+		m.write, write = write, ""
 		if err := f(m); err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
@@ -268,12 +269,16 @@ func (k *taker) segment(ctx context.Context, g *Segment, end uint64, in jetstrea
 		if err != nil {
 			return err
 		}
-		if err := w.write(message{meta.Sequence.Stream, natsource.Appended(m.Headers(), meta.Timestamp), m.Subject(), m.Data()}); err != nil {
+		copied := message{
+			seq: meta.Sequence.Stream, at: natsource.Appended(m.Headers(), meta.Timestamp), subject: m.Subject(), data: m.Data(),
+			write: m.Headers().Get(source.WriteHeader),
+		}
+		if err := w.write(copied); err != nil {
 			return snapshot.StoreError("write", name, err)
 		}
-		g.Next, g.Stored, size = meta.Sequence.Stream+1, meta.Timestamp.UnixNano(), size+len(m.Data())
+		g.Next, g.Stored, size = meta.Sequence.Stream+1, meta.Timestamp.UnixNano(), size+len(copied.write)+len(copied.data)
 		k.t.Messages++
-		k.t.Bytes += int64(len(m.Data()))
+		k.t.Bytes += int64(len(copied.write) + len(copied.data))
 	}
 	if err := w.close(); err != nil {
 		return snapshot.StoreError("write", name, err)
