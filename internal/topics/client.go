@@ -91,12 +91,25 @@ func (t remote) Evolve(ctx context.Context, schema *arrow.Schema) error {
 }
 
 func (t remote) Append(ctx context.Context, partition int, rec arrow.RecordBatch, key string) (tidemill.Range, error) {
+	return t.append(ctx, partition, rec, key, "")
+}
+
+// AppendWrite implements source.WriteAppender. A node of an earlier release stores the rows without w.
+func (t remote) AppendWrite(ctx context.Context, partition int, rec arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
+	write, err := source.EncodeWrite(w, rec.NumRows())
+	if err != nil {
+		return tidemill.Range{}, fmt.Errorf("append to topic %q: %w", t.name, err)
+	}
+	return t.append(ctx, partition, rec, key, write)
+}
+
+func (t remote) append(ctx context.Context, partition int, rec arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	var b bytes.Buffer
 	w := ipc.NewWriter(&b, ipc.WithSchema(rec.Schema()))
 	if err := errors.Join(w.Write(rec), w.Close()); err != nil {
 		return tidemill.Range{}, fmt.Errorf("encode %d rows: %w", rec.NumRows(), err)
 	}
-	at, err := t.node.Append(ctx, &topicspb.Batch{Topic: t.name, Partition: int32(partition), Key: key, Rows: b.Bytes()})
+	at, err := t.node.Append(ctx, &topicspb.Batch{Topic: t.name, Partition: int32(partition), Key: key, Rows: b.Bytes(), Write: write})
 	return tidemill.Range{First: at.GetFirst(), Next: at.GetNext()}, err
 }
 

@@ -74,7 +74,7 @@ func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.
 		return nil, err
 	}
 	defer t.Close()
-	at, err := t.Append(ctx, int(m.GetPartition()), rec, m.GetKey())
+	at, err := source.AppendWrite(ctx, t, int(m.GetPartition()), rec, m.GetKey(), source.DecodeWrite(m.GetWrite(), rec.NumRows()))
 	return &topicspb.Appended{First: at.First, Next: at.Next}, err
 }
 

@@ -16,8 +16,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/source/sourcetest"
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 )
 
@@ -31,7 +33,12 @@ func must(t testing.TB, err error) {
 // client returns a client of a node with an empty stream.
 func client(t *testing.T) topicspb.TopicsClient {
 	t.Helper()
-	s := mem.New(mem.Config{})
+	return clientOf(t, mem.New(mem.Config{}))
+}
+
+// clientOf returns a client of a node with the stream s, and closes s when the test ends.
+func clientOf(t *testing.T, s source.Stream) topicspb.TopicsClient {
+	t.Helper()
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
 	Register(srv, s)
@@ -180,5 +187,25 @@ func TestAppendOfADamagedStream(t *testing.T) {
 	at, err := c.Append(t.Context(), &topicspb.Batch{Topic: "t", Rows: b.Bytes()[:one]})
 	if err != nil || at.GetFirst() != 0 || at.GetNext() != rec.NumRows() {
 		t.Errorf("one batch: appended %v, %v", at, err)
+	}
+}
+
+// A Write reaches the stream through a node.
+func TestClientSendsWrites(t *testing.T) {
+	ctx, s := t.Context(), mem.New(mem.Config{})
+	r, err := ipc.NewReader(bytes.NewReader(table(t, 0, 3, "a")))
+	must(t, err)
+	defer r.Release()
+	rec, err := r.Read()
+	must(t, err)
+	through, err := (&Client{clientOf(t, s)}).Create(ctx, "t", 2, rec.Schema())
+	must(t, err)
+	w := source.Write{Time: 7, Of: 9, Index: []int32{0, 3, 8}}
+	_, err = source.AppendWrite(ctx, through, 1, rec, "", w)
+	must(t, err)
+	top, err := s.Open(ctx, "t")
+	must(t, err)
+	if got := sourcetest.Stamps(ctx, t, top, 1, 0, 10); !slices.Equal(got, sourcetest.StampsOf(w)) {
+		t.Errorf("got %v", got)
 	}
 }

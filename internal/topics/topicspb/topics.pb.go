@@ -574,8 +574,9 @@ type Batch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Partition     int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`   // an append with the same key adds nothing; empty: the rows are always added
-	Rows          []byte                 `protobuf:"bytes,4,opt,name=rows,proto3" json:"rows,omitempty"` // an Arrow IPC stream: a schema and one record batch
+	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`     // an append with the same key adds nothing; empty: the rows are always added
+	Rows          []byte                 `protobuf:"bytes,4,opt,name=rows,proto3" json:"rows,omitempty"`   // an Arrow IPC stream: a schema and one record batch
+	Write         string                 `protobuf:"bytes,5,opt,name=write,proto3" json:"write,omitempty"` // value of the header Tidemill-Write (docs/format/stream-message.md); ignored if empty or damaged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +637,13 @@ func (x *Batch) GetRows() []byte {
 		return x.Rows
 	}
 	return nil
+}
+
+func (x *Batch) GetWrite() string {
+	if x != nil {
+		return x.Write
+	}
+	return ""
 }
 
 // The offsets of the rows: [first, next).
@@ -838,12 +846,13 @@ const file_topics_proto_rawDesc = "" +
 	"partitions\x18\x02 \x01(\x05R\n" +
 	"partitions\x12\x16\n" +
 	"\x06schema\x18\x03 \x01(\fR\x06schema\"\b\n" +
-	"\x06Shaped\"a\n" +
+	"\x06Shaped\"w\n" +
 	"\x05Batch\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x12\n" +
-	"\x04rows\x18\x04 \x01(\fR\x04rows\"4\n" +
+	"\x04rows\x18\x04 \x01(\fR\x04rows\x12\x14\n" +
+	"\x05write\x18\x05 \x01(\tR\x05write\"4\n" +
 	"\bAppended\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x03R\x05first\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x03R\x04next\"X\n" +

@@ -93,16 +93,18 @@ class Shaped(_message.Message):
     def __init__(self) -> None: ...
 
 class Batch(_message.Message):
-    __slots__ = ("topic", "partition", "key", "rows")
+    __slots__ = ("topic", "partition", "key", "rows", "write")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
+    WRITE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     key: str
     rows: bytes
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., key: _Optional[str] = ..., rows: _Optional[bytes] = ...) -> None: ...
+    write: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., key: _Optional[str] = ..., rows: _Optional[bytes] = ..., write: _Optional[str] = ...) -> None: ...
 
 class Appended(_message.Message):
     __slots__ = ("first", "next")
