@@ -42,7 +42,8 @@ type Config struct {
 	// Flush is how long a row waits at most for others to be appended with it when Rate
 	// spaces them out; 0 means 100 ms.
 	Flush time.Duration
-	// BatchRows bounds the rows of one append; 0 means 4096.
+	// BatchRows bounds the rows of one append; 0 means 4096. On a topic of several partitions, an append has at most
+	// source.MaxWriteRows.
 	BatchRows int
 	// BatchBytes bounds the estimated bytes of one append; 0 means 512 KiB, which every
 	// driver takes.

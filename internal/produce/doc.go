@@ -3,6 +3,10 @@
 // Run reads rows with package source/file, creates the topic or extends its schema, distributes the
 // rows over partitions and appends them.
 //
+// On a topic of several partitions, each chunk of the input is one source.Write, and its appends are
+// sent concurrently. Sorting the rows by their stamps restores the order of the input. The exception is
+// a write that was interrupted: its missing rows belong to a later write, that of the run that resumes.
+//
 // Invariant: a repeated run resumes the earlier one. Every append carries a key: the input's
 // identity and the number of the next input row. A run first asks each partition for the last key
 // with that identity and skips the rows before it. So no row is duplicated or lost, however the

@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // Feed adds the rows of one input as somebody brings them, in order: what Run does with a file. It belongs to one goroutine.
@@ -36,7 +35,8 @@ func NewFeed(stream source.Stream, cfg Config, id, former string) (*Feed, error)
 	if err := cfg.prepare(); err != nil {
 		return nil, err
 	}
-	return &Feed{r: &runner{cfg: cfg, stream: stream, res: &Result{Topic: cfg.Topic}, in: &input{name: "the input"}}, id: id, former: former}, nil
+	r := &runner{cfg: cfg, stream: stream, res: &Result{Topic: cfg.Topic}, in: &input{name: "the input"}, events: id == ""}
+	return &Feed{r: r, id: id, former: former}, nil
 }
 
 // Close lets the topic go.
@@ -95,7 +95,7 @@ func (f *Feed) find(ctx context.Context) error {
 	return err
 }
 
-// Put adds rows; Begin was given their schema. When it returns they are durable.
+// Put adds rows; Begin was given their schema. They form one source.Write, and are durable when Put returns.
 func (f *Feed) Put(ctx context.Context, rec arrow.RecordBatch) error {
 	r := f.r
 	deal, err := newDealer(rec.Schema(), len(r.from), r.cfg.KeyColumn)
@@ -104,44 +104,5 @@ func (f *Feed) Put(ctx context.Context, rec arrow.RecordBatch) error {
 	}
 	c := file.Chunk{First: f.first, Rows: rec}
 	f.first += rec.NumRows()
-	if f.id != "" {
-		return r.put(ctx, deal, c)
-	}
-	byPart, _ := deal.deal(rec, c.First, make([]int64, len(r.from)))
-	for p, idx := range byPart {
-		for len(idx) > 0 {
-			n := min(len(idx), r.cfg.BatchRows)
-			if err := f.event(ctx, p, rec, idx[:n]); err != nil {
-				return err
-			}
-			idx = idx[n:]
-		}
-	}
-	return nil
-}
-
-// event adds the rows idx of rec to partition p, whatever is there.
-func (f *Feed) event(ctx context.Context, p int, rec arrow.RecordBatch, idx []int) error {
-	r := f.r
-	part, err := rows.Take(rec, idx, r.cfg.Read.Mem)
-	if err != nil {
-		return err
-	}
-	defer part.Release()
-	pieces := rows.Split(part, r.cfg.BatchBytes)
-	defer func() {
-		for _, piece := range pieces {
-			piece.Release()
-		}
-	}()
-	for _, piece := range pieces {
-		got, err := r.send(ctx, p, piece, "")
-		if err != nil {
-			return err
-		}
-		r.res.Appends++
-		r.res.Rows += piece.NumRows()
-		r.res.Next[p] = max(r.res.Next[p], got.Next)
-	}
-	return nil
+	return r.put(ctx, deal, c)
 }

@@ -49,6 +49,7 @@ type runner struct {
 	info   source.Info
 	res    *Result
 	began  time.Time
+	events bool // the input has no identity, so its rows are appended without keys
 
 	in    *input
 	there int64  // rows that the topic begins with, of this file and the next ones
@@ -284,126 +285,27 @@ func (r *runner) chunk() int {
 	return n
 }
 
-// put appends the rows of one chunk.
-func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
-	from := make([]int64, len(r.from))
-	for p, m := range r.from {
-		from[p] = m.row
-	}
-	byPart, skipped := deal.deal(c.Rows, c.First, from)
-	r.res.Skipped += skipped
-	if skipped == c.Rows.NumRows() {
-		return ctx.Err()
-	}
-	if err := r.pace(ctx, c.Rows.NumRows()-skipped); err != nil {
-		return err
-	}
-	for p, idx := range byPart {
-		for len(idx) > 0 {
-			n := min(len(idx), r.cfg.BatchRows)
-			if err := r.append(ctx, p, c, idx[:n]); err != nil {
-				return err
-			}
-			idx = idx[n:]
-		}
-	}
-	return nil
-}
-
-// append adds the rows idx of a chunk to partition p.
-func (r *runner) append(ctx context.Context, p int, c file.Chunk, idx []int) error {
-	part, err := rows.Take(c.Rows, idx, r.cfg.Read.Mem)
-	if err != nil {
-		return fmt.Errorf("%s: %w", r.in.name, err)
-	}
-	defer part.Release()
-	pieces := rows.Split(part, r.cfg.BatchBytes)
-	defer func() {
-		for _, piece := range pieces {
-			piece.Release()
-		}
-	}()
-	at := 0
-	for _, piece := range pieces {
-		n := int(piece.NumRows())
-		at += n
-		if err := r.piece(ctx, p, piece, c, idx[at-n:at]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// piece adds rows, which have the input indices first+idx, to partition p, but for those that
-// another run of the same input has added meanwhile.
-func (r *runner) piece(ctx context.Context, p int, piece arrow.RecordBatch, c file.Chunk, idx []int) error {
-	first := c.First
-	// The key's number is the input row after the piece's last one; it is to follow the last key
-	// that is known, so that a run which cuts its appends elsewhere does not add a row again.
-	end := r.after(c, idx[len(idx)-1])
-	key := source.Key{Prefix: r.in.prefix, Number: end.number}
-	for {
-		there := 0
-		for there < len(idx) && first+int64(idx[there]) < r.at[p].row {
-			there++
-		}
-		if there == len(idx) {
-			r.res.Skipped += int64(there)
-			return nil
-		}
-		key.After = r.at[p].number
-		rest := piece.NewSlice(int64(there), int64(len(idx)))
-		got, err := r.send(ctx, p, rest, key.String())
-		rest.Release()
-		if err == nil {
-			r.at[p] = end
-			r.res.Skipped += int64(there)
-			r.res.Appends++
-			r.res.Rows += int64(len(idx) - there)
-			r.res.Next[p] = max(r.res.Next[p], got.Next)
-			return nil
-		}
-		if errors.Is(err, tidemill.ErrConflict) || errors.Is(err, tidemill.ErrExists) {
-			last, lerr := r.last(ctx, p)
-			if lerr == nil && last.row > r.at[p].row {
-				r.at[p], r.from[p] = last, last
-				if lerr = r.same(c); lerr != nil {
-					return lerr
-				}
-				continue
-			}
-			err = errors.Join(err, lerr)
-		}
-		return fmt.Errorf("row %d of %s: %w", first+int64(idx[there]), r.in.name, err)
-	}
-}
-
-// send appends rows, and waits for the stream no longer than it may.
-func (r *runner) send(ctx context.Context, p int, rest arrow.RecordBatch, key string) (tidemill.Range, error) {
-	return bounded(ctx, r, func(ctx context.Context) (tidemill.Range, error) { return r.topic.Append(ctx, p, rest, key) })
-}
-
-// bounded asks the stream, and waits for it no longer than the run may.
-func bounded[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
-	if r.cfg.Waiting != nil {
+// bounded calls f, a request to the stream, with the limits of Config.Timeout and Config.Waiting.
+func bounded[T any](ctx context.Context, timeout time.Duration, waiting func(), f func(context.Context) (T, error)) (T, error) {
+	if waiting != nil {
 		const notice = 3 * time.Second
-		defer time.AfterFunc(notice, r.cfg.Waiting).Stop()
+		defer time.AfterFunc(notice, waiting).Stop()
 	}
-	if r.cfg.Timeout == 0 {
+	if timeout == 0 {
 		return f(ctx)
 	}
-	within, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+	within, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	got, err := f(within)
 	if err != nil && within.Err() != nil && ctx.Err() == nil {
-		err = fmt.Errorf("the stream has not answered for %v: %w", r.cfg.Timeout, tidemill.ErrUnavailable)
+		err = fmt.Errorf("the stream has not answered for %v: %w", timeout, tidemill.ErrUnavailable)
 	}
 	return got, err
 }
 
 // patient is bounded for questions, which a stream gives up sooner than an append: it may only be restarted, and they are asked again.
 func patient[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
-	return bounded(ctx, r, func(ctx context.Context) (T, error) {
+	return bounded(ctx, r.cfg.Timeout, r.cfg.Waiting, func(ctx context.Context) (T, error) {
 		for {
 			got, err := f(ctx)
 			if r.cfg.Timeout == 0 || ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) {

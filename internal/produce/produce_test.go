@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -161,6 +162,7 @@ func TestKeyColumn(t *testing.T) {
 // a lost connection or a killed process leaves behind.
 type failing struct {
 	source.Stream
+	mu    sync.Mutex // guards left
 	left  int
 	after bool
 }
@@ -188,8 +190,11 @@ func (f *failing) Create(ctx context.Context, name string, n int, s *arrow.Schem
 }
 
 func (t failingTopic) Append(ctx context.Context, p int, rows arrow.RecordBatch, key string) (tidemill.Range, error) {
+	t.f.mu.Lock()
 	t.f.left--
-	if t.f.left < 0 {
+	fails := t.f.left < 0
+	t.f.mu.Unlock()
+	if fails {
 		if t.f.after {
 			if _, err := t.Topic.Append(ctx, p, rows, key); err != nil {
 				return tidemill.Range{}, err

@@ -1,0 +1,233 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// These bound the appends that are in flight at once. The bound on bytes keeps large appends from timing out behind each
+// other on a slow connection.
+const (
+	maxAppendsInFlight = 128
+	maxBytesInFlight   = 2 << 20
+)
+
+// lastWriteTime is the Time of the latest write of this process.
+var lastWriteTime atomic.Int64
+
+// nextWriteTime returns the present time in Unix nanoseconds, raised if necessary to follow the latest write.
+func nextWriteTime() int64 {
+	for {
+		last := lastWriteTime.Load()
+		if next := max(last+1, time.Now().UnixNano()); lastWriteTime.CompareAndSwap(last, next) {
+			return next
+		}
+	}
+}
+
+// writer appends the rows of one chunk, with one goroutine per partition.
+type writer struct {
+	r       *runner
+	c       file.Chunk
+	batch   int     // the most rows of one append
+	time    int64   // Time of the source.Write
+	of      int32   // Of of the source.Write; 0 if the topic has one partition and needs none
+	numbers []int32 // the number in the write of each row of c
+	waiting func()  // calls Config.Waiting once for all appends; may be nil
+
+	failed atomic.Bool // an append has failed, so no further one is begun
+	mu     sync.Mutex  // guards r.res, r.from, r.at and r.seen
+}
+
+// put appends the rows of one chunk that the topic lacks, as one source.Write.
+func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
+	from := make([]int64, len(r.from))
+	for p, m := range r.from {
+		from[p] = m.row
+	}
+	byPart, skipped := deal.deal(c.Rows, c.First, from)
+	r.res.Skipped += skipped
+	n := c.Rows.NumRows() - skipped
+	if n == 0 {
+		return ctx.Err()
+	}
+	if err := r.pace(ctx, n); err != nil {
+		return err
+	}
+	w := &writer{r: r, c: c, batch: r.cfg.BatchRows}
+	if r.cfg.Waiting != nil {
+		w.waiting = sync.OnceFunc(r.cfg.Waiting)
+	}
+	if r.info.Partitions > 1 {
+		w.time, w.of, w.numbers = nextWriteTime(), int32(n), numberRows(byPart, c.Rows.NumRows())
+		w.batch = min(w.batch, source.MaxWriteRows)
+	}
+	return w.run(ctx, byPart)
+}
+
+// numberRows numbers those of n rows that byPart lists, from 0 and in the order of the input.
+func numberRows(byPart [][]int, n int64) []int32 {
+	numbers := make([]int32, n)
+	for _, idx := range byPart {
+		for _, i := range idx {
+			numbers[i] = 1
+		}
+	}
+	next := int32(0)
+	for i, listed := range numbers {
+		numbers[i] = next
+		next += listed
+	}
+	return numbers
+}
+
+// run appends the rows byPart[p] to each partition p. After an error it lets the appends in flight finish, so that the
+// Result counts them.
+func (w *writer) run(ctx context.Context, byPart [][]int) error {
+	longest := 0
+	for _, idx := range byPart {
+		longest = max(longest, len(idx))
+	}
+	// Size also makes Arrow cache the columns' null counts, which the goroutines would otherwise race to do.
+	rowBytes := rows.Size(w.c.Rows)/int(w.c.Rows.NumRows()) + 1
+	appendBytes := min(w.r.cfg.BatchBytes, rowBytes*min(longest, w.batch))
+	var g errgroup.Group
+	g.SetLimit(max(1, min(maxAppendsInFlight, maxBytesInFlight/appendBytes)))
+	for p, idx := range byPart {
+		if len(idx) == 0 {
+			continue
+		}
+		g.Go(func() error {
+			for len(idx) > 0 && !w.failed.Load() {
+				n := min(len(idx), w.batch)
+				if err := w.append(ctx, p, idx[:n]); err != nil {
+					w.failed.Store(true)
+					return err
+				}
+				idx = idx[n:]
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+// append adds the rows idx of the chunk to partition p, in pieces of at most Config.BatchBytes.
+func (w *writer) append(ctx context.Context, p int, idx []int) error {
+	r := w.r
+	part, err := rows.Take(w.c.Rows, idx, r.cfg.Read.Mem)
+	if err != nil {
+		return fmt.Errorf("%s: %w", r.in.name, err)
+	}
+	defer part.Release()
+	pieces := rows.Split(part, r.cfg.BatchBytes)
+	defer func() {
+		for _, piece := range pieces {
+			piece.Release()
+		}
+	}()
+	for _, piece := range pieces {
+		n := piece.NumRows()
+		if r.events {
+			err = w.send(ctx, p, piece, idx[:n], "")
+		} else {
+			err = w.sendOnce(ctx, p, piece, idx[:n])
+		}
+		if err != nil {
+			return err
+		}
+		idx = idx[n:]
+	}
+	return nil
+}
+
+// sendOnce appends piece, the rows idx of the chunk, to partition p under a key. It skips the rows that another run of
+// the same input has added meanwhile.
+func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, idx []int) error {
+	r, first := w.r, w.c.First
+	// The key's number is the input row after the piece's last one; it is to follow the last key
+	// that is known, so that a run which cuts its appends elsewhere does not add a row again.
+	end := r.after(w.c, idx[len(idx)-1])
+	key := source.Key{Prefix: r.in.prefix, Number: end.number}
+	for {
+		at, there := r.at[p], 0 // only this goroutine changes r.at[p]
+		for there < len(idx) && first+int64(idx[there]) < at.row {
+			there++
+		}
+		if there == len(idx) {
+			w.advance(p, at, there)
+			return nil
+		}
+		key.After = at.number
+		rest := piece.NewSlice(int64(there), int64(len(idx)))
+		err := w.send(ctx, p, rest, idx[there:], key.String())
+		rest.Release()
+		if err == nil {
+			w.advance(p, end, there)
+			return nil
+		}
+		if errors.Is(err, tidemill.ErrConflict) || errors.Is(err, tidemill.ErrExists) {
+			last, lerr := r.last(ctx, p)
+			if lerr == nil && last.row > at.row {
+				if lerr = w.overtaken(p, last); lerr != nil {
+					return lerr
+				}
+				continue
+			}
+			err = errors.Join(err, lerr)
+		}
+		return fmt.Errorf("row %d of %s: %w", first+int64(idx[there]), r.in.name, err)
+	}
+}
+
+// advance records that partition p has the input up to m, and that some of its rows were skipped.
+func (w *writer) advance(p int, m mark, skipped int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.r.at[p] = m
+	w.r.res.Skipped += int64(skipped)
+}
+
+// overtaken records that another run has added the input to partition p up to m. It fails if that run has other rows.
+func (w *writer) overtaken(p int, m mark) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.r.at[p], w.r.from[p] = m, m
+	return w.r.same(w.c)
+}
+
+// send appends rec, the rows idx of the chunk, to partition p and counts them in the Result.
+func (w *writer) send(ctx context.Context, p int, rec arrow.RecordBatch, idx []int, key string) error {
+	write := source.Write{Time: w.time, Of: w.of}
+	if w.of > 0 {
+		write.Index = make([]int32, len(idx))
+		for k, i := range idx {
+			write.Index[k] = w.numbers[i]
+		}
+	}
+	got, err := bounded(ctx, w.r.cfg.Timeout, w.waiting, func(ctx context.Context) (tidemill.Range, error) {
+		return source.AppendWrite(ctx, w.r.topic, p, rec, key, write)
+	})
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	res := w.r.res
+	res.Appends++
+	res.Rows += rec.NumRows()
+	res.Next[p] = max(res.Next[p], got.Next)
+	return nil
+}
