@@ -11,6 +11,7 @@ import time
 from typing import Any
 
 import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 
 from .. import columns
@@ -18,6 +19,7 @@ from ..errors import ConflictError, InvalidError, NotFoundError
 from . import identity, schema
 from .produce import BATCH_ROWS, Produced, check_sizes, encoded
 from .topic import Stream, Topic, check_name
+from .write import Write, begin
 
 KNOWN = 5.0  # seconds until a topic's record is read again: others add columns and partitions
 
@@ -82,10 +84,14 @@ class Appender:
             of = (np.arange(len(fitted), dtype=np.int64) + turn) % n
         else:
             of = np.asarray(identity.key_hashes(key, fitted.column(key)) % np.uint64(n), dtype=np.int64)
-        await asyncio.gather(*(self.part(t, int(p), fitted.take(pa.array(np.flatnonzero(of == p))), out) for p in np.unique(of)))
+        write = begin(np.ones(len(fitted), dtype=np.bool_)) if n > 1 else None
+        await asyncio.gather(*(self.part(t, int(p), fitted, np.flatnonzero(of == p), write, out) for p in np.unique(of)))
         return out
 
-    async def part(self, t: Topic, p: int, rows: pa.Table, out: Produced) -> None:
+    async def part(
+        self, t: Topic, p: int, table: pa.Table, mine: npt.NDArray[np.int64], write: Write | None, out: Produced
+    ) -> None:
+        rows = table.take(pa.array(mine))
         async with self.locks.setdefault((t.name, p), asyncio.Lock()):
             while len(rows):
                 fp = t.print
@@ -93,11 +99,11 @@ class Appender:
                 n, body = encoded(aligned, 0)
                 if t.print != fp:
                     continue
-                next_ = await t.append(p, n, body, "", 0, 0, 60.0)
+                next_ = await t.append(p, n, body, "", 0, 0, 60.0, write.encode(mine[:n]) if write else "")
                 if next_ is None:
                     raise ConflictError(f"append to topic {t.name!r} partition {p}: conflict")
                 out.rows, out.appends, out.next[p] = out.rows + n, out.appends + 1, next_
-                rows = rows.slice(n)
+                rows, mine = rows.slice(n), mine[n:]
 
 
 def as_rows(data: Any) -> pa.Table:

@@ -28,6 +28,7 @@ from .._loop import Loop
 from ..errors import InvalidError, NotFoundError
 from . import identity, schema
 from .topic import Stream, Topic, check_name
+from .write import Write, begin
 
 BATCH_ROWS = 4096  # of one append
 BATCH_BYTES = 512 << 10  # of one append, encoded
@@ -326,7 +327,8 @@ class Run:
         """Appends the rows of a table whose first one has input index `first`."""
         of = self.deal(table, first)
         index = np.arange(len(table), dtype=np.int64)
-        tasks = [asyncio.ensure_future(self.part(t, p, table, first, index[of == p])) for p in range(len(self.frm))]
+        write = begin(index + first >= np.asarray(self.frm)[of]) if t.record.usable() > 1 else None
+        tasks = [asyncio.ensure_future(self.part(t, p, table, first, index[of == p], write)) for p in range(len(self.frm))]
         try:
             await asyncio.gather(*tasks)
         finally:
@@ -334,7 +336,7 @@ class Run:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def part(self, t: Topic, p: int, table: pa.Table, first: int, mine: npt.NDArray[np.int64]) -> None:
+    async def part(self, t: Topic, p: int, table: pa.Table, first: int, mine: npt.NDArray[np.int64], write: Write | None) -> None:
         while True:
             left = mine[mine + first >= self.frm[p]]
             self.result.skipped += len(mine) - len(left)
@@ -349,7 +351,7 @@ class Run:
             number = first + int(mine[n - 1]) + 1
             if t.print != fp:
                 continue
-            next_ = await t.append(p, n, body, self.prefix, number, self.frm[p], 60.0)
+            next_ = await t.append(p, n, body, self.prefix, number, self.frm[p], 60.0, write.encode(mine[:n]) if write else "")
             if next_ is None:
                 # Another run of the same input is at work: see how far it is.
                 self.frm[p] = await t.last_key(p, self.prefix)

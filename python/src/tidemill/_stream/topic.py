@@ -33,6 +33,7 @@ from ..errors import (
 from . import schema as schemas
 from .ends import End, Notes, after
 from .frame import Frame, parse, parse_key
+from .write import HEADER as WRITE_HEADER
 
 T = TypeVar("T")
 
@@ -41,6 +42,7 @@ KV_STREAM = "KV_" + BUCKET
 ATTEMPT = 5.0  # seconds of one request before it is tried again
 FIRST_RESERVE, LEAST_RESERVE, MOST_STEP = 16 << 20, 64 << 10, 512 << 20  # bytes of a partition
 MESSAGE_BYTES = 2 << 20  # more than any message with its subject and headers takes
+HEADER_BYTES = 128  # more than the headers of a message take without the value of a Write
 
 WRONG_LAST = {10071, 10164}
 FULL = {10002, 10005, 10023, 10027, 10047, 10122}
@@ -48,6 +50,7 @@ NO_LEADER = 10008
 NO_PEERS, NOT_CLUSTERED = 10005, 10074
 IN_CLUSTER = 3  # replicas where there are so many servers, as in internal/broker/bucket
 STORE_FAILED = 10077
+TOO_LARGE = 10054
 NOT_FOUND, STREAM_NOT_FOUND, STREAM_IN_USE = 10037, 10059, 10058
 
 
@@ -581,10 +584,13 @@ class Topic:
         oldest = await self.stored(p, {"seq": first, "next_by_subj": self.subject(p, "*")})
         return oldest is None or end <= oldest.frame.first
 
-    async def append(self, p: int, rows: int, body: bytes, prefix: str, number: int, before: int, timeout: float) -> int | None:
+    async def append(
+        self, p: int, rows: int, body: bytes, prefix: str, number: int, before: int, timeout: float, write: str = ""
+    ) -> int | None:
         """Appends rows under PREFIX/NUMBER if the last number under the prefix still is `before`,
         and returns the offset after them; None when somebody else has gone on with the prefix. Without
-        a prefix they have no key, and are appended whatever was before."""
+        a prefix they have no key, and are appended whatever was before. `write` is an encoded Write; it is
+        left out if the message would be too large with it."""
         frame = Frame(0, rows, self.print, secrets.randbits(64), f"{prefix}/{number}" if prefix else "", body)
         unsure: list[int] = []
         end, wait, rooms = time.monotonic() + timeout, 0.001, 0
@@ -604,18 +610,20 @@ class Topic:
                 # Keys are read after the tail: one appended since makes the publish fail.
                 if prefix and await self.last_key(p, prefix) != before:
                     return None
+            data, headers = frame.at(tail.next).seal(), {"Nats-Expected-Last-Sequence": f"{tail.seq:013d}"}
+            if write and len(data) + len(write) + HEADER_BYTES <= self.stream.nc.max_payload:
+                headers[WRITE_HEADER] = write
             try:
-                ack = await self.stream.send(
-                    self.subject(p, token(prefix)),
-                    frame.at(tail.next).seal(),
-                    {"Nats-Expected-Last-Sequence": f"{tail.seq:013d}"},
-                )
+                ack = await self.stream.send(self.subject(p, token(prefix)), data, headers)
                 self.tails[p] = Tail(int(ack["seq"]), tail.next + rows)
                 self.stream.notes.tell(link, self, p, End(int(ack["seq"]), tail.next + rows), prefix, number, rows)
                 return tail.next + rows
             except ApiError as e:
                 self.tails.pop(p, None)
                 if e.code in WRONG_LAST:
+                    continue
+                if e.code == TOO_LARGE and write:
+                    write = ""
                     continue
                 if e.full and rooms < 64 and await self.grow(p, e):
                     rooms += 1
