@@ -72,6 +72,7 @@ func (r *run) recover(ctx context.Context) error {
 	}
 	cfg.From = r.learned.Clone()
 	r.asked = false
+	r.line.closeWindows()
 	r.book, r.line, r.ended = nil, nil, false
 	if cfg.Gate.Lined() {
 		err = r.newLine(ctx, cfg, &newest.Version)

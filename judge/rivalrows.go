@@ -33,6 +33,17 @@ func (w *windows) close() {
 	}
 }
 
+// closeWindows ends the reading for all rivals' windows. l may be nil.
+func (l *line) closeWindows() {
+	if l == nil {
+		return
+	}
+	for _, w := range l.windows {
+		w.close()
+	}
+	clear(l.windows)
+}
+
 // arrived is the usable rows of a piece, as each model that scores them reads them.
 type arrived struct {
 	tidemill.Batch                              // with the windowed columns of the model's own job

@@ -559,10 +559,7 @@ func (r *run) close() {
 	if r.line != nil {
 		r.line.dropNewest(0)
 		r.line.closeRivals()
-		for _, w := range r.line.windows {
-			w.close()
-		}
-		clear(r.line.windows)
+		r.line.closeWindows()
 		if b := r.line.held; b != nil {
 			b.Rows.Release()
 			r.line.held = nil

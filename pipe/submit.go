@@ -196,11 +196,14 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 			return s.wrong(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
 		}
 	}
-	return s.dealt(ctx, plan)
+	return s.dealt(ctx, plan, func(in *tidemill.InputError) error {
+		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
+		return s.wrong(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
+	})
 }
 
-// dealt refuses a topic whose partitions are dealt otherwise than columns that remember need it.
-func (s *submission) dealt(ctx context.Context, plan *windowed.Plan) error {
+// dealt refuses a topic whose partitions are dealt otherwise than columns that remember need it. locate places the refusal in the statement.
+func (s *submission) dealt(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
 	if s.info.Partitions == 1 {
 		return nil
 	}
@@ -213,8 +216,7 @@ func (s *submission) dealt(ctx context.Context, plan *windowed.Plan) error {
 		}
 	})
 	if in := (*tidemill.InputError)(nil); errors.As(bad, &in) {
-		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
-		bad = s.wrong(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
+		bad = locate(in)
 	}
 	return errors.Join(err, bad)
 }
@@ -397,6 +399,12 @@ func (s *submission) answers(ctx context.Context, i int, name string) (arrow.Dat
 		}
 		m = &a.Spec
 		s.notes = append(s.notes, fmt.Sprintf("no version of model %s is there yet: the pipe waits for one that serves", name))
+	}
+	// A job with lanes computes its windows over all partitions, and a pipe over each partition by itself.
+	if plan, err := windowed.Compile(m, s.info.Schema, nil); err == nil && m.Remembers() && m.Train.Lanes > 0 {
+		if err := s.dealt(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
+			return nil, err
+		}
 	}
 	for _, column := range needs(m, s.info.Schema) {
 		if !s.info.Schema.HasField(column) {

@@ -431,7 +431,7 @@ func (j *job) applyRound(round []core.Effect) {
 		if !summed || j.sum.partial {
 			j.apply(p, round[i].Before, summed)
 		} else if p.Tag != nil {
-			if err := j.homeShard().apply(p.PushRequest); err != nil {
+			if err := j.mergeTag(p.PushRequest); err != nil {
 				j.fault = err
 			}
 		}
@@ -451,7 +451,7 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 	other := func(i int) {
 		if i == len(req.Blocks) {
 			if req.Tag != nil {
-				failed = j.homeShard().apply(req.PushRequest)
+				failed = j.mergeTag(req.PushRequest)
 			}
 			return
 		}
@@ -524,15 +524,20 @@ func (h *home) served() ([]byte, error) {
 	return h.learned.AppendBinary(nil)
 }
 
-func (h *home) apply(req *wire.PushRequest) error {
-	tag := req.Tag
+// mergeTag adds the tag of a push to the home shard. mu is held.
+func (j *job) mergeTag(req *wire.PushRequest) error {
+	h, tag := j.homeShard(), req.Tag
+	log, position := req.Partition, req.Range.First
+	if lanes := len(j.assigned.Lanes); lanes > 1 && log < lanes { // progress is kept by rank, and the lanes' offsets add up to it
+		log, position = 0, max(0, j.core.Cut()[:lanes].Rows()-req.Examples)
+	}
 	if len(tag.Transforms) > 0 {
 		if err := h.learned.Merge(tag.Transforms); err != nil {
 			return fmt.Errorf("ps: learned state: %w", err)
 		}
 		h.stale = true
 	}
-	if err := h.progress.Add(req.Partition, req.Range.First, tag.Outcomes, tag.Weights); err != nil {
+	if err := h.progress.Add(log, position, tag.Outcomes, tag.Weights); err != nil {
 		return err
 	}
 	for len(h.notes.EventMax) <= req.Partition {
