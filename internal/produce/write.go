@@ -68,7 +68,9 @@ func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
 	}
 	w := &writer{r: r, c: c, batch: r.cfg.BatchRows}
 	if r.cfg.Waiting != nil {
-		w.waiting = sync.OnceFunc(r.cfg.Waiting)
+		var once sync.Once
+		w.waiting = func() { once.Do(r.cfg.Waiting) }
+		defer once.Do(func() {}) // waits for a call that is under way
 	}
 	if r.info.Partitions > 1 {
 		w.time, w.of, w.numbers = nextWriteTime(), int32(n), numberRows(byPart, c.Rows.NumRows())
