@@ -32,7 +32,10 @@ type mergedWindows struct {
 }
 
 // merges reports whether the windowed columns of a job have to be computed on the merged log.
-func (r *run) merges(s *tidemill.Spec) bool { return s.Remembers() && s.Train.Lanes > 0 && r.parts > 1 }
+// memory is nil if it has none, or finds them in the topic.
+func (r *run) merges(s *tidemill.Spec, memory *windowed.Plan) bool {
+	return memory != nil && s.Train.Lanes > 0 && r.parts > 1
+}
 
 // openMerged begins to read the rows from a cut on, with the windowed columns of a job. bounded ends at the topic's present end.
 // The caller closes the result.

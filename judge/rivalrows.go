@@ -97,7 +97,7 @@ func (r *run) windowedRivals() []*predict.Model {
 // withWindows returns the rows of b with the windowed columns of m in place of the job's own. The caller releases them, and still owns b.
 func (r *run) withWindows(ctx context.Context, m *predict.Model, b tidemill.Batch) (tidemill.Batch, error) {
 	p, hash := b.Partition, m.Version().SpecHash
-	if r.merges(m.Spec()) {
+	if r.merges(m.Spec(), m.Memory()) {
 		return r.withMergedWindows(ctx, m, b)
 	}
 	if w := r.line.windows[hash]; w == nil || w.next[p] != b.Range.First {

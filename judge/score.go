@@ -49,7 +49,7 @@ func (r *run) follow(ctx context.Context, wg *sync.WaitGroup) error {
 		r.first = first
 		return errDropped
 	}
-	if r.merges(&r.spec) {
+	if r.merges(&r.spec, r.memory) {
 		topic.Close()
 		w, err := r.openMerged(ctx, r.trained, &r.spec, r.plan, r.memory, from, false)
 		if err != nil {

@@ -116,7 +116,7 @@ func (r *run) read(ctx context.Context, over []tidemill.Range) ([]tidemill.Batch
 			from[p] = over[p].First
 		}
 	}
-	if r.merges(&r.spec) {
+	if r.merges(&r.spec, r.memory) {
 		return r.readMerged(ctx, over, from)
 	}
 	start, past, err := r.windowsAt(ctx, from, r.pad(info.First))

@@ -18,6 +18,15 @@ import (
 // A job that goes on from another one's snapshot with windows that this one lacked, had shorter, by another name or over other rows knows
 // what a job knows that had them from the first row on.
 func TestWarmStartsKnowTheirWindows(t *testing.T) {
+	for _, from := range []string{tidemill.OrderOff, tidemill.OrderTime} {
+		for _, to := range []string{tidemill.OrderOff, tidemill.OrderTime} {
+			t.Run(from+" to "+to, func(t *testing.T) { warmStartWindows(t, from, to) })
+		}
+	}
+}
+
+// warmStartWindows starts jobs with the train.order to from one with the train.order from.
+func warmStartWindows(t *testing.T, from, to string) {
 	const seed, n = 45, 400
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := start(t, t.TempDir(), node.Config{Slots: 2})
@@ -33,6 +42,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	check := func(name string, change func(*tidemill.Spec)) {
 		t.Helper()
 		doc := parse(t, fmt.Appendf(nil, fraudJob, name, "fraud"), change)
+		doc.Spec.Train.Order = to
 		if _, err := s.submitFrom(doc, "first/first", true); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -42,7 +52,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		past, err := model.ReadPast(s.ctx, s.Bucket(), name, plan, nil)
+		past, err := model.ReadPast(s.ctx, s.Bucket(), name, plan, to == tidemill.OrderTime, nil)
 		if err != nil || past == nil {
 			t.Fatalf("%s: %v, %v", name, past, err)
 		}
@@ -54,7 +64,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			want, got := columnsOf(t, features, plan, pages, l.next), columnsOf(t, features, plan, past.Pages[p], l.next)
+			want, got := columnsOf(t, features, plan, pages, l.next), columnsOf(t, features, plan, past.Pages[p%len(past.Pages)], l.next)
 			if !array.RecordEqual(want, got) {
 				t.Errorf("%s, partition %d, seed %d: the next rows have\n%v\nand had, with the columns from the first row on,\n%v", name, p, seed, got, want)
 			}
@@ -63,6 +73,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	first := parse(t, fmt.Appendf(nil, fraudJob, "first", "fraud"), func(sp *tidemill.Spec) {
 		sp.Columns, sp.Features = sp.Columns[:1], append(sp.Features[:2:2], sp.Features[4:]...)
 	})
+	first.Spec.Train.Order = from
 	s.pausedWith(first, "first")
 	topic, err := s.Stream().Open(s.ctx, "fraud")
 	if err != nil {

@@ -261,6 +261,9 @@ func TestRememberedAlike(t *testing.T) {
 	asks(s)
 }
 
+// unordered has a job train each partition by itself.
+func unordered(s *tidemill.Spec) { s.Train.Order = tidemill.OrderOff }
+
 // request is a row like another, of a card at a time.
 func request(card string, like arrow.RecordBatch, at arrow.Timestamp) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, payments)
@@ -303,24 +306,27 @@ func TestSamePages(t *testing.T) {
 	for p := range 3 {
 		logs = append(logs, paid(r, p, n))
 	}
-	var want map[string]string
-	for _, c := range []struct{ slots, batch, staleness int }{{1, 32, 0}, {3, 1, 0}, {3, 256, 2}, {2, 7, -1}} {
+	want := map[string]map[string]string{} // by order
+	for _, c := range []struct {
+		slots, batch, staleness int
+		order                   string
+	}{{1, 32, 0, "off"}, {3, 1, 0, "off"}, {3, 256, 2, "off"}, {2, 7, -1, "off"}, {1, 32, 0, "time"}, {3, 256, 2, "time"}, {2, 7, -1, "time"}} {
 		s := start(t, t.TempDir(), node.Config{Slots: c.slots})
 		s.fill("fraud", logs)
 		s.submit(parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), func(sp *tidemill.Spec) {
-			sp.Train.Batch, sp.Train.FirstBatch, sp.Train.Staleness = c.batch, c.batch, c.staleness
+			sp.Train.Batch, sp.Train.FirstBatch, sp.Train.Staleness, sp.Train.Order = c.batch, c.batch, c.staleness, c.order
 		}))
 		if st := s.finish("fraud"); st.Examples != 3*n {
 			t.Errorf("%+v: %d examples", c, st.Examples)
 		}
 		got := pagesOf(t, s, "fraud")
-		if want == nil {
-			want = got
+		if want[c.order] == nil {
+			want[c.order] = got
 		}
-		if len(got) < 100 || !reflect.DeepEqual(got, want) {
-			t.Errorf("%+v: %d pages, want the %d of the first run", c, len(got), len(want))
+		if len(got) < 100 || !reflect.DeepEqual(got, want[c.order]) {
+			t.Errorf("%+v: %d pages, want the %d of the first run", c, len(got), len(want[c.order]))
 		}
-		past, err := model.ReadPast(context.Background(), s.Bucket(), "fraud", compiledPlan(t), nil)
+		past, err := model.ReadPast(context.Background(), s.Bucket(), "fraud", compiledPlan(t), c.order != tidemill.OrderOff, nil)
 		if err != nil || past == nil || past.Cut.Rows() != 3*n {
 			t.Errorf("%+v: %+v, %v", c, past, err)
 		}
@@ -337,23 +343,23 @@ func compiledPlan(t *testing.T) *windowed.Plan {
 	return p
 }
 
-// Rows of one key in several partitions are refused, with the way on.
+// Without the time order, rows of one key in several partitions are refused, with the way on.
 func TestRememberedElsewhere(t *testing.T) {
 	r := rand.New(rand.NewPCG(42, 0))
 	s := start(t, t.TempDir(), node.Config{Slots: 1})
 	s.fill("fraud", []arrow.RecordBatch{paid(r, 0, 300), paid(r, 0, 300)})
-	_, err := s.Jobs().SubmitFrom(s.ctx, parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), nil), jobs.From{})
+	_, err := s.Jobs().SubmitFrom(s.ctx, parse(t, fmt.Appendf(nil, fraudJob, "fraud", "fraud"), unordered), jobs.From{})
 	if err == nil || !strings.Contains(err.Error(), "produce the rows into a topic of their own with --key card") {
 		t.Errorf("%v", err)
 	}
 }
 
-// A job that names no features counts the rows of keys where that tells something, and says so; where the rows of a key are apart it says
+// A job that names no features counts the rows of keys where that tells something, and says so; where the rows of a key are apart and the time order is off, it says
 // how they could be counted.
 func TestRecalled(t *testing.T) {
 	testrun.Slow(t, "auto tries windows by each key")
 	s := start(t, t.TempDir(), node.Config{Slots: 1})
-	for topic, parts := range map[string][]int{"together": {0, 1}, "apart": {0, 0}} {
+	for topic, parts := range map[string][]int{"together": {0, 1}, "apart": {0, 0}, "merged": {0, 0}} {
 		r := rand.New(rand.NewPCG(43, 0))
 		var logs []arrow.RecordBatch
 		for _, p := range parts {
@@ -361,6 +367,9 @@ func TestRecalled(t *testing.T) {
 		}
 		s.fill(topic, logs)
 		doc := parse(t, fmt.Appendf(nil, "{model: %s, stream: {topic: %s}, label: {column: fraud}, train: {until_end: true}}", topic, topic), nil)
+		if topic == "apart" {
+			doc.Change(unordered)
+		}
 		st, err := s.Jobs().SubmitFrom(s.ctx, doc, jobs.From{})
 		if err != nil {
 			t.Fatal(err)
@@ -370,7 +379,7 @@ func TestRecalled(t *testing.T) {
 		if topic == "apart" {
 			want = "rows produced with --key card could be counted by it"
 		}
-		if counts != (topic == "together") || doc.Spec.Remembers() != counts || !strings.Contains(told, want) {
+		if counts != (topic != "apart") || doc.Spec.Remembers() != counts || !strings.Contains(told, want) {
 			t.Errorf("%s: %+v", topic, st.Choice)
 		}
 		s.finish(topic)

@@ -90,7 +90,7 @@ func TestDecimalsLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	past, err := model.ReadPast(s.ctx, s.Bucket(), "fraud", was, nil)
+	past, err := model.ReadPast(s.ctx, s.Bucket(), "fraud", was, false, nil)
 	if err != nil || past == nil {
 		t.Fatalf("%v, %v", past, err)
 	}

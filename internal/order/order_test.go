@@ -1,0 +1,253 @@
+package order
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/tidemill/tidemill"
+)
+
+// place is an offset of a partition.
+type place struct {
+	partition int
+	offset    int64
+}
+
+// expand lists the offsets of picks that begin at a cut.
+func expand(from tidemill.Cut, picks Picks) (out []place) {
+	at := from.Clone()
+	for p, n := range picks.All() {
+		for range n {
+			out = append(out, place{p, at[p]})
+			at[p]++
+		}
+	}
+	return out
+}
+
+// topic is rows by partition, and where each partition ends.
+type topic struct {
+	rows [][]Row
+	end  tidemill.Cut
+}
+
+// deal puts rows with the given times into partitions in turn.
+func deal(partitions int, times ...int64) topic {
+	t := topic{make([][]Row, partitions), make(tidemill.Cut, partitions)}
+	for i, at := range times {
+		p := i % partitions
+		t.rows[p] = append(t.rows[p], Row{Offset: t.end[p], Time: at})
+		t.end[p]++
+	}
+	return t
+}
+
+// merge orders a backlog from a cut on. size chooses how many offsets are added and taken at a time, and next the partition.
+func (t topic) merge(from tidemill.Cut, stops []tidemill.Cut, size func() int64, next func() int) []place {
+	begin := make(tidemill.Cut, len(from))
+	m := NewMerge(MergeConfig{From: from, Stops: append(stops, t.end), Bounded: true, Begin: begin, Backlog: t.end}, t.end)
+	read := from.Clone()
+	var picks Picks
+	for !m.Done() {
+		p := next()
+		for k := 0; k < len(read) && read[p] == t.end[p]; k++ {
+			p = (p + 1) % len(read)
+		}
+		to := min(t.end[p], read[p]+size())
+		m.Add(p, slices.DeleteFunc(slices.Clone(t.rows[p]), func(r Row) bool { return r.Offset < read[p] || r.Offset >= to }), to, t.end[p])
+		m.Release(p, to)
+		read[p] = to
+		picks, _ = m.Take(picks, size())
+	}
+	return expand(from, picks)
+}
+
+// whole merges a topic in one piece.
+func (t topic) whole(stops ...tidemill.Cut) []place {
+	return t.merge(make(tidemill.Cut, len(t.end)), stops, func() int64 { return 1 << 20 }, func() int { return 0 })
+}
+
+// anyTopic draws a skewed topic with gaps, equal, missing and wrong times, and stamps on some rows.
+func anyTopic(t *rapid.T) topic {
+	n := rapid.IntRange(1, 7).Draw(t, "partitions")
+	out := topic{make([][]Row, n), make(tidemill.Cut, n)}
+	for i := range rapid.IntRange(0, 120).Draw(t, "offsets") {
+		p := min(rapid.IntRange(0, n-1).Draw(t, "p"), rapid.IntRange(0, n-1).Draw(t, "q"))
+		row := Row{Offset: out.end[p], Time: int64(i / 3)}
+		out.end[p]++
+		switch rapid.IntRange(0, 12).Draw(t, "kind") {
+		case 0:
+			continue
+		case 1:
+			row.Time = NoTime
+		case 2:
+			row.Time = rapid.Int64Range(-50, 500).Draw(t, "time")
+		case 3, 4:
+			row.Written, row.Index = 1, int32(i)
+		}
+		out.rows[p] = append(out.rows[p], row)
+	}
+	return out
+}
+
+func TestOrderDependsOnTheLogAlone(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		top := anyTopic(t)
+		stop := make(tidemill.Cut, len(top.end))
+		for p := range stop {
+			stop[p] = rapid.Int64Range(0, top.end[p]).Draw(t, "stop")
+		}
+		want := top.whole(stop)
+		if int64(len(want)) != top.end.Rows() {
+			t.Fatalf("%d ranks for %d offsets", len(want), top.end.Rows())
+		}
+		for _, at := range want[:stop.Rows()] {
+			if !stop.Covers(at.partition, at.offset) {
+				t.Fatalf("%v comes before the stop %v", at, stop)
+			}
+		}
+		rank := rapid.IntRange(0, len(want)).Draw(t, "restart")
+		from := make(tidemill.Cut, len(top.end))
+		for _, at := range want[:rank] {
+			from[at.partition]++
+		}
+		got := top.merge(from, []tidemill.Cut{stop},
+			func() int64 { return rapid.Int64Range(1, 15).Draw(t, "size") },
+			func() int { return rapid.IntRange(0, len(from)-1).Draw(t, "partition") })
+		if !slices.Equal(got, want[rank:]) {
+			t.Fatalf("from rank %d in pieces:\n%v\nat once:\n%v", rank, got, want[rank:])
+		}
+	})
+}
+
+func TestOrderOfTheInputIsRestored(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		n, by := rapid.IntRange(1, 9).Draw(t, "partitions"), rapid.SampledFrom([]string{"time", "stamp", "turn"}).Draw(t, "by")
+		top := topic{make([][]Row, n), make(tidemill.Cut, n)}
+		var want []place
+		for i := range rapid.IntRange(0, 200).Draw(t, "rows") {
+			p, row := rapid.IntRange(0, n-1).Draw(t, "p"), Row{Time: NoTime}
+			switch by {
+			case "time":
+				row.Time = int64(i)
+			case "stamp":
+				row.Time, row.Written, row.Index = int64(i/50), int64(1+i/7), int32(i%7)
+			default:
+				p = i % n
+			}
+			row.Offset = top.end[p]
+			top.rows[p], want = append(top.rows[p], row), append(want, place{p, row.Offset})
+			top.end[p]++
+		}
+		if got := top.whole(); !slices.Equal(got, want) {
+			t.Fatalf("got %v, want %v", got, want)
+		}
+	})
+}
+
+func TestWrongClockDoesNotHoldUpItsPartition(t *testing.T) {
+	got := deal(2, 0, 1, 1e12, 3, 4, 5, 6, 7).whole()
+	if want := []place{{0, 0}, {1, 0}, {1, 1}, {0, 1}, {0, 2}, {1, 2}, {0, 3}, {1, 3}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestHeldRowsWaitUnlessAReleasedOneFollows(t *testing.T) {
+	from := tidemill.Cut{0, 0, 0}
+	m := NewMerge(MergeConfig{From: from}, from)
+	m.Add(0, []Row{{Offset: 0, Time: 1}, {Offset: 1, Time: 9}}, 2, 2)
+	m.Add(1, []Row{{Offset: 0, Time: 5}}, 1, 1)
+	if _, n := m.Take(nil, 10); n != 0 || !m.CaughtUp() {
+		t.Fatalf("%d rows got a rank before any was released", n)
+	}
+	m.Release(1, 1) // partition 2 is idle, and not waited for
+	picks, _ := m.Take(nil, 10)
+	if got, want := expand(from, picks), []place{{0, 0}, {1, 0}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestQueueAndSpans(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		from := tidemill.Cut{3, 0, 1 << 40}
+		q := NewQueue(7, from)
+		var all Picks
+		for range rapid.IntRange(0, 5).Draw(t, "adds") {
+			var picks Picks
+			for range rapid.IntRange(0, 6).Draw(t, "entries") {
+				picks = picks.Append(rapid.IntRange(0, 2).Draw(t, "p"), rapid.Int64Range(1, 200).Draw(t, "n"))
+			}
+			q.Add(picks)
+			all = append(all, picks...)
+		}
+		want := expand(from, all)
+		for q.Rows() > 0 {
+			rank := q.Rank()
+			s := q.Take(rapid.Int64Range(1, q.Rows()).Draw(t, "rows"))
+			if back, err := DecodeSpan(s.Encode()); err != nil || !reflect.DeepEqual(back, s) {
+				t.Fatalf("%+v is decoded as %+v: %v", s, back, err)
+			}
+			var ranks []int64
+			for r := range s.Rows {
+				ranks = append(ranks, rank+r)
+			}
+			var got []place
+			for p, offset := range s.Locate(ranks) {
+				got = append(got, place{p, offset})
+			}
+			if !slices.Equal(got, want[:s.Rows]) || !slices.Equal(s.CutAt(s.End()), q.Cut()) {
+				t.Fatalf("span %+v has %v, want %v", s, got, want[:s.Rows])
+			}
+			want = want[s.Rows:]
+		}
+		if len(want) > 0 {
+			t.Fatalf("%d offsets were lost", len(want))
+		}
+	})
+}
+
+func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		spec := tidemill.TrainSpec{Batch: rapid.IntRange(1, 600).Draw(t, "batch"), Lanes: rapid.IntRange(1, 9).Draw(t, "lanes"), FirstBatch: 1}
+		spec.Round = rapid.IntRange(0, spec.Batch*spec.Lanes).Draw(t, "round")
+		rows, available := rapid.Int64Range(0, 1<<22).Draw(t, "rows"), rapid.Int64Range(1, 1<<14).Draw(t, "available")
+		one := tidemill.TrainSpec{Batch: int(RoundRows(&spec)), FirstBatch: 1}
+		size, _ := one.BatchesAt(rows)
+		if r := Next(&spec, rows, available, false); (r.Count > 0) != (available >= size) {
+			t.Fatalf("%+v with %d rows for rounds of %d", r, available, size)
+		}
+		r := Next(&spec, rows, available, true)
+		if last, _ := one.BatchesAt(rows + (r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
+			t.Fatalf("%+v for rounds of %d", r, size)
+		}
+		sum := int64(0)
+		for i := range r.Lanes {
+			if sum += r.Step(i); r.Step(i) < 1 || r.Step(i) > int64(spec.Batch) {
+				t.Fatalf("lane %d of %+v pushes %d rows", i, r, r.Step(i))
+			}
+		}
+		if sum != r.Rows {
+			t.Fatalf("the lanes of %+v have %d rows", r, sum)
+		}
+	})
+}
+
+func FuzzDecodeSpan(f *testing.F) {
+	f.Add((&Span{Rank: 9, From: tidemill.Cut{4, 5}, Picks: Picks{}.Append(1, 1).Append(0, 300)}).Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		s, err := DecodeSpan(b)
+		if err != nil {
+			if !errors.Is(err, tidemill.ErrCorrupt) {
+				t.Fatal(err)
+			}
+			return
+		}
+		if cut := s.CutAt(s.End()); cut.Rows()-s.From.Rows() != s.Rows {
+			t.Fatalf("%d ranks lead from %v to %v", s.Rows, s.From, cut)
+		}
+	})
+}

@@ -1,0 +1,72 @@
+package rows
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"pgregory.net/rapid"
+)
+
+func TestGatherEqualsConcatAndTake(t *testing.T) {
+	fields := []arrow.Field{
+		{Name: "n", Type: arrow.PrimitiveTypes.Int32}, {Name: "s", Type: arrow.BinaryTypes.String}, {Name: "b", Type: arrow.FixedWidthTypes.Boolean},
+		{Name: "small", Type: arrow.PrimitiveTypes.Int8}, {Name: "list", Type: arrow.ListOf(arrow.PrimitiveTypes.Int64)}, {Name: "late", Type: arrow.PrimitiveTypes.Float64},
+	}
+	for i := range fields {
+		fields[i].Nullable = true
+	}
+	older := arrow.NewSchema(fields[:5], nil)
+	fields[0].Type = arrow.PrimitiveTypes.Int64
+	newer := arrow.NewSchema(fields, nil)
+	var batches []arrow.RecordBatch
+	for _, b := range []struct {
+		schema *arrow.Schema
+		text   string
+	}{
+		{older, `[{"n":1,"s":"","b":true,"small":1,"list":[1,2]},{"s":"a text of more than sixteen bytes"},{"n":3,"s":"c","b":false,"small":-3,"list":[]}]`},
+		{newer, `[{"n":4,"s":"dd","b":true,"small":4,"list":[4],"late":0.5},{"n":5,"s":"eeeeeeeeeeeeeeee","b":true,"small":5,"list":[5,5],"late":1.5},{"n":6}]`},
+		{newer, `[]`},
+	} {
+		rec, _, err := array.RecordFromJSON(memory.DefaultAllocator, b.schema, strings.NewReader(b.text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		batches = append(batches, rec, rec.NewSlice(min(1, rec.NumRows()), rec.NumRows()))
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		from := rapid.Permutation(batches).Draw(t, "batches")
+		var (
+			every  []Ref
+			fitted []arrow.RecordBatch
+		)
+		for k, rec := range from {
+			fit, err := NewFitter(newer, nil).Fit(rec)
+			if err != nil {
+				t.Fatal(err)
+			}
+			fitted = append(fitted, fit)
+			for i := range rec.NumRows() {
+				every = append(every, Ref{int32(k), int32(i)})
+			}
+		}
+		index := rapid.SliceOfN(rapid.IntRange(0, len(every)-1), 0, 40).Draw(t, "rows")
+		var refs []Ref
+		for _, i := range index {
+			refs = append(refs, every[i])
+		}
+		all, err := Concat(fitted, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, err := Take(all, index, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := Gather(from, refs); err != nil || !array.RecordEqual(got, want) {
+			t.Fatalf("got %v, want %v: %v", got, want, err)
+		}
+	})
+}
