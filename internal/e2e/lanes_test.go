@@ -94,7 +94,7 @@ func TestManyPartitionsGiveTheDigestOfOne(t *testing.T) {
 		"dropout":  shopFeatures + "time: {column: ts}\narchitecture: {kind: deepfm, dropout: 0.2}\n",
 		"shared":   shopFeatures + "architecture: {kind: deepfm, dropout: 0.2}\ntrain: {lanes: 5, round: 32, first_batch: 32}\n",
 		"windows":  shopWindows,
-		"auto":     "",
+		"auto":     "train: {until_end: true}\n",
 	} {
 		s.submit(shopJob(t, name+"1", "one", rest, nil))
 		s.submit(shopJob(t, name, "many", rest, nil))

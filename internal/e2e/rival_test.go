@@ -14,6 +14,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -58,13 +60,21 @@ func (s *system) champion(model string) judge.VersionStatus {
 
 // A rival with other windowed columns takes over by itself. Its next versions serve under the model's name too, after a restart and when the
 // model's own job is over.
-func TestRival(t *testing.T) {
+func TestRival(t *testing.T) { rivalTakesOver(t, 1) }
+
+// The same where the rows of a card, and of a shop, are spread over all partitions.
+func TestRivalOnSeveralPartitions(t *testing.T) {
+	testrun.Slow(t, "a second run of TestRival")
+	rivalTakesOver(t, 5)
+}
+
+func rivalTakesOver(t *testing.T, partitions int) {
 	const step, steps = 500, 60
 	rows := paid(rand.New(rand.NewPCG(41, 2)), 0, step*steps)
 	defer rows.Release()
 	dir, at := t.TempDir(), int64(0)
 	s := start(t, dir, node.Config{})
-	topic, err := s.Stream().Create(s.ctx, "payments", 1, payments)
+	topic, err := s.Stream().Create(s.ctx, "payments", partitions, payments)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,10 +86,13 @@ func TestRival(t *testing.T) {
 		}
 		part := rows.NewSlice(at, at+step)
 		defer part.Release()
-		topic, err := s.Stream().Open(s.ctx, "payments")
+		feed, err := produce.NewFeed(s.Stream(), produce.Config{Topic: "payments"}, "", "")
 		if err == nil {
-			defer topic.Close()
-			_, err = topic.Append(s.ctx, 0, part, "")
+			defer feed.Close()
+			err = feed.Begin(s.ctx, payments)
+		}
+		if err == nil {
+			err = feed.Put(s.ctx, part)
 		}
 		if at += step; err != nil {
 			t.Fatal(err)

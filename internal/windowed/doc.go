@@ -1,9 +1,9 @@
 // Package windowed computes windowed aggregates: how many payments a card had within the hour, or what it spent today.
 //
-// Invariant: a row's value is a function of its own partition's log up to that row. It does not depend on batches, rounds,
+// Invariant: a row's value is a function of the log up to that row: the merged log of a job with lanes, else the row's partition. It does not depend on batches, rounds,
 // workers, crashes or a model, so every reader of the log gets the same value.
 //
-// Compile makes a Plan of a job's columns and a topic's schema. For each partition a caller then reads the log in order:
+// Compile makes a Plan of a job's columns and a topic's schema. A caller then reads each log in order:
 //
 //	pages := plan.Pages(most)
 //	bad := plan.Check(rows)                  // rows without a time
