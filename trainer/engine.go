@@ -19,11 +19,12 @@ type need struct {
 	engine string
 	gpus   bool // may compute its gradients
 	only   bool // nothing else may
+	rules  int  // the edition that they must know
 }
 
 func needOf(s *tidemill.Spec) need {
 	gpus, only := engine.GPUs(s)
-	return need{model.EngineOf(s), gpus, only}
+	return need{model.EngineOf(s), gpus, only, s.Rules}
 }
 
 // able leaves of workers (in place), of ps and of what each offers those who can compute gradients for a job, or keep its

@@ -371,3 +371,19 @@ func TestSuccessor(t *testing.T) {
 		}
 	}
 }
+
+// An older program does not refuse a newer edition. It would train it by the rules that it knows.
+func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
+	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
+	for id, rules := range map[string]int{"old": tidemill.RulesTrees, "new": tidemill.RulesLanes} {
+		value, err := json.Marshal(wire.Lease{Rules: rules, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}}})
+		must(t, err)
+		m.set(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
+	}
+	for rules, want := range map[int][]string{tidemill.RulesTrees: {"new", "old"}, tidemill.RulesLanes: {"new"}} {
+		p := m.pool("leader", needOf(&tidemill.Spec{Rules: rules}))
+		if workers := slices.Sorted(maps.Keys(p.workers)); !slices.Equal(workers, want) || !slices.Equal(p.ps, want) {
+			t.Errorf("rules %d: workers %v and servers %v, want %v", rules, workers, p.ps, want)
+		}
+	}
+}

@@ -22,6 +22,7 @@ type members struct {
 
 	mu    sync.Mutex
 	all   map[string]wire.Session // guarded by mu; by id
+	rules map[string]int          // guarded by mu; by id: the newest edition that the member knows
 	pools map[need]*pool          // guarded by mu; made from all, and dropped when that changes
 }
 
@@ -29,7 +30,7 @@ type members struct {
 func (m *members) clear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all, m.pools = map[string]wire.Session{}, nil
+	m.all, m.rules, m.pools = map[string]wire.Session{}, nil, nil
 }
 
 // set takes the news of a member's lease, and reports whether there is any: mostly it was renewed.
@@ -41,12 +42,15 @@ func (m *members) set(e lease.Entry) bool {
 	if e.Deleted {
 		if known {
 			delete(m.all, id)
+			delete(m.rules, id)
 			m.pools = nil
 		}
 		return known
 	}
-	var s wire.Session
-	if err := json.Unmarshal(e.Value, &s); err != nil || s.ID != id || known && reflect.DeepEqual(s, was) {
+	var l wire.Lease
+	err := json.Unmarshal(e.Value, &l)
+	s := l.Session
+	if err != nil || s.ID != id || known && reflect.DeepEqual(s, was) {
 		return false
 	}
 	if m.speaks.Known() && s.Protocols.Known() {
@@ -55,7 +59,10 @@ func (m *members) set(e lease.Entry) bool {
 			return false
 		}
 	}
-	m.all[id], m.pools = s, nil
+	if m.rules == nil {
+		m.rules = map[string]int{}
+	}
+	m.all[id], m.rules[id], m.pools = s, l.Knows(), nil
 	return true
 }
 
@@ -88,6 +95,9 @@ func (m *members) pool(leader string, n need) *pool {
 		p.profiles[id] = s.Profiles
 		if s.Leaving {
 			p.leaving[id] = true
+			continue
+		}
+		if m.rules[id] < n.rules { // an older program would compute other bits, without an error
 			continue
 		}
 		if slices.Contains(s.Roles, "worker") {

@@ -3040,6 +3040,7 @@ type Job struct {
 	Pipe             *Pipe                  `protobuf:"bytes,35,opt,name=pipe,proto3" json:"pipe,omitempty"`       // the job has no model, and fills a topic; examples are then the rows that it has read
 	Blocked          []*Blocked             `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"` // nodes that cannot call each other, and so do not share the job's work
 	Waits            string                 `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // what the job needs in order to go on
+	Lanes            []string               `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`     // their workers; none if each partition is trained by itself
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3331,6 +3332,13 @@ func (x *Job) GetWaits() string {
 		return x.Waits
 	}
 	return ""
+}
+
+func (x *Job) GetLanes() []string {
+	if x != nil {
+		return x.Lanes
+	}
+	return nil
 }
 
 // A node that cannot connect to another one.
@@ -4484,7 +4492,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\x85\v\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\x9b\v\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -4530,7 +4538,8 @@ const file_trainer_proto_rawDesc = "" +
 	"\anotices\x18\" \x03(\v2\x1b.tidemill.trainer.v1.NoticeR\anotices\x12-\n" +
 	"\x04pipe\x18# \x01(\v2\x19.tidemill.trainer.v1.PipeR\x04pipe\x126\n" +
 	"\ablocked\x18$ \x03(\v2\x1c.tidemill.trainer.v1.BlockedR\ablocked\x12\x14\n" +
-	"\x05waits\x18% \x01(\tR\x05waits\x1a9\n" +
+	"\x05waits\x18% \x01(\tR\x05waits\x12\x14\n" +
+	"\x05lanes\x18& \x03(\tR\x05lanes\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"c\n" +

@@ -233,6 +233,9 @@ class Train:
     ps: int | None = None
     until_end: bool | None = None
     _: KW_ONLY
+    order: str | None = None
+    lanes: int | None = None
+    round: int | None = None
 
 
 @dataclass

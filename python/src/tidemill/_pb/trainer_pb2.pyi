@@ -67,7 +67,7 @@ class Down(_message.Message):
     def __init__(self, grant: _Optional[_Union[Grant, _Mapping]] = ...) -> None: ...
 
 class Grant(_message.Message):
-    __slots__ = ("job", "generation", "partition", "epoch", "run", "next", "routes")
+    __slots__ = ("job", "generation", "partition", "epoch", "run", "next", "routes", "order", "floor")
     JOB_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -75,6 +75,8 @@ class Grant(_message.Message):
     RUN_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
     ROUTES_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    FLOOR_FIELD_NUMBER: _ClassVar[int]
     job: str
     generation: int
     partition: int
@@ -82,7 +84,9 @@ class Grant(_message.Message):
     run: Run
     next: int
     routes: int
-    def __init__(self, job: _Optional[str] = ..., generation: _Optional[int] = ..., partition: _Optional[int] = ..., epoch: _Optional[int] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., next: _Optional[int] = ..., routes: _Optional[int] = ...) -> None: ...
+    order: bytes
+    floor: int
+    def __init__(self, job: _Optional[str] = ..., generation: _Optional[int] = ..., partition: _Optional[int] = ..., epoch: _Optional[int] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., next: _Optional[int] = ..., routes: _Optional[int] = ..., order: _Optional[bytes] = ..., floor: _Optional[int] = ...) -> None: ...
 
 class Run(_message.Message):
     __slots__ = ("round", "count", "parts")
@@ -531,7 +535,7 @@ class Protocols(_message.Message):
     def __init__(self, min: _Optional[int] = ..., max: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits")
+    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes")
     class ShardsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -576,6 +580,7 @@ class Job(_message.Message):
     PIPE_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
     WAITS_FIELD_NUMBER: _ClassVar[int]
+    LANES_FIELD_NUMBER: _ClassVar[int]
     job: str
     model: str
     topic: str
@@ -613,7 +618,8 @@ class Job(_message.Message):
     pipe: Pipe
     blocked: _containers.RepeatedCompositeFieldContainer[Blocked]
     waits: str
-    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ...) -> None: ...
+    lanes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Blocked(_message.Message):
     __slots__ = ("to", "from_addr", "to_addr")
