@@ -14,12 +14,13 @@ import (
 
 // merged is the merged log, as far as the core needs it.
 type merged struct {
-	sequencer int64        // number of the sequencer whose results count
-	queue     *order.Queue // ranks that were not granted yet; nil: the job has no lanes
-	due       int64        // ranks below it no longer wait for a full round
-	caughtUp  bool         // the topic has no further rows, as last heard
-	since     order.Span   // the ranks that were granted since the last cut
-	tail      []order.Span // the ranks of those runs in Core.tail that have lanes
+	sequencer  int64        // number of the sequencer whose results count
+	queue      *order.Queue // ranks that were not granted yet; nil: the job has no lanes
+	due        int64        // ranks below it no longer wait for a full round
+	caughtUp   bool         // the topic has no further rows, as last heard
+	first, end int64        // the ranks at which the job begins and, if it is bounded, ends
+	since      order.Span   // the ranks that were granted since the last cut
+	tail       []order.Span // the ranks of those runs in Core.tail that have lanes
 }
 
 const (
@@ -45,6 +46,7 @@ func (c *Core) beginLog() {
 	c.log = merged{sequencer: c.log.sequencer}
 	if c.lanes() > 0 {
 		at := order.OfTopic(&c.asg, c.asg.Cut)
+		c.log.first, c.log.end = order.FirstRank(&c.asg), order.EndRank(&c.asg)
 		c.log.since = order.Span{Rank: c.asg.Lanes.Rows(), From: at}
 		c.sequence(c.asg.Lanes.Rows(), at)
 	}
@@ -80,8 +82,8 @@ func (c *Core) WantsOrder() bool {
 // nextRounds returns the rounds that the lanes can be granted next.
 func (c *Core) nextRounds() order.Rounds {
 	q := c.log.queue
-	last := c.cfg.End != nil && q.Rank()+q.Rows() >= order.EndRank(&c.asg)
-	return order.Next(&c.asg.Spec.Train, q.Rank()-order.FirstRank(&c.asg), q.Rows(), last || q.Rank() < c.log.due)
+	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.log.end
+	return order.Next(&c.asg.Spec.Train, q.Rank()-c.log.first, q.Rows(), last || q.Rank() < c.log.due)
 }
 
 // offerLanes sets the lanes' offers to their shares of the next rounds.

@@ -96,7 +96,7 @@ func (c *Core) finished() bool {
 	if c.cfg.End == nil {
 		return false
 	}
-	if c.lanes() > 0 && c.log.queue.Rank() < order.EndRank(&c.asg) {
+	if c.lanes() > 0 && c.log.queue.Rank() < c.log.end {
 		return false
 	}
 	for i := c.lanes(); i < len(c.parts); i++ {
