@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	pscore "github.com/tidemill/tidemill/ps/core"
@@ -34,6 +35,8 @@ type checks struct {
 	layers    int                           // blobs of older snapshots in newer ones
 	collected int                           // objects
 
+	mergeChecks
+
 	// view is a replica that deltas were laid over: laid of them, missed were not to be had, and equal times it stood where a snapshot did.
 	view                view
 	laid, missed, equal int
@@ -48,6 +51,7 @@ func newChecks(w *World) checks {
 	return checks{
 		owners: map[string]string{}, names: map[string]bool{}, floors: map[floorOf]int64{}, refs: map[int64][]shard{0: emptyShards(w.cfg.Shards)}, rounds: map[int64]int64{},
 		champions: map[int64]string{}, published: map[int64]bool{}, why: map[string]bool{}, kept: map[string]*snapshot.Manifest{},
+		mergeChecks: newMergeChecks(),
 	}
 }
 
@@ -158,10 +162,14 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 		return
 	}
 	c.live(w, m)
+	merged := c.ordered(w, m)
+	if w.err != nil {
+		return
+	}
 	if torn {
 		w.say("snapshot %d builds on what the store has lost: %v", m.Number, err)
 		if w.cfg.Staleness == 0 && !w.broker.lied {
-			c.serial(w, m, nil)
+			c.serial(w, m, merged, nil)
 		}
 		c.last, c.cut = &entry{m, nil}, m.Cut
 		return
@@ -173,7 +181,7 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 	c.ledger(w, m, shards)
 	c.same(w, m, shards)
 	if w.cfg.Staleness == 0 {
-		c.serial(w, m, shards)
+		c.serial(w, m, merged, shards)
 	}
 	c.last, c.cut = &entry{m, shards}, m.Cut
 }
@@ -214,8 +222,8 @@ func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 }
 
 // serial computes the rounds of the manifest's schedule one after the other, from the parent's
-// state, and compares every value with those of shards, unless there are none.
-func (c *checks) serial(w *World, m *snapshot.Manifest, shards []shard) {
+// state, and compares every value with those of shards, unless there are none. merged is the rows that the lanes share.
+func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
 	parent, ok := c.refs[m.Parent]
 	if !ok {
 		_ = w.fail("snapshot %d continues %d, which is no snapshot", m.Number, m.Parent)
@@ -226,27 +234,38 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, shards []shard) {
 		ref[i] = parent[i].clone()
 	}
 	of := func(id uint64) shard { return ref[tidemill.ShardOf(id, len(ref))] }
-	round := c.rounds[m.Parent]
+	round, parts := c.rounds[m.Parent], order.PartsOf(assignmentAt(m))
 	for _, run := range m.Schedule {
 		if run.Round != round+1 {
 			_ = w.fail("the schedule of snapshot %d goes from round %d to %d", m.Number, round, run.Round)
 		}
 		for k := range run.Rounds {
-			grads := make([]uint64, len(run.Steps))
-			rows := func(s snapshot.Step) []uint64 {
-				first := s.First + k*s.Rows
-				return w.rows(s.Partition)[first : first+s.Rows]
-			}
+			var updates []update // one for each optimizer step
 			for i, s := range run.Steps {
+				var ids []uint64
+				p, first := parts.Partition(s.Partition), s.First+k*s.Rows
+				if p >= 0 {
+					ids = w.rows(p)[first : first+s.Rows]
+				} else {
+					p, first = 0, merged.rank
+					ids = merged.take(s.Rows)
+				}
+				if int64(len(ids)) < s.Rows {
+					_ = w.fail("the schedule of snapshot %d has more rows than its order", m.Number)
+					return
+				}
 				var pulled uint64
-				for _, id := range rows(s) {
+				for _, id := range ids {
 					pulled += of(id).pull(id)
 				}
-				grads[i] = gradientOf(pulled, s.First+k*s.Rows, s.Partition)
+				if i == 0 || m.Spec.Rules < tidemill.RulesLanes {
+					updates = append(updates, update{})
+				}
+				updates[len(updates)-1].add(ids, gradientOf(pulled, first, p))
 			}
-			for i, s := range run.Steps {
-				for j, id := range rows(s) {
-					of(id).apply(id, grads[i], j)
+			for _, u := range updates {
+				for id, row := range u {
+					of(id).step(id, row)
 				}
 			}
 		}
@@ -425,7 +444,7 @@ func (c *checks) acked(w *World, l *loop, p int, next int64) {
 		if g, ready := n.ps.core.Generation(); g != l.generation || !ready {
 			continue
 		}
-		if have := max(w.first(p), n.ps.watch.next[p], n.ps.watch.held[p]); have < next {
+		if have := max(l.first, n.ps.watch.next[p], n.ps.watch.held[p]); have < next {
 			_ = w.fail("offsets of partition %d below %d are acknowledged, and %s has those below %d", p, next, id, have)
 		}
 	}
@@ -476,7 +495,9 @@ type psWatch struct {
 	ranges     map[int][]tidemill.Range
 }
 
-func (x *psWatch) restored(p *psNode, a tidemill.Assignment) { x.began(p, a.Generation, a.Cut) }
+func (x *psWatch) restored(p *psNode, a tidemill.Assignment) {
+	x.began(p, a.Generation, order.Start(&a))
+}
 
 // began: p stands at a cut, by a restore or with the first shard that it took over.
 func (x *psWatch) began(p *psNode, generation uint64, cut tidemill.Cut) {
@@ -515,7 +536,10 @@ func (x *psWatch) applied(p *psNode, e *pscore.Effect, g gradient) {
 		_ = p.w.fail("%s applies a push of generation %d in generation %d", p.n.id(), g.generation, x.generation)
 	}
 	if _, known := x.next[e.Partition]; !known { // it has joined since
-		x.next[e.Partition] = p.w.first(e.Partition)
+		x.next[e.Partition] = firstOfPart(&p.asg, e.Partition)
+	}
+	if rows := e.Range.Next - e.Range.First; rows > p.w.cfg.Batch {
+		_ = p.w.fail("%s applies a push of %d rows, and train.batch is %d", p.n.id(), rows, p.w.cfg.Batch)
 	}
 	if e.Range.First != x.next[e.Partition] {
 		_ = p.w.fail("%s applies %v of partition %d, and had applied everything below %d", p.n.id(), e.Range, e.Partition, x.next[e.Partition])
@@ -529,7 +553,7 @@ func (x *psWatch) captured(p *psNode, ev *pscore.Event) {
 		_ = p.w.fail("%s captures a snapshot of generation %d in generation %d", p.n.id(), ev.Generation, x.generation)
 	}
 	for i, next := range ev.Cut {
-		if have, known := x.next[i]; known && have != next || !known && next != p.w.first(i) {
+		if have, known := x.next[i]; known && have != next || !known && next != firstOfPart(&p.asg, i) {
 			_ = p.w.fail("%s captures a snapshot at %v, and has applied partition %d below %d", p.n.id(), ev.Cut, i, x.next[i])
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -32,11 +33,16 @@ func (c *clients) submit(w *World) {
 	a := tidemill.Assignment{Job: jobName, State: tidemill.JobSubmitted, Lineage: "only", Cut: make(tidemill.Cut, w.cfg.Partitions)}
 	a.Spec.Model, a.Spec.Shards = modelName, w.cfg.Shards
 	a.Spec.Gate = tidemill.GateSpec{Prove: tidemill.ProveHarm, MinExamples: 6, MaxExamples: 60, Alpha: 0.05, Clip: 0.5, Margin: 0.01}
+	a.Spec.Stream.Topic = topicName
+	a.Spec.Train = tidemill.TrainSpec{Batch: int(w.cfg.Batch), Lanes: w.cfg.Lanes, Round: w.cfg.Round, FirstBatch: w.cfg.FirstBatch}
+	if w.cfg.Lanes > 0 {
+		a.Spec.Rules = tidemill.RulesLanes
+	}
+	if order.Merges(&a.Spec.Train, len(w.topic)) {
+		a.Spec.Train.Backlog = w.topicEnd()
+	}
 	if w.cfg.Bounded {
-		a.Spec.Train.End = make(tidemill.Cut, len(w.log))
-		for p := range w.log {
-			a.Spec.Train.End[p] = int64(len(w.log[p]))
-		}
+		a.Spec.Train.End = w.topicEnd()
 		if !w.cfg.Steady {
 			a.Proof = a.Spec.Train.End.Rows() * 4 / 5
 		}
@@ -72,11 +78,12 @@ func (w *World) leader() string {
 	return "t1"
 }
 
-// produce appends rows under a key of its own.
-func (c *clients) produce(w *World, p, count int) {
-	if p >= len(w.log) {
+// produce appends rows to a partition of the job's topic, under a key of its own.
+func (c *clients) produce(w *World, partition, count int) {
+	if partition >= len(w.topic) {
 		return
 	}
+	p := w.topic[partition]
 	n := w.nodes["client"]
 	c.tries++
 	key := fmt.Sprintf("client/%09d", c.tries)
@@ -153,7 +160,7 @@ func (c *clients) control(w *World, ev trainercore.Event) {
 func (c *clients) finish(w *World) {
 	a := &w.records.asg
 	if w.records.rev > 0 && !tidemill.JobOver(a.State) {
-		whole := w.checks.cut != nil && len(w.checks.cut) == len(a.Partitions)
+		whole := w.checks.cut != nil && len(w.checks.cut) == len(a.Cut)
 		for p, next := range w.checks.cut {
 			whole = whole && next >= int64(len(w.rows(p)))
 		}

@@ -107,10 +107,10 @@ func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts
 		states = append(states, view{0, c.last.manifest.Cut, c.last.shards})
 	}
 	for _, v := range states {
-		if v.shards == nil || v.generation != 0 && v.generation != generation || !delta.Between(e.From, v.cut, e.Cut) {
+		if v.shards == nil || v.generation != 0 && v.generation != generation || !delta.Between(e.FromOffsets, v.cut, e.Offsets) {
 			continue
 		}
-		next := view{generation, e.Cut.Clone(), make([]shard, len(v.shards))}
+		next := view{generation, e.Offsets.Clone(), make([]shard, len(v.shards))}
 		for i, s := range v.shards {
 			next.shards[i] = s.clone()
 		}
@@ -120,7 +120,7 @@ func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts
 				maps.Copy(next.shards[k].value, rows.value)
 			}
 		}
-		c.ledger(w, &snapshot.Manifest{Number: -e.Number, Cut: e.Cut, Examples: parts[0].examples}, next.shards)
+		c.ledger(w, &snapshot.Manifest{Number: -e.Number, Cut: e.Offsets, Examples: parts[0].examples}, next.shards)
 		c.view = next
 		c.laid++
 	}

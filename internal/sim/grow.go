@@ -1,39 +1,63 @@
 package sim
 
 import (
+	"slices"
+
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// lateTopic is where partitions that join while the job runs come from; its partition k is the
+// lateTopic stands for a topic of replayed dead letters, whose partitions join the running job. Its partition k is the
 // world's log number Partitions+k.
 const lateTopic = "late"
 
-// grow makes a log of its own and asks the leader for it to join the job, until the record lists
-// it.
+// addLog adds a log of at least one row. It returns the log's number, and the offset from which the job is to read it.
+func (w *World) addLog(rows int) (log int, first int64) {
+	rows = max(1, rows)
+	w.log = append(w.log, w.draw(rows))
+	w.broker.durable = append(w.broker.durable, int64(rows))
+	return len(w.log) - 1, int64(w.rng.IntN(rows))
+}
+
+// grow adds a partition of lateTopic to the job.
 func (w *World) grow(rows int) {
-	k := len(w.log) - w.cfg.Partitions
-	log := w.draw(max(1, rows))
-	w.log = append(w.log, log)
-	w.broker.durable = append(w.broker.durable, int64(len(log)))
-	o := tidemill.Origin{Topic: lateTopic, Partition: k, First: int64(w.rng.IntN(len(log)))}
+	log, first := w.addLog(rows)
+	o := tidemill.Origin{Topic: lateTopic, Partition: log - w.cfg.Partitions, First: first}
 	if w.cfg.Bounded {
-		o.End = int64(len(log))
+		o.End = int64(len(w.log[log]))
 	}
-	var again func()
-	again = func() {
-		for _, have := range w.records.asg.Origins {
-			if have.SameLog(o) {
-				return
-			}
-		}
-		if tidemill.JobOver(w.records.asg.State) {
-			return
-		}
-		w.clients.control(w, trainercore.Event{Kind: trainercore.Grow, Origins: []tidemill.Origin{o}})
-		w.after(rpcLimit, again)
+	w.join([]tidemill.Origin{o})
+}
+
+// widen adds a partition to the job's topic, unless the job is bounded and so would not read it.
+// Like the real trainer it names all added partitions each time, so that they join in ascending order.
+func (w *World) widen(rows int) {
+	if w.cfg.Bounded {
+		return
 	}
-	again()
+	log, first := w.addLog(rows)
+	w.added = append(w.added, tidemill.Origin{Topic: topicName, Partition: len(w.topic), First: first})
+	w.topic = append(w.topic, log)
+	w.join(w.added)
+}
+
+// join asks the leader to add partitions to the job, until the record lists the last of them.
+func (w *World) join(origins []tidemill.Origin) {
+	if a := &w.records.asg; slices.ContainsFunc(a.Origins, origins[len(origins)-1].SameLog) || tidemill.JobOver(a.State) {
+		return
+	}
+	w.clients.control(w, trainercore.Event{Kind: trainercore.Grow, Origins: origins})
+	w.after(rpcLimit, func() { w.join(origins) })
+}
+
+// topicEnd returns the end of each partition of the job's topic.
+func (w *World) topicEnd() tidemill.Cut {
+	end := make(tidemill.Cut, len(w.topic))
+	for p, log := range w.topic {
+		end[p] = int64(len(w.log[log]))
+	}
+	return end
 }
 
 // logOf returns which of the world's logs one of the job's partitions reads.
@@ -41,7 +65,11 @@ func (w *World) logOf(partition int) int {
 	if partition < w.cfg.Partitions {
 		return partition
 	}
-	return w.cfg.Partitions + w.records.asg.Origin(partition).Partition
+	o := w.records.asg.Origin(partition)
+	if o.Topic == topicName {
+		return w.topic[o.Partition]
+	}
+	return w.cfg.Partitions + o.Partition
 }
 
 // rows returns the log of one of the job's partitions.
@@ -53,6 +81,14 @@ func (w *World) first(partition int) int64 {
 		return 0
 	}
 	return w.records.asg.Origin(partition).First
+}
+
+// firstOfPart returns the offset at which a part of an assignment begins; 0 for a lane.
+func firstOfPart(a *tidemill.Assignment, part int) int64 {
+	if p := order.PartsOf(a).Partition(part); p >= 0 {
+		return a.Origin(p).First
+	}
+	return 0
 }
 
 // examples returns how many of the job's rows lie below a cut.

@@ -137,7 +137,7 @@ func (c *checks) deleted(w *World, name string) {
 	}
 	c.collected++
 	for _, m := range c.newest {
-		if slices.Contains(m.BlobNames(), name) {
+		if slices.Contains(m.BlobNames(), name) || m.Order != nil && m.Order.Name == name {
 			_ = w.fail("%s was deleted, and snapshot %d needs it, one of the newest %d", name, m.Number, w.keepNewest())
 		}
 	}

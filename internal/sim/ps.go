@@ -9,6 +9,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
@@ -29,7 +30,8 @@ type psNode struct {
 	news     map[int]map[uint64]bool // what changed since the last delta; nil: nobody asks
 	nextID   uint64
 	calls    map[uint64]*psCall
-	fault    error // answers everything in the generation that it was found in
+	sum      update // of the pushes since the last optimizer step
+	fault    error  // answers everything in the generation that it was found in
 	watch    psWatch
 }
 
@@ -54,7 +56,7 @@ type gradient struct {
 
 func newPSNode(w *World, n *node) *psNode {
 	return &psNode{
-		w: w, n: n, core: pscore.New(w.cfg.Staleness), calls: map[uint64]*psCall{},
+		w: w, n: n, core: pscore.New(w.cfg.Staleness), calls: map[uint64]*psCall{}, sum: update{},
 		shards: map[int]shard{}, since: map[int]*since{}, arriving: map[int]shard{}, stored: map[int]*since{}, touched: map[int]map[uint64]bool{}, news: map[int]map[uint64]bool{},
 	}
 }
@@ -84,7 +86,7 @@ func (p *psNode) assigned(a tidemill.Assignment) {
 	for i, o := range a.Shards {
 		mine[i] = o.Member == p.n.id()
 	}
-	p.step(&pscore.Event{Kind: pscore.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: a.Cut})
+	p.step(&pscore.Event{Kind: pscore.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: order.Start(&a)})
 }
 
 func (p *psNode) step(ev *pscore.Event) {
@@ -100,18 +102,9 @@ func (p *psNode) step(ev *pscore.Event) {
 		case pscore.Apply:
 			g := e.Payload.(gradient)
 			p.watch.applied(p, &e, g)
-			for i, id := range g.ids {
-				k := tidemill.ShardOf(id, p.w.cfg.Shards)
-				if s, ok := p.shards[k]; ok {
-					s.apply(id, g.grad, i)
-					p.since[k].rows[id] = true
-					if p.news[k] != nil {
-						p.news[k][id] = true
-					}
-				}
-				if t := p.touched[tidemill.ShardOf(id, p.w.cfg.Shards)]; t != nil {
-					t[id] = true
-				}
+			p.sum.add(g.ids, g.grad)
+			if !e.More || p.asg.Spec.Rules < tidemill.RulesLanes {
+				p.optimize()
 			}
 		case pscore.Fetch, pscore.FetchRest:
 			p.fetch(e)
@@ -174,6 +167,24 @@ func (p *psNode) step(ev *pscore.Event) {
 	}
 }
 
+// optimize takes one optimizer step on the summed pushes.
+func (p *psNode) optimize() {
+	for id, u := range p.sum {
+		k := tidemill.ShardOf(id, p.w.cfg.Shards)
+		if s, ok := p.shards[k]; ok {
+			s.step(id, u)
+			p.since[k].rows[id] = true
+			if p.news[k] != nil {
+				p.news[k][id] = true
+			}
+		}
+		if t := p.touched[k]; t != nil {
+			t[id] = true
+		}
+	}
+	clear(p.sum)
+}
+
 // restore loads this member's shards as of the assignment's snapshot, unless a newer
 // generation has begun meanwhile.
 func (p *psNode) restore(a tidemill.Assignment) {
@@ -220,7 +231,7 @@ func (p *psNode) restore(a tidemill.Assignment) {
 			}
 		}
 		p.watch.restored(p, a)
-		p.step(&pscore.Event{Kind: pscore.Restored, Generation: a.Generation, Number: a.Snapshot, Cut: a.Cut, Round: a.Round, Examples: a.Examples})
+		p.step(&pscore.Event{Kind: pscore.Restored, Generation: a.Generation, Number: a.Snapshot, Cut: order.Start(&a), Round: a.Round, Examples: a.Examples})
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 // it, faults and clients' requests alike. Two seeds in three feed the stream while the job runs; the
 // others' stream is full when the job is submitted, and the job ends with it. In one in four some
 // shards are hot, so that they move. One seed in eight
-// has disks whose fsync lies, where an honest one keeps every acknowledgement.
+// has disks whose fsync lies, where an honest one keeps every acknowledgement. Four seeds in seven have a job of edition 3, with 1 to 4 lanes.
 func Random(seed uint64, staleness, events int) Config { return Closer(seed, staleness, events, "") }
 
 // Closer is Random with a schedule that looks closer at one role: w, p or t; "" leaves it to chance.
@@ -30,7 +30,39 @@ func Closer(seed uint64, staleness, events int, role string) Config {
 		c.Heat = seed
 	}
 	c.Ops = schedule(r, &c, events, seed%8 == 5, role)
+	if lanes := [...]int{4, 2, 0, 3, 1, 0, 0}[seed%7]; lanes > 0 {
+		c.useLanes(r, lanes)
+	}
 	return c
+}
+
+// opsPerBreak is the number of operations between two breaks in the schedule of a job with lanes.
+const opsPerBreak = 40
+
+// useLanes turns the job into one of edition 3, and adapts its schedule. The topic of a job without an end gains partitions.
+// Most bounded jobs get no replayed rows, so that Check can compare their results. The schedule has breaks that are long enough
+// for a commit, so that the sequencer restarts at many different cuts.
+func (c *Config) useLanes(r *rand.Rand, lanes int) {
+	if c.Lanes = lanes; lanes > 1 {
+		c.Round, c.FirstBatch = r.IntN(2)*(lanes*int(c.Batch)-r.IntN(int(c.Batch))), r.IntN(2)
+	}
+	if !c.Bounded {
+		c.Rows *= 1 + r.IntN(4)
+	}
+	partitions, replays := c.Partitions, !c.Bounded || r.IntN(3) == 0
+	for i := range c.Ops {
+		o := &c.Ops[i]
+		o.At += int64(i/opsPerBreak) * 2 * leaseTTL
+		switch {
+		case o.Verb == "grow" && !replays:
+			o.Verb, o.Args = "savepoint", nil
+		case o.Verb == "produce" && i >= len(c.Ops)/3 && r.IntN(10) == 0:
+			o.Verb, o.Args = "widen", o.Args[1:]
+			partitions++
+		case o.Verb == "produce":
+			o.Args[0] = fmt.Sprint(r.IntN(partitions))
+		}
+	}
 }
 
 // schedule draws operations. A fault that lasts ends by itself, so that any part of a schedule
@@ -204,7 +236,7 @@ func (c Config) Calm() Config {
 }
 
 // Check runs the schedule of a configuration and, where the result may not depend on faults,
-// compares it with the calm run's. It returns the world as it ended.
+// compares it with the calm run's. In edition 3 that run reads the same rows from one partition, sorted by time. It returns the world as it ended.
 func Check(c Config, trace func(format string, args ...any)) (*World, error) {
 	w := New(c)
 	defer w.Close()
@@ -217,16 +249,20 @@ func Check(c Config, trace func(format string, args ...any)) (*World, error) {
 	if c.Staleness != 0 || !c.Bounded || w.final == nil || len(w.records.asg.Origins) > 0 {
 		return w, nil
 	}
-	ref := New(c.Calm())
+	calm, log, cause := c.Calm(), w.log, "faults"
+	if c.Lanes > 0 {
+		calm.Partitions, log, cause = 1, [][]uint64{w.sortedByTime()}, "faults or partitions"
+	}
+	ref := New(calm)
 	defer ref.Close()
-	ref.log = w.log
+	ref.log = log
 	if err := ref.Run(); err != nil {
 		return w, fmt.Errorf("without faults: %w", err)
 	}
 	a, ok := w.Final()
 	b, ok2 := ref.Final()
 	if ok != ok2 || a != b {
-		return w, fmt.Errorf("seed %d: faults have changed the result from %x to %x", c.Seed, b, a)
+		return w, fmt.Errorf("seed %d: %s have changed the result from %x to %x", c.Seed, cause, b, a)
 	}
 	return w, nil
 }

@@ -12,7 +12,7 @@ import (
 // Script plays a scenario: a world in which every message takes a millisecond, and lines that
 // say what happens to it. A line is a comment (#), an operation (see Op), or
 //
-//	world staleness=0 partitions=2 rows=24 batch=4 every=16 workers=2 ps=2 trainers=2 servings=1
+//	world staleness=0 partitions=2 rows=24 batch=4 lanes=0 every=16 workers=2 ps=2 trainers=2 servings=1
 //	run MILLISECONDS
 //	until CONDITION        round N, NODE round N, snapshot N, generation N, NODE leads,
 //	                       NODE serves N, published N, torn, recorded (the
@@ -101,6 +101,8 @@ func (s *Script) begin(args []string) error {
 			c.Rows = int(n)
 		case "batch":
 			c.Batch = n
+		case "lanes":
+			c.Lanes = int(n)
 		case "every":
 			c.Every = n
 		case "shards":

@@ -21,7 +21,7 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 		if *stale != 99 && *stale != staleness {
 			continue
 		}
-		var steps, cuts, published, done, layers, collected, moved, based int
+		var steps, cuts, published, done, layers, collected, moved, based, resumed, widened, begun int
 		for seed := uint64(1); seed <= uint64(*schedules); seed++ {
 			if *onlySeed != 0 {
 				seed = *onlySeed
@@ -37,6 +37,7 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 			}
 			layers, collected = layers+w.checks.layers, collected+w.checks.collected
 			moved, based = moved+w.moved, based+w.based
+			resumed, widened, begun = resumed+w.checks.resumed, widened+w.checks.widened, begun+w.checks.begun
 			steps, cuts, published = steps+w.Steps(), cuts+w.Cuts(), published+len(w.checks.published)
 			for _, o := range c.Ops {
 				if o.At <= w.now {
@@ -49,6 +50,10 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 		}
 		t.Logf("staleness %d: %d operations, %d steps, %d snapshots with %d blobs of older ones, %d objects collected, %d versions published, %d shards handed over, %d of them with their base",
 			staleness, done, steps, cuts, layers, collected, published, moved, based)
+		t.Logf("staleness %d: %d snapshots with lanes after a rewind, %d after the topic gained partitions, %d after the job began to merge", staleness, resumed, widened, begun)
+		if *onlySeed == 0 && (resumed == 0 || widened == 0 || begun == 0) {
+			t.Errorf("staleness %d: no job with lanes went back to a snapshot, no topic gained partitions, or no running job began to merge", staleness)
+		}
 		if *onlySeed == 0 && (layers == 0 || collected == 0 || based == 0) {
 			t.Errorf("staleness %d: no snapshot was built on another, nothing was collected, or no shard was handed over with its base", staleness)
 		}

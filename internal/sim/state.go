@@ -7,10 +7,11 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// The names of the simulated job and its model.
+// The names of the simulated job, its model and its topic.
 const (
 	jobName   = "job"
 	modelName = "job"
+	topicName = "t"
 )
 
 // shard is the counting job's parameters: how often an id was seen, and a value that depends
@@ -35,13 +36,29 @@ func emptyShards(n int) []shard {
 // pull reads one occurrence of an id.
 func (s shard) pull(id uint64) uint64 { return tidemill.Mix(s.value[id] ^ id) }
 
-// apply applies a gradient to the i-th row of a batch.
-func (s shard) apply(id, grad uint64, i int) {
-	s.count[id]++
-	s.value[id] = tidemill.Mix(s.value[id] + grad + uint64(i))
+// update is the input of one optimizer step: the sum of the gradients of one or more pushes, by id.
+type update map[uint64]rowUpdate
+
+type rowUpdate struct {
+	count int64
+	grad  uint64
+}
+
+// add adds the gradient of a batch. Each row of the batch gets a different one.
+func (u update) add(ids []uint64, grad uint64) {
+	for i, id := range ids {
+		u[id] = rowUpdate{u[id].count + 1, u[id].grad + tidemill.Mix(grad+uint64(i))}
+	}
+}
+
+// step takes an optimizer step on one row. It is not linear, so one step on a sum differs from a step on each term.
+func (s shard) step(id uint64, u rowUpdate) {
+	s.count[id] += u.count
+	s.value[id] = tidemill.Mix(s.value[id] + u.grad)
 }
 
 // gradientOf is the gradient of a batch: it depends on what was pulled, as a real one does.
+// A lane's batch gives its first rank and partition 0, like the same rows in a topic of one partition.
 func gradientOf(pulled uint64, first int64, partition int) uint64 {
 	return tidemill.Mix(pulled + uint64(first)*7 + uint64(partition))
 }

@@ -10,6 +10,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	pscore "github.com/tidemill/tidemill/ps/core"
@@ -37,6 +38,7 @@ type trainerNode struct {
 	// parts are what ps have written, by snapshot and ps.
 	parts  map[int64]map[string]written
 	parent int64
+	seq    *sequencer // the newest one; nil: none was started
 	val    *validator
 	left   []*snapshot.Manifest // committed here, and not offered to the gate yet
 
@@ -201,10 +203,14 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 			t.enqueue(func(done func()) { t.fence(core, gen, done) })
 		case trainercore.WriteAssignment:
 			t.enqueue(func(done func()) { t.assign(core, e.Assignment, done) })
+		case trainercore.Sequence:
+			t.sequence(core, &e)
 		case trainercore.Grant:
 			a := core.Assignment()
+			t.w.checks.granted(t.w, &a, &e)
 			t.grant(e.Member, wire.Grant{
 				Generation: a.Generation, Partition: e.Partition, Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next,
+				Order: e.Order, Floor: e.Floor,
 			})
 		case trainercore.CopyShard, trainercore.SettleShard:
 			t.adopt(core, e)
@@ -217,7 +223,7 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 			t.delta(core, e)
 		case trainercore.Commit:
 			m := t.manifest(core, &e)
-			t.enqueue(func(done func()) { t.commit(core, m, done) })
+			t.enqueue(func(done func()) { t.commit(core, m, e.Order, done) })
 		case trainercore.Depose:
 			t.w.say("%s is deposed", t.n.id())
 			t.resign()
@@ -290,7 +296,7 @@ func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func
 			from := tidemill.Assignment{Generation: f.Generation, Cut: make(tidemill.Cut, t.w.cfg.Partitions)}
 			t.parent = 0
 			if last != nil {
-				from.Snapshot, from.Cut, from.Round, from.Examples = last.Number, last.Cut, last.Round, last.Examples
+				from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = last.Number, last.Cut, last.Lanes, last.Round, last.Examples
 				t.parent = last.Number
 				if t.val != nil {
 					t.val.committed(last)
@@ -421,7 +427,7 @@ func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *s
 	a := core.Assignment()
 	m := &snapshot.Manifest{
 		Format: snapshot.Format, Job: jobName, Model: modelName, Lineage: "only", Number: e.Number, Generation: a.Generation,
-		StreamTopic: "t", Cut: e.Cut.Clone(), Round: e.Round, Spec: a.Spec,
+		StreamTopic: topicName, Origins: slices.Clone(a.Origins), Cut: e.Offsets.Clone(), Lanes: e.Cut[:len(a.Lanes)].Clone(), Round: e.Round, Spec: a.Spec,
 	}
 	for _, run := range e.Schedule {
 		s := snapshot.Run{Round: run.Round, Rounds: run.Count}
@@ -440,14 +446,21 @@ func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *s
 	return m
 }
 
-// commit creates the manifest: that is the commit.
-func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, done func()) {
+// commit creates the manifest: that is the commit. It first writes the order of the rows since the parent.
+// The real trainer does so only at staleness 0; here the checks need the order at any staleness.
+func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
 	m.Parent = t.parent
 	taken := false
 	t.store(core, func(ctx context.Context, b *blob.Bucket) error {
 		chain, err := snapshot.Snapshots(b, jobName)
 		if err != nil {
 			return err
+		}
+		if span.Rows > 0 && m.Order == nil {
+			if err := snapshot.WriteOrder(ctx, b, m, span); err != nil {
+				return err
+			}
+			t.w.checks.orders[m.Order.Name] = span
 		}
 		err = snapshot.Commit(ctx, chain, m)
 		if errors.Is(err, tidemill.ErrExists) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/wire"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
@@ -27,6 +28,9 @@ type loop struct {
 	generation uint64
 	routes     uint64
 	pss        []string
+	source     int   // the job's partition that the loop reads; −1 for a lane
+	lane       *lane // nil for a partition
+	first      int64 // offset at which the part begins
 	end        int64 // of a bounded job; −1 otherwise
 
 	rows    []uint64 // of the batch in hand
@@ -82,7 +86,10 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss)}),
 				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
 			}
-			if end := a.Origin(p).End; end != 0 {
+			parts := order.PartsOf(&a)
+			if l.source, l.first = parts.Partition(p), firstOfPart(&a, p); l.source < 0 {
+				l.lane = &lane{number: p, parts: parts}
+			} else if end := a.Origin(l.source).End; end != 0 {
 				l.end = end
 			}
 			k.loops[p] = l
@@ -93,8 +100,8 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 	}
 }
 
-// knows reports whether the end of a partition's log was heard of.
-func (k *workerNode) knows(p int) bool { return k.w.logOf(p) < len(k.ends) }
+// knows reports whether the end of a partition's log was heard of. A lane has no log of its own.
+func (k *workerNode) knows(l *loop) bool { return l.lane == nil && k.w.logOf(l.source) < len(k.ends) }
 
 // heard learns where the log ends now.
 func (k *workerNode) heard(ends []int64) {
@@ -102,8 +109,7 @@ func (k *workerNode) heard(ends []int64) {
 	k.ends = ends
 	for _, p := range sortedKeys(k.loops) {
 		// That the log is known at all is news too: it may end where the trainer stands.
-		fresh := k.w.logOf(p) >= before
-		if l := k.loops[p]; l.joined && (k.offer(p, l) || fresh) {
+		if l := k.loops[p]; l.joined && l.lane == nil && (k.offer(p, l) || k.w.logOf(l.source) >= before) {
 			k.report(p, l, false)
 		}
 	}
@@ -123,13 +129,19 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 			k.w.on(k.n, k.n.incarnation, d, func() { k.send(p, l, e) })
 		case workercore.Joined:
 			if !l.joined {
-				l.upTo = e.Next
+				if l.upTo = e.Next; l.lane != nil {
+					l.lane.end = e.Next
+				}
 			}
 			l.joined = true
 			k.w.checks.acked(k.w, l, p, e.Next)
 			k.report(p, l, true)
 		case workercore.Compute:
-			l.grad = gradientOf(l.pulled, e.Batch.Range.First, p)
+			if first := e.Batch.Range.First; l.lane != nil {
+				l.grad = gradientOf(l.pulled, l.lane.rank(first), 0)
+			} else {
+				l.grad = gradientOf(l.pulled, first, l.source)
+			}
 			l.pulled = 0
 			k.w.on(k.n, k.n.incarnation, 100+k.w.delay()/4, func() { k.step(p, l, &workercore.Event{Kind: workercore.Computed}) })
 		case workercore.Acked:
@@ -157,7 +169,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 		if len(l.waiting) > 1 {
 			return // being read
 		}
-		k.w.broker.read(k.n, k.w.logOf(p), e.Batch.Range, func() bool { return k.loops[p] == l }, func(rows []uint64, err error) {
+		k.read(l, e.Batch.Range, func() bool { return k.loops[p] == l }, func(rows []uint64, err error) {
 			if err != nil {
 				k.step(p, l, &workercore.Event{Kind: workercore.Pulled, PS: e.PS, Err: err})
 				return
@@ -233,9 +245,16 @@ func (k *workerNode) granted(g wire.Grant) {
 	if g.Run.Count == 0 || fresh {
 		k.report(g.Partition, l, false)
 	}
-	if g.Run.Count > 0 {
-		k.step(g.Partition, l, &workercore.Event{Kind: workercore.Granted, Run: g.Run})
+	if g.Run.Count == 0 {
+		return
 	}
+	if l.lane != nil {
+		if err := l.lane.add(&g, l.Next()); err != nil {
+			k.send1(g.Partition, l, wire.Report{Fault: err.Error()})
+			return
+		}
+	}
+	k.step(g.Partition, l, &workercore.Event{Kind: workercore.Granted, Run: g.Run})
 }
 
 // linger is how long a batch at the log's end waits for more rows.
@@ -243,7 +262,7 @@ const linger = 50 * ms
 
 // offer extends the offers by what can be read now; it reports whether there is news.
 func (k *workerNode) offer(p int, l *loop) (fresh bool) {
-	if !l.welcome || !k.knows(p) {
+	if !l.welcome || !k.knows(l) {
 		return false
 	}
 	extend := func(f wire.Offer) {
@@ -251,7 +270,7 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 		l.offers = append(l.offers, f)
 		l.upTo = f.First + f.Step*f.Count
 	}
-	end := k.ends[k.w.logOf(p)]
+	end := k.ends[k.w.logOf(l.source)]
 	bounded := l.end >= 0
 	if bounded {
 		end = min(end, l.end)
@@ -284,7 +303,7 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 // report tells the leader where a partition stands and all that it could take.
 func (k *workerNode) report(p int, l *loop, joined bool) {
 	k.send1(p, l, wire.Report{
-		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.knows(p), End: l.upTo,
+		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.knows(l), End: l.upTo,
 	})
 }
 

@@ -40,6 +40,9 @@ type Config struct {
 	Heat uint64
 	// Deltas: the trainer asks for what has changed, again and again.
 	Deltas bool
+	// Lanes above 0 makes the job one of edition 3: it merges its topic, and takes one optimizer step per round.
+	// Lanes, Round and FirstBatch are those of tidemill.TrainSpec. Round and FirstBatch need more than one lane.
+	Lanes, Round, FirstBatch int
 }
 
 // World is a simulated cluster with one job.
@@ -51,7 +54,9 @@ type World struct {
 	queue events
 	steps int
 
-	log     [][]uint64 // partition → row → id
+	log     [][]uint64        // log → row → id
+	topic   []int             // partition of the job's topic → log
+	added   []tidemill.Origin // the partitions that the topic has gained
 	broker  *broker
 	kv      *kv
 	disk    *disk
@@ -165,8 +170,7 @@ func New(cfg Config) *World {
 		if !cfg.Exactly && n > 0 {
 			n = cfg.Rows/2 + w.rng.IntN(cfg.Rows+1)
 		}
-		w.log = append(w.log, nil)
-		w.log[p] = w.draw(n)
+		w.log, w.topic = append(w.log, w.draw(n)), append(w.topic, p)
 	}
 	w.broker, w.kv, w.disk = newBroker(w), newKV(w), newDisk(w)
 	w.net = network{cuts: map[link]int{}}

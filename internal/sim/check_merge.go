@@ -1,0 +1,153 @@
+package sim
+
+import (
+	"context"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	trainercore "github.com/tidemill/tidemill/trainer/core"
+)
+
+// mergeChecks is the state of the invariants of jobs with lanes.
+type mergeChecks struct {
+	parents map[int64]*snapshot.Manifest // by number
+	orders  map[string]order.Span        // by file, as written; used only after the store has lost data
+	grants  map[uint64][]laneRound       // by generation: the lanes' rounds in the order of their ranks
+	// These count snapshots with lanes. The parent of a resumed one is of an earlier generation, that of a widened one has fewer
+	// partitions of the topic, and that of a begun one has no lanes.
+	resumed, widened, begun int
+}
+
+// laneRound is one round that was granted to lanes.
+type laneRound struct {
+	end  int64         // rank after the round
+	next map[int]int64 // lane → offset after its batch
+}
+
+func newMergeChecks() mergeChecks {
+	return mergeChecks{parents: map[int64]*snapshot.Manifest{}, orders: map[string]order.Span{}, grants: map[uint64][]laneRound{}}
+}
+
+// mergedRows is the ids of the merged log from a rank on.
+type mergedRows struct {
+	rank int64
+	ids  []uint64
+}
+
+// take removes the first n rows, or all if there are fewer.
+func (r *mergedRows) take(n int64) []uint64 {
+	ids := r.ids[:min(n, int64(len(r.ids)))]
+	r.rank, r.ids = r.rank+n, r.ids[len(ids):]
+	return ids
+}
+
+// assignmentAt returns as much of an assignment at a snapshot's cut as package order reads.
+func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
+	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
+}
+
+// ordered checks that the recorded order of a new snapshot leads from its parent's cut to its own, and returns the rows between them.
+func (c *checks) ordered(w *World, m *snapshot.Manifest) mergedRows {
+	c.parents[m.Number] = m
+	a := assignmentAt(m)
+	to := order.OfTopic(a, m.Cut)
+	if merges := w.cfg.Lanes > 1 || w.cfg.Lanes == 1 && len(to) > 1; merges != (len(m.Lanes) > 0) {
+		_ = w.fail("snapshot %d of a job with %d lanes and %d partitions has the lanes %v", m.Number, w.cfg.Lanes, len(to), m.Lanes)
+	}
+	if len(m.Lanes) == 0 || w.broker.lied {
+		return mergedRows{}
+	}
+	var before tidemill.Cut
+	if parent := c.parents[m.Parent]; parent != nil {
+		before = parent.Cut.Clone()
+		if parent.Generation < m.Generation {
+			c.resumed++
+		}
+		if len(order.OfTopic(a, before)) < len(to) {
+			c.widened++
+		}
+		if len(parent.Lanes) == 0 {
+			c.begun++
+		}
+	}
+	for p := len(before); p < len(m.Cut); p++ {
+		before = append(before, w.first(p))
+	}
+	from := order.OfTopic(a, before)
+	span := order.Span{Rank: m.Lanes.Rows(), From: from}
+	if m.Order != nil {
+		var err error
+		if span, err = snapshot.ReadOrder(context.Background(), w.disk.bucket, m.Order); err != nil && !w.disk.lied {
+			_ = w.fail("snapshot %d is committed, and its order cannot be read: %v", m.Number, err)
+		} else if err != nil {
+			span = c.orders[m.Order.Name]
+		}
+	}
+	if end := span.CutAt(span.End()); !slices.Equal(span.From, from) || !slices.Equal(end, to) || span.End() != m.Lanes.Rows() {
+		_ = w.fail("the order of snapshot %d leads from %v to %v at rank %d, and should lead from %v to %v at rank %d",
+			m.Number, span.From, end, span.End(), from, to, m.Lanes.Rows())
+		return mergedRows{}
+	}
+	return c.rowsOf(w, m, span)
+}
+
+// rowsOf returns the rows of a snapshot's order. It checks that the backlog comes first, sorted by time.
+func (c *checks) rowsOf(w *World, m *snapshot.Manifest, span order.Span) mergedRows {
+	rows, at, backlog := mergedRows{rank: span.Rank}, span.From.Clone(), m.Spec.Train.Backlog
+	for p, n := range span.Picks.All() {
+		for range n {
+			if at[p] >= int64(len(w.log[w.topic[p]])) {
+				_ = w.fail("the order of snapshot %d takes offset %d of partition %d, after its end", m.Number, at[p], p)
+				return rows
+			}
+			live := p >= len(backlog) || at[p] >= backlog[p]
+			for q, end := range backlog {
+				if at[q] < end && (live || w.timeOf(q, at[q]) < w.timeOf(p, at[p])) {
+					_ = w.fail("the order of snapshot %d takes offset %d of partition %d before the older offset %d of partition %d", m.Number, at[p], p, at[q], q)
+				}
+			}
+			rows.ids = append(rows.ids, w.log[w.topic[p]][at[p]])
+			at[p]++
+		}
+	}
+	return rows
+}
+
+// granted checks a grant to a lane. Every server must hold the ranks below its floor.
+// At a positive staleness s, every server must also hold the round that lies s+1 rounds before each granted one.
+func (c *checks) granted(w *World, a *tidemill.Assignment, e *trainercore.Effect) {
+	if e.Partition >= len(a.Lanes) || e.Run.Count == 0 {
+		return
+	}
+	held := func(r laneRound) bool {
+		for lane, next := range r.next {
+			if c.floors[floorOf{a.Generation, lane}] < next {
+				return false
+			}
+		}
+		return true
+	}
+	rounds := c.grants[a.Generation]
+	if len(rounds) == 0 || rounds[len(rounds)-1].end <= e.Order.Rank { // else the run is repeated
+		for k := int64(1); k <= e.Run.Count; k++ {
+			r := laneRound{e.Order.Rank + k*e.Order.Rows/e.Run.Count, map[int]int64{}}
+			for _, p := range e.Run.Parts {
+				if p.Partition < len(a.Lanes) {
+					r.next[p.Partition] = p.First + k*p.Step
+				}
+			}
+			if s := w.cfg.Staleness; s > 0 && len(rounds) > s && !held(rounds[len(rounds)-s-1]) {
+				_ = w.fail("the round that ends at rank %d is granted while the one %d before it is unfinished, at staleness %d", r.end, s+1, s)
+			}
+			rounds = append(rounds, r)
+		}
+		c.grants[a.Generation] = rounds
+	}
+	for _, r := range rounds {
+		if r.end <= e.Floor && !held(r) {
+			_ = w.fail("a grant has the floor %d, and the round that ends at rank %d is unfinished", e.Floor, r.end)
+		}
+	}
+}
