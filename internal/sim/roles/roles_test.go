@@ -72,9 +72,23 @@ func (c *cluster) fill() []arrow.RecordBatch {
 	return out
 }
 
+// lanesJob is the job of edition 3. That edition standardizes labels, so the weights are no counts. Its snapshots are checked by
+// their examples and ids, and at staleness 0 by the final digest.
+const lanesJob = `
+model: %s
+rules: 3
+stream: {topic: %s, from: earliest}
+label: {column: part, type: regression}
+time: {column: ts}
+features: [{name: id, column: id, hash: {}}]
+architecture: {kind: linear}
+train: {batch: %d, lanes: %d, linger: 1h, staleness: %d, until_end: true, snapshot: {every: 200 rows, keep: 3}}
+gate: {mode: off}
+`
+
 // submit asks whoever leads for the job until it is there.
-func (c *cluster) submit(staleness int) {
-	doc, err := spec.Parse([]byte(fmt.Sprintf(`
+func (c *cluster) submit(staleness, lanes int) {
+	text := fmt.Sprintf(`
 model: %s
 rules: 0
 stream: {topic: %s, from: earliest}
@@ -86,7 +100,11 @@ architecture: {kind: linear, loss: huber, huber_delta: 1}
 optimizer: {sparse: {sgd: {lr: %d}}, dense: {sgd: {lr: %d}}}
 train: {batch: %d, linger: 1h, staleness: %d, until_end: true, snapshot: {every: 200 rows, keep: 3}}
 gate: {mode: off}
-`, jobName, jobName, batch, batch, batch, staleness)), "job.yaml")
+`, jobName, jobName, batch, batch, batch, staleness)
+	if lanes > 0 {
+		text = fmt.Sprintf(lanesJob, jobName, jobName, batch, lanes, staleness)
+	}
+	doc, err := spec.Parse([]byte(text), "job.yaml")
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -245,6 +263,11 @@ func (c *cluster) below(s *tidemill.Spec, cut tidemill.Cut, log []arrow.RecordBa
 	return want
 }
 
+// sameIDs reports whether two tables have the same ids, whatever their weights.
+func sameIDs(a, b map[uint64]float32) bool {
+	return maps.EqualFunc(a, b, func(float32, float32) bool { return true })
+}
+
 // count compares a snapshot with the rows below its cut.
 func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
 	got := &counts{layout: m.Layout, rows: map[uint64]float32{}, pages: make(tidemill.Cut, partitions)}
@@ -252,6 +275,12 @@ func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
 		return
 	}
 	want := c.below(&m.Spec, m.Cut, log)
+	if len(m.Lanes) > 0 {
+		if n := m.Cut.Rows(); m.Examples != n || m.Lanes.Rows() != n || !sameIDs(got.rows, want) {
+			c.errorf("snapshot %d at %v has the lanes %v, %d examples and %d ids, and its cut has %d ids", m.Number, m.Cut, m.Lanes, m.Examples, len(got.rows), len(want))
+		}
+		return
+	}
 	if n := m.Cut.Rows(); m.Examples != n || got.bias != float32(n) || !maps.Equal(got.rows, want) {
 		c.errorf("snapshot %d at %v says %d examples, counts %v rows and %d ids, and its cut has %d rows of %d ids",
 			m.Number, m.Cut, m.Examples, got.bias, len(got.rows), n, len(want))
@@ -316,7 +345,7 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 		for i, id := range files.Tables[0].IDs {
 			got[id] = files.Tables[0].Weights[i]
 		}
-		if !maps.Equal(got, c.below(&files.Spec, files.Version.Cut, log)) {
+		if want := c.below(&files.Spec, files.Version.Cut, log); !sameIDs(got, want) || files.Spec.Train.Lanes == 0 && !maps.Equal(got, want) {
 			c.errorf("version %d at %v does not count what is below its cut", last, files.Version.Cut)
 		}
 		return
@@ -334,18 +363,19 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 }
 
 var (
-	schedules = flag.Uint64("schedules", 3, "random schedules per staleness")
+	schedules = flag.Uint64("schedules", 3, "random schedules per job")
 	from      = flag.Uint64("seed", 1, "the first seed")
 )
 
-// TestRolesUnderFaults runs the same job under no faults and under random schedules of them. All
+// TestRolesUnderFaults runs each job under no faults and under random schedules of them. All
 // in one bubble, since pools of requests outlive a job.
 func TestRolesUnderFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, staleness := range []int{0, 2, -1} {
-			calm := play(t, 0, staleness, false)
+		for _, job := range []struct{ staleness, lanes int }{{0, 0}, {2, 0}, {-1, 0}, {0, 4}, {2, 2}} {
+			staleness := job.staleness
+			calm := play(t, 0, staleness, job.lanes, false)
 			for seed := *from; calm != nil && seed < *from+*schedules; seed++ {
-				m := play(t, seed, staleness, true)
+				m := play(t, seed, staleness, job.lanes, true)
 				if t.Failed() {
 					return
 				}
@@ -364,10 +394,10 @@ func TestRolesUnderFaults(t *testing.T) {
 }
 
 // play runs the job to its end and returns its last snapshot.
-func play(t *testing.T, seed uint64, staleness int, faults bool) *snapshot.Manifest {
+func play(t *testing.T, seed uint64, staleness, lanes int, faults bool) *snapshot.Manifest {
 	began := time.Now()
 	c := newCluster(t, seed)
-	c.schedule = fmt.Sprintf("seed %d, staleness %d", seed, staleness)
+	c.schedule = fmt.Sprintf("seed %d, staleness %d, %d lanes", seed, staleness, lanes)
 	log := c.fill()
 	defer func() {
 		for _, rec := range log {
@@ -384,7 +414,7 @@ func play(t *testing.T, seed uint64, staleness int, faults bool) *snapshot.Manif
 	for i := range 2 {
 		c.add(fmt.Sprintf("s%d", i+1), "serving").start()
 	}
-	c.submit(staleness)
+	c.submit(staleness, lanes)
 	var told []string
 	if faults {
 		told = c.faults(t, seed%3 == 0)
