@@ -18,11 +18,11 @@ type edit struct {
 // mutants are the broken variants.
 var mutants = []mutant{
 	{"acknowledge before apply", []edit{{"ps/core/core.go",
-		`		c.apply(e, ev.Floor)
+		`		c.apply(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
 		c.finishSnapshot()
 `, `		n := len(c.out)
-		c.apply(e, ev.Floor)
+		c.apply(e, ev.Floor, false)
 		late := slices.Clone(c.out[n:])
 		c.out = c.out[:n]
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
@@ -153,7 +153,28 @@ var mutants = []mutant{
 		`	if !r.deposed && l.seen`, `	if r.deposed || l.seen`}}, nil, true},
 	{"decision without evidence", []edit{{"judge/gate/book.go",
 		`By: byGate, Evidence: checks,`, `By: byGate, Evidence: checks[:0],`}}, nil, false},
+	{"optimizer step per push", []edit{{"ps/core/core.go",
+		`c.ledger[e.partition].floor, i+1 < len(c.gathered))`, `c.ledger[e.partition].floor, i < 0)`}}, []string{"-staleness", "0"}, false},
+	{"sequencer restarts at the generation's cut", []edit{{"trainer/core/lanes.go",
+		`	c.sequence(c.log.queue.Rank(), slices.Concat(at, all[len(at):]))`, `	c.sequence(c.log.queue.Rank(), all)`}}, nil, false},
+	{"results of a former sequencer", []edit{{"trainer/core/lanes.go",
+		`ev.Number == m.sequencer {`, `ev.Number <= m.sequencer {`}}, nil, false},
+	{"regrant with the first run's span", []edit{{"trainer/core/rounds.go",
+		`			span, spans = spans[0], spans[1:]`, `			span = spans[0]`}}, nil, false},
+	{"merge ignores a starved partition", []edit{{"internal/order/merge.go",
+		`		if q.starved() {
+			return
+		}
+`, ``}}, nil, false},
+	{"short rounds in a backlog", []edit{{"trainer/core/lanes.go",
+		`last || q.Rank() < c.log.due)`, `last || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
+	{"lanes one round too stale", []edit{{"trainer/core/lanes.go",
+		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
+	{"lanes keep their epochs when the topic grows", []edit{{"trainer/core/lanes.go",
+		`		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1`, `		_ = lane`}}, nil, false},
+	{"second partition is not merged", []edit{{"trainer/core/plan.go",
+		`order.FirstLanes(&c.asg) != nil {`, `len(order.FirstLanes(&c.asg)) < 0 {`}}, nil, false},
 }
 
 // quick are the variants that CI proves each time.
-var quick = []string{"acknowledge before apply", "successor without fence", "commit without all parts"}
+var quick = []string{"acknowledge before apply", "successor without fence", "commit without all parts", "optimizer step per push"}
