@@ -74,7 +74,7 @@ var mutants = []mutant{
 				for i := range c.held {
 					c.held[i] = ev.Held
 				}
-				c.join()`}}, nil, false},
+				c.join()`}}, []string{"-closer", "w"}, false},
 	{"rewind without fence record", []edit{
 		{"internal/snapshot/manifest.go", `	return c.Append(ctx, m.Number, data)`,
 			`	if m.Fence != nil {
