@@ -217,9 +217,9 @@ label: {column: y, type: regression}
 features: [{name: id, column: id, hash: {}}]
 architecture: {kind: linear}
 shards: %d
-train: {batch: %[3]d, first_batch: %[3]d, staleness: 0, snapshot: {every: 1000000 rows}}
+train: {batch: %[3]d, first_batch: %[3]d, lanes: %[4]d, staleness: 0, snapshot: {every: 1000000 rows}}
 gate: {mode: off}
-`, scaleJob(i), scaleShards, batch), "job.yaml")
+`, scaleJob(i), scaleShards, batch, scalePartitions), "job.yaml")
 		if err == nil {
 			_, err = to.SubmitSpec(ctx, doc)
 		}
