@@ -41,7 +41,7 @@ type waitingRanks struct {
 // startSequencer replaces the job's sequencer. The goroutine of main calls it.
 func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
 	r.stopSequencer()
-	s := &sequencer{r: r, a: r.core.Assignment(), number: e.Number, rank: e.Next, at: e.Cut}
+	s := &sequencer{r: r, a: r.core.Assignment(), number: e.Number, rank: e.Next, at: e.Cut.Clone()}
 	s.a.Origins = append([]tidemill.Origin(nil), s.a.Origins...) // the core changes them
 	ctx, r.stopSequencer = context.WithCancel(ctx)
 	r.sequencers.Go(func() { s.run(ctx) })

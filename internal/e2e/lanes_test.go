@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // shopData returns n payments, one a second up to now, in shops of very different sizes. Cards that pay in bursts are stolen,
@@ -136,33 +137,40 @@ func TestWindowsOverAnotherKey(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0"})
 	s.byShop("log", "0", 12, text)
 	s.byShop("table", "0", 12, table)
-	for name, gate := range map[string]string{"line": "", "each": "gate: {prove: not_worse, min_examples: 200}\ntrain: {snapshot: {every: 500 rows}}\n"} {
-		s.submit(shopJob(t, name, "log", countsByCard+gate, nil))
-		s.submit(shopJob(t, name+"-table", "table", countedFeatures+gate, nil))
-		if got, want := s.finish(name), s.finish(name+"-table"); got.Progress != want.Progress {
-			t.Errorf("%s: trained on windows: %+v; on the table: %+v", name, got.Progress, want.Progress)
-		}
-		// Timing decides on how many rows a version is judged. On the same rows the losses are the same.
-		got, want, compared := s.evidence(name), s.evidence(name+"-table"), 0
-		for what, loss := range want {
-			if other, ok := got[what]; ok && name == "line" {
-				if compared++; math.Abs(other-loss) > 1e-6 {
-					t.Errorf("%s: %s has the loss %v with windows, and %v on the table", name, what, other, loss)
+	// Timing decides which versions a line has, so its last one is compared. The other gate judges each version on all later rows.
+	for name, gate := range map[string]string{"line": "", "each": "gate: {prove: not_worse, min_examples: 5000}\ntrain: {snapshot: {every: 500 rows}}\n"} {
+		losses := func(model, topic, job string) (jobs.Status, map[string]float64) {
+			s.submit(shopJob(t, model, topic, job+gate, nil))
+			st, out := s.finish(model), map[string]float64{}
+			last := fmt.Sprintf("version %d, vs_predecessor ", len(s.versions(model)))
+			for what, loss := range s.evidence(model) {
+				if rows, ok := strings.CutPrefix(what, last); ok {
+					out[rows] = loss
+				} else if name == "each" {
+					out[what] = loss
 				}
 			}
+			return st, out
 		}
-		if len(got) == 0 || compared == 0 && name == "line" {
-			t.Errorf("%s: nothing to compare: %v, %v", name, got, want)
+		job, got := losses(name, "log", countsByCard)
+		table, want := losses(name+"-table", "table", countedFeatures)
+		if job.Progress != table.Progress {
+			t.Errorf("%s: trained on windows: %+v; on the table: %+v", name, job.Progress, table.Progress)
+		}
+		if len(got) == 0 || !maps.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) < 1e-6 }) {
+			t.Errorf("%s: judged with windows: %v; on the table: %v", name, got, want)
 		}
 	}
-	for _, model := range []string{"line", "line-table"} {
-		s.until(model+" serves", func() bool { return s.Serving().Live(model) == s.status(model).Champion })
+	for model, topic := range map[string]string{"served": "log", "served-table": "table"} {
+		s.submit(shopJob(t, model, topic, map[string]string{"log": countsByCard, "table": countedFeatures}[topic]+"gate: {mode: 'off'}\n", nil))
+		champion := s.finish(model).Champion
+		s.until(model+" serves", func() bool { return s.Serving().Live(model) == champion })
 	}
 	for _, card := range []string{"c1", "c2", "c3"} {
 		ask := func(model string, row map[string]any) float64 {
 			return predictions(t, s.Info().HTTP, model, map[string]any{"instances": []any{row}})[0]
 		}
-		if got, want := ask("line", map[string]any{"card": card, "amount": 5}), ask("line-table", map[string]any{"n": counts[card] + 1, "amount": 5}); got != want {
+		if got, want := ask("served", map[string]any{"card": card, "amount": 5}), ask("served-table", map[string]any{"n": counts[card] + 1, "amount": 5}); got != want {
 			t.Errorf("card %s is served %v, and with its count of %d %v", card, got, counts[card]+1, want)
 		}
 	}

@@ -28,7 +28,7 @@ def store(node: tidemill.LocalNode, tmp_path_factory: pytest.TempPathFactory) ->
     rng = np.random.default_rng(1)
     first = clicks(6000).append_column("wide", pa.array([f"w{i}" for i in range(6000)]))
     rest = clicks(3000, seed=2).append_column("wide", pa.array([f"w{i}" for i in rng.integers(0, 8000, 3000)]))
-    client.produce(name, pa.concat_tables([first, rest]))
+    client.produce(name, pa.concat_tables([first, rest]), partitions=3)
     s = spec(name, name)
     s.features = [*(s.features or []), tidemill.Feature("wide", hash={})]
     s.architecture = tidemill.Architecture("deepfm", dim=3, hidden=[160, 120])

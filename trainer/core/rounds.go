@@ -73,9 +73,9 @@ func (c *Core) schedule() {
 	case c.cfg.Staleness == 0:
 		c.grantRounds()
 	default:
+		c.grantFree() // first, or a backlog would keep replayed rows waiting
 		for c.grantLanesFree() {
 		}
-		c.grantFree()
 	}
 	if turn && c.plan.inARow > 0 && (still || c.heard()) { // there is nothing to train
 		c.plan.inARow = 0

@@ -23,7 +23,7 @@ from . import transforms
 from .errors import CorruptError, InvalidError, NotFoundError
 from .transforms import Start
 
-FORMATS = (1, 2, 3)  # of manifests
+FORMATS = (1, 2, 3, 6)  # of manifests; 6 is that of a job with lanes
 BEGIN = b'{"checksum":"'
 MASK = (1 << 64) - 1
 
@@ -203,8 +203,10 @@ def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
     m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
     if m.get("format") not in FORMATS:
         raise InvalidError(
-            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 3 (upgrade it)"
+            f"snapshot {number} of job {job!r} has format {m.get('format')}, and this package reads 1 to 3 and 6 (upgrade it)"
         )
+    if any(t.get("lasts") for t in m.get("layout", {}).get("tables") or ()):
+        raise InvalidError(f"snapshot {number} of job {job!r} has windowed aggregates, which this package does not read")
     return m
 
 
