@@ -48,11 +48,7 @@ func TestARealRunReplays(t *testing.T) {
 		RecordTrainer: func(_ string, c trainercore.Config, ev *trainercore.Event, effects []trainercore.Effect) {
 			mu.Lock()
 			defer mu.Unlock()
-			effects = slices.Clone(effects)
-			for i := range effects {
-				effects[i].Cut = slices.Clone(effects[i].Cut) // the sequencer advances the cut that it is given
-			}
-			trainers = append(trainers, took[trainercore.Config, trainercore.Event, trainercore.Effect]{c, *ev, effects})
+			trainers = append(trainers, took[trainercore.Config, trainercore.Event, trainercore.Effect]{c, *ev, slices.Clone(effects)})
 		},
 		RecordWorker: func(of string, c workercore.Config, ev *workercore.Event, effects []workercore.Effect) {
 			mu.Lock()
