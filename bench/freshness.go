@@ -25,6 +25,8 @@ type FreshnessConfig struct {
 	// how many rows a second are appended then; default 5,000.
 	Lasts time.Duration
 	Rate  int
+	// Partitions is the number of partitions of the topic on which delays are measured; default 1.
+	Partitions int
 	// The table is made of Rows rows, of which the first fifth only teaches. StreamRate is how many
 	// of them make up a second of the stream; defaults 1,200,000 and 1,000. Training goes as fast as
 	// it can: the stream is compressed in time.
@@ -99,6 +101,7 @@ func (cfg *FreshnessConfig) complete() error {
 	or(&cfg.Period, 1_000_000)
 	or(&cfg.Lasts, 20*time.Second)
 	or(&cfg.Rate, 5000)
+	or(&cfg.Partitions, 1)
 	or(&cfg.Rows, 1_200_000)
 	or(&cfg.StreamRate, 1000)
 	or(&cfg.Kills, 4)
@@ -110,6 +113,8 @@ func (cfg *FreshnessConfig) complete() error {
 		cfg.LabelDelays = []time.Duration{0, time.Minute}
 	}
 	switch {
+	case cfg.Partitions < 1:
+		return tidemill.Invalid("%d partitions", "give at least 1", cfg.Partitions)
 	case cfg.Drift < 0 || cfg.Drift > 1 || cfg.Period < 1:
 		return tidemill.Invalid("a drift of %v in %d rows", "give 0 to 1, and at least a row", cfg.Drift, cfg.Period)
 	case cfg.Rows < 5000 || cfg.StreamRate < 1 || cfg.Rate < 1 || cfg.Lasts < 0 || cfg.Kills < 0 || cfg.KillEvery <= 0:
@@ -166,7 +171,7 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 	var stamps []stamp
 	var live []liveEvent
 	const before = 20_000
-	err = withServed(ctx, dir, clicks, ClicksJobConfig{}, func(s *tidemill.Spec) {
+	err = withServed(ctx, dir, clicks, cfg.Partitions, ClicksJobConfig{}, func(s *tidemill.Spec) {
 		s.Gate.Mode = tidemill.GateOn
 	}, func(ctx context.Context, s *servedNode) error {
 		if err := s.fill(ctx, clicks, 0, before, appendRows); err != nil {
@@ -230,8 +235,8 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 	}
 	r.Add("delay=every-event", int64(len(all)), seconds(all))
 	r.Add("delay=newest-event", int64(len(newest)), seconds(newest))
-	r.Note(fmt.Sprintf("Delays are from the append of an event until what serves knows it, at %d rows a second: of every event, %d of which were not served within %v of the last, and of the newest one in each of %d updates of what serves.",
-		cfg.Rate, unserved, mostUnserved, len(newest)))
+	r.Note(fmt.Sprintf("Delays are from the append of an event until what serves knows it, at %d rows a second into %d partitions: of every event, %d of which were not served within %v of the last, and of the newest one in each of %d updates of what serves.",
+		cfg.Rate, cfg.Partitions, unserved, mostUnserved, len(newest)))
 	if len(newest) == 0 {
 		r.Note("Nothing took over while delays were measured; the table counts 1 s.")
 		return 1, nil

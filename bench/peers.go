@@ -389,6 +389,7 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest) (*pass, error)
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	out, err := process.Run(ctx, cfg.Binary, "bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
+		"--round", fmt.Sprint(2*c.job.Batch), // two lanes compute from the first row on
 		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream"))
 	if err != nil {
 		return nil, err

@@ -60,9 +60,10 @@ func recoverySpec() string {
 	for _, c := range recoveryNames() {
 		s += fmt.Sprintf("  - {name: %s, column: %s, hash: {}}\n", c, c)
 	}
+	// Rounds are so small that all lanes share the rows which arrive at once. A killed worker then always holds up training.
 	return s + `architecture: {kind: fm, dim: 15}
 optimizer: {sparse: {sgd: {lr: 0.01}}, dense: {sgd: {lr: 0.01}}}
-train: {batch: 512, first_batch: 512, linger: 20ms, staleness: 0, snapshot: {every: 10s}}
+train: {lanes: 4, round: 64, first_batch: 64, linger: 20ms, staleness: 0, snapshot: {every: 10s}}
 gate: {mode: off}
 `
 }

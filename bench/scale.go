@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
@@ -64,7 +65,9 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		}
 	}
 	// One snapshot, in the end: of those between, a slower pass would have more.
-	job, err := ClicksJob(ClicksJobConfig{Model: cfg.Model, Hidden: cfg.Hidden, Batch: cfg.Batch, Staleness: cfg.Staleness, Snapshots: "1h"})
+	// Every round has a batch for each worker of the largest cluster.
+	most := slices.Max(cfg.Workers)
+	job, err := ClicksJob(ClicksJobConfig{Model: cfg.Model, Hidden: cfg.Hidden, Batch: cfg.Batch, Lanes: most, Round: most * cfg.Batch, Staleness: cfg.Staleness, Snapshots: "1h"})
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +80,6 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		if cfg.Events != nil {
 			cfg.Events(Event{time.Since(r.Began), fmt.Sprintf("scale %s: %.0f rows/s", name, speed)})
 		}
-	}
-	most := 0
-	for _, n := range cfg.Workers {
-		most = max(most, n)
 	}
 	for run := range cfg.Runs {
 		res, err := Train(ctx, TrainConfig{Dir: filepath.Join(cfg.Dir, "one"), Rows: cfg.Rows, Seed: cfg.Seed, Partitions: most, Slots: r.Machine.Cores, Job: job})
@@ -120,7 +119,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if cfg.Staleness != 0 {
 		same = fmt.Sprintf("trained each row once, at staleness %d", cfg.Staleness)
 	}
-	r.Note(fmt.Sprintf("The topic has %d partitions in every run, and %s. More processes than cores share them: this shows what going over gRPC costs, not what more machines bring. loopback-B/row is all that went over the loopback device while training, stream and leases included, and cpu-ns/row the processor time of all processes.", most, same))
+	r.Note(fmt.Sprintf("The topic has %d partitions and the job as many lanes in every run, and %s. More processes than cores share them: this shows what going over gRPC costs, not what more machines bring. loopback-B/row is all that went over the loopback device while training, stream and leases included, and cpu-ns/row the processor time of all processes.", most, same))
 	return r.Done(), nil
 }
 

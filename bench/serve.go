@@ -67,7 +67,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 	clicks := &workload.Clicks{Seed: cfg.Seed}
 	r := report.New("serve", fmt.Sprintf("Predictions by a model over 39 columns trained on %d rows; %d clients that each wait for their answer, in the server's process.", cfg.Rows, cfg.Clients))
 	began := time.Now()
-	err = withServed(ctx, dir, clicks, ClicksJobConfig{Model: cfg.Model}, func(s *tidemill.Spec) {
+	err = withServed(ctx, dir, clicks, 1, ClicksJobConfig{Model: cfg.Model}, func(s *tidemill.Spec) {
 		s.Train.Snapshot = tidemill.Interval{Rows: cfg.Rows}
 		s.Train.Linger = 50 * time.Millisecond
 	}, func(ctx context.Context, s *servedNode) error {

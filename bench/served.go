@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
@@ -31,13 +31,12 @@ type liveEvent struct {
 	at      time.Time
 }
 
-// servedNode is one process in all roles with a job over clicks in one partition. What it tells
-// is kept.
+// servedNode is one process in all roles with a job over clicks. It records the node's events.
 type servedNode struct {
-	n     *node.Node
-	topic appender
-	over  chan end
-	bare  string // address of a server to compare with
+	n    *node.Node
+	feed *produce.Feed
+	over chan end
+	bare string // address of a server to compare with
 
 	mu      sync.Mutex
 	live    []liveEvent         // guarded by mu
@@ -45,13 +44,8 @@ type servedNode struct {
 	changed chan struct{}       // guarded by mu; closed and replaced when live or decided grow
 }
 
-// appender is what is needed of a topic.
-type appender interface {
-	Append(ctx context.Context, partition int, rows arrow.RecordBatch, key string) (tidemill.Range, error)
-}
-
 // withServed runs a node in all roles with a job, whose spec change may alter, until f returns.
-func withServed(ctx context.Context, dir string, clicks *workload.Clicks, job ClicksJobConfig, change func(*tidemill.Spec), f func(ctx context.Context, s *servedNode) error) error {
+func withServed(ctx context.Context, dir string, clicks *workload.Clicks, partitions int, job ClicksJobConfig, change func(*tidemill.Spec), f func(ctx context.Context, s *servedNode) error) error {
 	yaml, err := ClicksJob(job)
 	if err != nil {
 		return err
@@ -81,18 +75,15 @@ func withServed(ctx context.Context, dir string, clicks *workload.Clicks, job Cl
 		Serving: serving.Events{OnLive: live, OnLearned: live},
 	}
 	return withNode(ctx, cfg, func(ctx context.Context, n *node.Node) error {
-		topic, err := n.Stream().Create(ctx, doc.Spec.Stream.Topic, 1, clicks.Schema())
+		feed, err := clicksFeed(ctx, n, clicks, partitions)
 		if err != nil {
 			return err
 		}
-		defer topic.Close()
-		s.n, s.topic = n, topic
-		t := n.Jobs()
-		for t == nil || !t.Leads() {
-			if !retry.Sleep(ctx, 5*time.Millisecond) {
-				return over(ctx, "no trainer leads")
-			}
-			t = n.Jobs()
+		defer feed.Close()
+		s.n, s.feed = n, feed
+		t, err := leader(ctx, n)
+		if err != nil {
+			return err
 		}
 		if _, err := t.SubmitSpec(ctx, doc); err != nil {
 			return err
@@ -140,9 +131,27 @@ func (s *servedNode) until(ctx context.Context, offset int64) error {
 
 // fill appends rows [first, next), n at a time.
 func (s *servedNode) fill(ctx context.Context, clicks *workload.Clicks, first, next int64, n int) error {
+	return putClicks(ctx, s.feed, clicks, first, next, n)
+}
+
+// clicksFeed creates the topic of clicks and returns a feed that deals rows to its partitions in turn. The caller closes the feed.
+func clicksFeed(ctx context.Context, n *node.Node, clicks *workload.Clicks, partitions int) (*produce.Feed, error) {
+	feed, err := produce.NewFeed(n.Stream(), produce.Config{Topic: topicName, Partitions: partitions}, "", "")
+	if err != nil {
+		return nil, err
+	}
+	if err := feed.Begin(ctx, clicks.Schema()); err != nil {
+		feed.Close()
+		return nil, err
+	}
+	return feed, nil
+}
+
+// putClicks produces rows [first, next) in writes of n rows.
+func putClicks(ctx context.Context, feed *produce.Feed, clicks *workload.Clicks, first, next int64, n int) error {
 	for ; first < next; first += int64(n) {
 		rec := clicks.Batch(first, int(min(int64(n), next-first)))
-		_, err := s.topic.Append(ctx, 0, rec, "")
+		err := feed.Put(ctx, rec)
 		rec.Release()
 		if err != nil {
 			return err

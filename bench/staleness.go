@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,17 +16,21 @@ import (
 	"github.com/tidemill/tidemill/internal/demo"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
 )
+
+// mostStalenessLanes is the largest value of train.lanes.
+const mostStalenessLanes = 256
 
 // StalenessConfig says what Staleness compares.
 type StalenessConfig struct {
 	Dir        string   // where data go; made, and left to the caller
 	Data       []string // names of the demo's streams
 	Staleness  []int    // as train.staleness
-	Partitions int      // of the topic; at least 1
+	Partitions int      // of the topic, and lanes of the job; at least 1
 	Slots      int      // batches computed at the same time; at least 1
 	Batch      int      // rows per batch; 0: the example's
 	Rows       int      // only the first so many; 0: all
@@ -156,17 +161,16 @@ func fill(ctx context.Context, cfg *StalenessConfig, n *node.Node, w demo.Worklo
 	if cfg.Batch > 0 {
 		s.Train.Batch = cfg.Batch
 	}
-	data, err := examples.FS.ReadFile(w.File)
+	// Each round has a batch for every lane from the first row on. Otherwise no batch could be stale.
+	s.Train.Lanes = min(cfg.Partitions, mostStalenessLanes)
+	s.Train.Round = s.Train.Lanes * s.Train.Batch
+	s.Train.FirstBatch = s.Train.Round
+	data, err := exampleRows(w.File)
 	if err != nil {
 		return nil, err
 	}
-	z, err := gzip.NewReader(bytes.NewReader(data))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", w.File, tidemill.ErrCorrupt, err)
-	}
-	defer z.Close()
 	if _, err = produce.Run(ctx, n.Stream(), produce.Config{
-		Topic: s.Stream.Topic, Partitions: cfg.Partitions, Stdin: z, ID: w.Name, Read: file.Options{Format: file.CSV},
+		Topic: s.Stream.Topic, Partitions: cfg.Partitions, Stdin: bytes.NewReader(data), ID: w.Name, Read: file.Options{Format: file.CSV},
 	}); err != nil {
 		return nil, err
 	}
@@ -180,23 +184,45 @@ func fill(ctx context.Context, cfg *StalenessConfig, n *node.Node, w demo.Worklo
 	return doc, nil
 }
 
+// exampleRows returns the content of a compressed file in examples.FS.
+func exampleRows(name string) ([]byte, error) {
+	f, err := examples.FS.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	z, err := gzip.NewReader(f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w: %w", name, tidemill.ErrCorrupt, err)
+	}
+	defer z.Close()
+	return io.ReadAll(z)
+}
+
 // end is the end of a job.
 type end struct {
 	state, reason string
 	at            time.Time
 }
 
+// leader waits until the node's trainer leads, and returns its job service.
+func leader(ctx context.Context, n *node.Node) (*jobs.Service, error) {
+	for {
+		if t := n.Jobs(); t != nil && t.Leads() {
+			return t, nil
+		}
+		if !retry.Sleep(ctx, 5*time.Millisecond) {
+			return nil, over(ctx, "no trainer leads")
+		}
+	}
+}
+
 // finish submits the job and measures until it is over.
 func finish(ctx context.Context, n *node.Node, doc *spec.Document, over <-chan end) (staleRun, error) {
 	out := staleRun{batch: doc.Spec.Train.Batch}
-	t := n.Jobs()
-	for t == nil || !t.Leads() {
-		select {
-		case <-ctx.Done():
-			return out, ctx.Err()
-		case <-time.After(5 * time.Millisecond):
-		}
-		t = n.Jobs()
+	t, err := leader(ctx, n)
+	if err != nil {
+		return out, err
 	}
 	begin := time.Now()
 	if _, err := t.SubmitSpec(ctx, doc); err != nil {

@@ -61,7 +61,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	var all []asked
 	var live []liveEvent
 	var start time.Time
-	err = withServed(ctx, dir, clicks, ClicksJobConfig{}, func(s *tidemill.Spec) {
+	err = withServed(ctx, dir, clicks, 1, ClicksJobConfig{}, func(s *tidemill.Spec) {
 		s.Train.Snapshot = tidemill.Interval{Time: cfg.Every}
 		s.Train.Linger = 20 * time.Millisecond
 	}, func(ctx context.Context, s *servedNode) error {

@@ -78,7 +78,7 @@ type TrainResult struct {
 	// DeviceFailures is how many batches a GPU failed to compute.
 	DeviceFailures int64 `json:"device_failures,omitempty"`
 	// Loss is progressive, over all rows. AUC is exact, over the predictions of the last tenth of
-	// every partition, made before their labels were used; BestAUC is what the probabilities that
+	// the rows, made before their labels were used; BestAUC is what the probabilities that
 	// the labels were drawn from reach there.
 	Loss    float64 `json:"loss"`
 	AUC     float64 `json:"auc_last_tenth"`
@@ -143,7 +143,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if cfg.Snapshot > 0 {
 		s.Train.Snapshot = tidemill.Interval{Time: cfg.Snapshot, Keep: max(1, s.Train.Snapshot.Keep)}
 	}
-	tail := newTail(&cfg)
+	tail := newTail(cfg.Rows)
 	runtime.GC()
 	debug.FreeOSMemory()
 	res := &TrainResult{

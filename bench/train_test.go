@@ -3,11 +3,11 @@ package bench
 import (
 	"errors"
 	"io"
-	"math"
 	"strings"
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	outcome "github.com/tidemill/tidemill/internal/progress"
 )
 
 // Every row is trained once, a second run over the stream that is there ends with the same bits,
@@ -46,25 +46,38 @@ func TestTrain(t *testing.T) {
 	}
 }
 
-// Rows are dealt out to partitions in chunks; numbers and offsets say the same.
-func TestRowsOfPartitions(t *testing.T) {
-	for _, rows := range []int64{1, appendRows, 3*appendRows + 5, 7 * appendRows} {
-		for _, n := range []int{1, 2, 3} {
-			tl := newTail(&TrainConfig{Rows: rows, Partitions: n})
-			seen := map[int64]bool{}
-			for p := range n {
-				for off := range tl.next[p] {
-					seen[tl.row(p, off)] = true
-				}
-			}
-			most := int64(math.MinInt64)
-			for row := range seen {
-				most = max(most, row)
-			}
-			if int64(len(seen)) != rows || most != rows-1 {
-				t.Errorf("%d rows in %d partitions: %d, the last is %d", rows, n, len(seen), most)
-			}
+// The job trains the same model on any number of partitions, and its AUC is that of the same rows.
+func TestTrainOnManyPartitions(t *testing.T) {
+	job, err := ClicksJob(ClicksJobConfig{Batch: 50, Round: 400})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []*TrainResult
+	for _, partitions := range []int{8, 100} {
+		r, err := Train(t.Context(), TrainConfig{Dir: t.TempDir(), Rows: 4321, Seed: 3, Partitions: partitions, Slots: 2, Job: job})
+		if err != nil {
+			t.Fatal(err)
 		}
+		got = append(got, r)
+	}
+	if few, many := got[0], got[1]; few.Digest != many.Digest || few.Loss != many.Loss || few.AUC != many.AUC || few.AUC == 0 {
+		t.Errorf("8 partitions: %+v\n100 partitions: %+v", few, many)
+	}
+}
+
+// The tail holds exactly the last tenth of the predictions, wherever a push ends.
+func TestTail(t *testing.T) {
+	const rows, push = 1000, 7
+	tl := newTail(rows)
+	for first := 0; first < rows; first += push {
+		var outs []outcome.Outcome
+		for row := first; row < min(rows, first+push); row++ {
+			outs = append(outs, outcome.Outcome{Score: float32(row)})
+		}
+		tl.add(int64(len(outs)), outcome.AppendOutcomes(nil, outs))
+	}
+	if len(tl.scores) != rows/10 || tl.scores[0] != rows-rows/10 {
+		t.Errorf("the tail holds the rows %v", tl.scores)
 	}
 }
 

@@ -22,6 +22,10 @@ type ClicksJobConfig struct {
 	Optimizer string // of the sparse tables: ftrl or adagrad; adagrad
 	Batch     int    // rows; 1024 for logistic, 512 for deepfm, its own for auto
 	Staleness int
+	// Lanes is train.lanes; 0: the default for the topic.
+	Lanes int
+	// Round is the number of rows in every round, from the first on. With 0, rounds begin with one batch and grow.
+	Round int
 	// Buckets is how many ids each category is hashed to; 0: all 64 bits, so that no two values
 	// share a weight.
 	Buckets int
@@ -30,7 +34,7 @@ type ClicksJobConfig struct {
 	Precision string
 	Snapshots string // train.snapshot.every; 10s
 	// Remember adds columns that remember: so many keys, for each so many windows, and in each so many counts, sums and means; nil:
-	// none. They need a topic of one partition.
+	// none.
 	Remember []int
 }
 
@@ -143,8 +147,23 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	}
 	fmt.Fprintf(&b, "architecture: %s\noptimizer: {sparse: %s, dense: %s}\n", architecture, sparse, dense)
 	// A row counts the same in batches of any size; Adam takes gradients of any size alike.
-	fmt.Fprintf(&b, "train: {batch: %d, first_batch: %[1]d, reduction: sum, staleness: %[2]d, snapshot: {every: %[3]s}}\ngate: {mode: off}\n", cfg.Batch, cfg.Staleness, cfg.Snapshots)
+	rounds := cfg.rounds()
+	if cfg.Round == 0 {
+		rounds += fmt.Sprintf(", first_batch: %d", cfg.Batch)
+	}
+	fmt.Fprintf(&b, "train: {batch: %d%s, reduction: sum, staleness: %d, snapshot: {every: %s}}\ngate: {mode: off}\n", cfg.Batch, rounds, cfg.Staleness, cfg.Snapshots)
 	return []byte(b.String()), nil
+}
+
+// rounds returns the keys of train that Lanes and Round set, each after a comma.
+func (cfg *ClicksJobConfig) rounds() (keys string) {
+	if cfg.Lanes != 0 {
+		keys = fmt.Sprintf(", lanes: %d", cfg.Lanes)
+	}
+	if cfg.Round != 0 {
+		keys += fmt.Sprintf(", round: %d, first_batch: %[1]d", cfg.Round)
+	}
+	return keys
 }
 
 // autoJob names the columns and leaves the rest to the architecture.
@@ -161,7 +180,7 @@ func autoJob(cfg ClicksJobConfig, memory string, names []string) []byte {
 		fmt.Fprintf(&b, "  - {column: c%d, hash: {}}\n", i+1)
 	}
 	every := cmp.Or(cfg.Snapshots, "10s")
-	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}", cfg.Staleness, every)
+	fmt.Fprintf(&b, "architecture: {kind: auto}\ntrain: {staleness: %d, snapshot: {every: %s}%s", cfg.Staleness, every, cfg.rounds())
 	if cfg.Batch > 0 {
 		fmt.Fprintf(&b, ", batch: %d", cfg.Batch)
 	}

@@ -69,7 +69,7 @@ served, and the only snapshot is taken at the end.`,
 	f := cmd.Flags()
 	f.StringSliceVar(&cfg.Data, "data", []string{"power", "intrusion"}, "demo streams to train on")
 	f.IntSliceVar(&cfg.Staleness, "staleness", []int{0, 1, 4, 16, -1}, "values of train.staleness to compare")
-	f.IntVar(&cfg.Partitions, "partitions", 4, "partitions of the topic")
+	f.IntVar(&cfg.Partitions, "partitions", 4, "partitions of the topic, and lanes of the job")
 	f.IntVar(&cfg.Slots, "slots", 2, "batches computed at the same time")
 	f.IntVar(&cfg.Batch, "batch", 0, "rows per batch (default: the example's)")
 	f.IntVar(&cfg.Rows, "rows", 0, "train on only the first N rows (default: all)")

@@ -430,6 +430,7 @@ which --stream-rate rows count as one second.` + suiteOutput,
 	fl.Int64Var(&cfg.Period, "period", 1_000_000, "rows per full cycle of the drift")
 	fl.DurationVar(&cfg.Lasts, "lasts", 20*time.Second, "first part: duration")
 	fl.IntVar(&cfg.Rate, "rate", 5000, "first part: rows appended per second")
+	fl.IntVar(&cfg.Partitions, "partitions", 1, "first part: partitions of the topic")
 	fl.Int64Var(&cfg.Rows, "rows", 1_200_000, "second part: rows in the stream; the first fifth is trained on but not scored")
 	fl.Int64Var(&cfg.StreamRate, "stream-rate", 1000, "second part: rows per simulated second")
 	fl.DurationSliceVar(&cfg.Intervals, "interval", []time.Duration{time.Second, 10 * time.Second, time.Minute, 10 * time.Minute}, "intervals between versions, ascending, each a multiple of the first")

@@ -34,14 +34,12 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 		Example: `  tidemill bench train
   tidemill bench train --optimizer ftrl --dir bench-data --runs 5 --json
   tidemill bench train --model deepfm --batch 2048 --cpu-profile deepfm.prof
-  tidemill bench train --model deepfm --partitions 1 --remember 5,4,5`,
+  tidemill bench train --model deepfm --partitions 8 --round 4096
+  tidemill bench train --model deepfm --remember 5,4,5`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if runs < 1 || cfg.Rows < 1 || cfg.Partitions < 1 || cfg.Slots < 1 || job.Batch < 0 {
 				return tidemill.Invalid("--rows, --runs, --partitions, --slots and --batch are at least 1", "leave them out for their defaults")
-			}
-			if job.Remember != nil && cfg.Partitions != 1 {
-				return tidemill.Invalid("--remember with %d partitions", "add --partitions 1: rows of each key have to lie in one", cfg.Partitions)
 			}
 			if file != "" {
 				err = readBenchJob(&cfg, file)
@@ -104,6 +102,8 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 	f.IntSliceVar(&job.Hidden, "hidden", []int{256, 128}, "widths of deepfm's layers")
 	f.StringVar(&job.Precision, "precision", tidemill.Float32, "precision of deepfm's layers: float32 or bfloat16")
 	f.IntVar(&job.Batch, "batch", 0, "rows per batch (default 1024 for logistic, 512 for deepfm; auto chooses its own)")
+	f.IntVar(&job.Lanes, "lanes", 0, "value of train.lanes (default: as for any job)")
+	f.IntVar(&job.Round, "round", 0, "rows of every round, which the lanes share (default: rounds begin with one batch and grow)")
 	f.IntVar(&job.Staleness, "staleness", 0, "value of train.staleness")
 	f.IntVar(&job.Buckets, "buckets", 0, "hash buckets per categorical column (default the full 64 bits)")
 	f.IntSliceVar(&job.Remember, "remember", nil, "add windowed aggregates: KEYS,WINDOWS,COLUMNS gives the number of keys, windows per key and columns per window; at most 5,4,5")
