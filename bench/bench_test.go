@@ -71,7 +71,9 @@ func TestPlan(t *testing.T) {
 
 // The specs are ones that the program takes.
 func TestSpecs(t *testing.T) {
-	for _, text := range []string{countsSpec{staleness: -1, batch: 8, every: "400 rows"}.yaml(), recoverySpec()} {
+	old := countsSpec{staleness: -1, batch: 8, every: "400 rows"}
+	lanes, unordered := countsSpec{batch: 8, every: "1s", lanes: 3}, countsSpec{batch: 1, every: "1s", unordered: true}
+	for _, text := range []string{old.yaml(), lanes.yaml(), lanes.likesYAML(), unordered.yaml(), unordered.likesYAML(), recoverySpec()} {
 		if _, err := spec.Parse([]byte(text), "job.yaml"); err != nil {
 			t.Errorf("%v in\n%s", err, text)
 		}
@@ -88,7 +90,7 @@ func TestWriteCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	if len(lines) != 51 || lines[0] != "id,key,y" {
+	if len(lines) != 51 || lines[0] != "id,key,y,big,big2,liked" {
 		t.Fatalf("%d lines, the first %q", len(lines), lines[0])
 	}
 	for i, l := range lines[1:] {

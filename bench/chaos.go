@@ -57,6 +57,10 @@ type ChaosResult struct {
 	Seconds   int    `json:"seconds"`
 	Staleness int    `json:"staleness"`
 	Batch     int    `json:"batch"`
+	// Lanes is the counting job's train.lanes, or 0 if each partition is trained by itself.
+	Lanes int `json:"lanes"`
+	// SharedRounds counts the committed rounds that had several pushes. Only jobs at staleness 0 record their rounds.
+	SharedRounds int64 `json:"shared_rounds"`
 	// Kills counts the faults by role and kind.
 	Kills map[string]map[string]int `json:"kills"`
 	// LedgerExact: every acknowledged row is in the stream once, and counts once in every
@@ -110,6 +114,8 @@ type chaos struct {
 	cfg   ChaosConfig
 	fleet *fleet
 	spec  countsSpec
+	jobs  []string  // the YAML of each job
+	ask   questions // of the clients
 	rows  int
 	file  string
 	began time.Time
@@ -156,13 +162,15 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 			every: []string{"400 rows", "1500 rows", "1s", "3s"}[r.IntN(4)],
 		},
 	}
-	if cfg.steady != nil {
+	rounds := rand.New(rand.NewPCG(cfg.Seed, 3))
+	if c.spec.drawRounds(rounds); cfg.steady != nil {
 		c.spec = *cfg.steady
 	}
 	unit := countsPartitions * c.spec.batch
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
+	c.chooseJobs(rounds)
 	c.res = ChaosResult{
-		Seed: cfg.Seed, Seconds: int(cfg.Lasts.Seconds()), Staleness: c.spec.staleness, Batch: c.spec.batch,
+		Seed: cfg.Seed, Seconds: int(cfg.Lasts.Seconds()), Staleness: c.spec.staleness, Batch: c.spec.batch, Lanes: c.spec.lanes,
 		Kills: map[string]map[string]int{}, RecoverySeconds: map[string]Spread{}, Problems: []string{}, Dir: cfg.Dir,
 	}
 	if c.rows > countsMost {
@@ -214,6 +222,19 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 		c.res.RecoverySeconds[role] = spreadOf(d)
 	}
 	return &c.res, nil
+}
+
+// chooseJobs sets the jobs of the run and the clients' questions. In one of three runs the clients ask a job of edition 0,
+// so that both editions share a cluster.
+func (c *chaos) chooseJobs(r *rand.Rand) {
+	c.jobs, c.ask = []string{c.spec.yaml()}, countsQuestions(int64(c.rows))
+	switch {
+	case c.spec.edition0():
+	case r.IntN(3) == 0:
+		c.jobs, c.ask.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
+	default:
+		c.jobs, c.ask = append(c.jobs, c.spec.likesYAML()), likesQuestions(int64(c.rows))
+	}
 }
 
 func or[T comparable](v *T, def T) {
@@ -270,7 +291,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	for _, s := range c.fleet.of(node.RoleServing) {
 		addrs = append(addrs, s.grpc.Inside)
 	}
-	load, err := newLoad(addrs, countsQuestions(int64(c.rows)))
+	load, err := newLoad(addrs, c.ask)
 	if err != nil {
 		return err
 	}
@@ -283,7 +304,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	c.began = time.Now()
-	c.say("up: %d processes, staleness %d, batches of %d, a snapshot every %s, %d rows", len(c.fleet.seats), c.spec.staleness, c.spec.batch, c.spec.every, c.rows)
+	c.say("up: %d processes, staleness %d, batches of %d, %d lanes, a snapshot every %s, %d rows", len(c.fleet.seats), c.spec.staleness, c.spec.batch, c.spec.lanes, c.spec.every, c.rows)
 
 	asking, quiet := context.WithCancel(all)
 	var clients, watchers sync.WaitGroup
@@ -313,7 +334,7 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	return c.check(ctx, &a, versions)
 }
 
-// begin starts everybody, the producer and the job.
+// begin starts everybody, the producer and the jobs.
 func (c *chaos) begin(ctx context.Context) error {
 	if err := c.fleet.start(ctx, c.fleet.seats[0]); err != nil {
 		return err
@@ -324,8 +345,17 @@ func (c *chaos) begin(ctx context.Context) error {
 	if err := c.produce(); err != nil {
 		return err
 	}
-	file := filepath.Join(c.cfg.Dir, "job.yaml")
-	if err := os.WriteFile(file, []byte(c.spec.yaml()), 0o644); err != nil {
+	for i, text := range c.jobs {
+		if err := c.submit(ctx, filepath.Join(c.cfg.Dir, fmt.Sprintf("job%d.yaml", i+1)), text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// submit writes a job's file and submits it as soon as its topic exists.
+func (c *chaos) submit(ctx context.Context, file, text string) error {
+	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		return err
 	}
 	for {
@@ -430,7 +460,25 @@ func (c *chaos) finish(ctx context.Context, prog *progress) error {
 	if err := prog.trained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
 		return err
 	}
+	if err := c.servedTrained(ctx); err != nil {
+		return err
+	}
 	return c.endJob(ctx)
+}
+
+// servedTrained waits until the job that clients ask has trained all rows too.
+func (c *chaos) servedTrained(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
+	defer cancel()
+	for {
+		st, err := c.status(ctx, c.ask.model)
+		if err == nil && st.Examples == int64(c.rows) {
+			return nil
+		}
+		if err != nil || !retry.Sleep(ctx, 300*time.Millisecond) {
+			return fmt.Errorf("job %s is %s (%s) with %d examples of %d: %w", c.ask.model, st.State, st.Reason, st.Examples, c.rows, errors.Join(err, ctx.Err()))
+		}
+	}
 }
 
 // produceAll brings the network and all processes back, and lets the producer append the remaining rows.
@@ -578,10 +626,13 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 			exact = false
 			c.problem("%v", err)
 		}
+		if c.res.SharedRounds = a.shared; a.shared == 0 && c.spec.staleness == 0 && c.spec.lanes != 1 {
+			c.problem("no round had more than one push")
+		}
 	}
 	c.res.LedgerExact = exact
 	c.say("%d snapshots compared, row by row, with %d acknowledged rows: exact %v", c.res.SnapshotsChecked, c.rows, exact)
-	champions, err := champions(ctx, bucket)
+	champions, err := champions(ctx, bucket, c.ask.model)
 	if err != nil {
 		c.problem("the champions cannot be read: %v", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -28,15 +29,84 @@ const (
 	countsMost  = 1 << 23 // rows
 )
 
+// From edition 1 on, a model learns labels in units of their deviation, so the gradient above varies from batch to batch.
+// It is constant only if all labels are equal, and then the error must come from the model. The counting job of edition 3 is therefore
+// a factorisation machine whose label and two numeric features are the constant countsBig. The product of these features puts every
+// prediction far to one side of the label, and a learning rate of countsStep is too small to change that. Each row then
+// adds exactly ±countsStep to the weights of its ids and to the bias, with the same sign for all rows.
+//
+// No gate would publish such a model, so clients ask a second job on the same topic, servedJob.
+const (
+	countsBig  = 64
+	countsStep = 0x1p-39 // the least power of two that is a valid learning rate
+	servedJob  = "served"
+)
+
 // countsSpec says how the counting job is run.
 type countsSpec struct {
 	staleness int
 	batch     int    // rows; every partition gets a multiple of it
 	every     string // cadence of snapshots
 	keep      int    // of them; 0: all
+	lanes     int    // that share each round, each with one batch; 0 with unordered, and in edition 0
+	unordered bool   // train.order is off
 }
 
+// drawRounds chooses how a job of edition 3 forms its rounds. Most choices have several pushes in a round.
+func (c *countsSpec) drawRounds(r *rand.Rand) {
+	c.lanes = []int{0, 1, 2, 3, countsPartitions, 6}[r.IntN(6)]
+	c.unordered = c.lanes == 0
+}
+
+// edition0 reports whether the job has the rules of edition 0. Otherwise it has those of edition 3.
+func (c countsSpec) edition0() bool { return c.lanes == 0 && !c.unordered }
+
+// rounds returns the keys of train that give a job of edition 3 full rounds from the first row on.
+func (c countsSpec) rounds() string {
+	if c.unordered {
+		return fmt.Sprintf("order: 'off', batch: %d, first_batch: %[1]d", c.batch)
+	}
+	return fmt.Sprintf("lanes: %d, batch: %d, round: %d, first_batch: %[3]d", c.lanes, c.batch, c.lanes*c.batch)
+}
+
+// yaml returns the counting job.
 func (c countsSpec) yaml() string {
+	if c.edition0() {
+		return c.edition0YAML(countsJob)
+	}
+	return fmt.Sprintf(`model: %s
+rules: 3
+stream: {topic: %s, from: earliest}
+label: {column: big, type: regression}
+features:
+  - {name: row, column: id, hash: {}}
+  - {name: key, column: key, hash: {}}
+  - {name: a, column: big2, raw: true}
+  - {name: b, column: big2, raw: true}
+architecture: {kind: fm, dim: 1, init: uniform, init_scale: 1, loss: huber, huber_delta: 1}
+optimizer: {sparse: {sgd: {lr: %g}}, dense: {sgd: {lr: %[3]g}}}
+train: {%s, reduction: sum, staleness: %d, snapshot: {every: %s, keep: %d}}
+gate: {mode: off}
+`, countsJob, countsTopic, countsStep, c.rounds(), c.staleness, c.every, cmp.Or(c.keep, 100_000))
+}
+
+// likesYAML returns a job of edition 3 with the default gate, which learns which keys are liked.
+func (c countsSpec) likesYAML() string {
+	return fmt.Sprintf(`model: %s
+rules: 3
+stream: {topic: %s, from: earliest}
+label: {column: liked, type: binary, positive: 1}
+features:
+  - {name: row, column: id, hash: {buckets: 4}}
+  - {name: key, column: key, bucketize: {uniform: [0, %d, 11]}}
+architecture: {kind: logistic}
+train: {%s, staleness: %d, snapshot: {every: %s}}
+gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
+`, servedJob, countsTopic, countsKeys, c.rounds(), c.staleness, c.every)
+}
+
+// edition0YAML returns the counting job of edition 0, under the given name.
+func (c countsSpec) edition0YAML(job string) string {
 	return fmt.Sprintf(`model: %s
 rules: 0
 stream: {topic: %s, from: earliest}
@@ -48,10 +118,11 @@ architecture: {kind: linear, loss: huber, huber_delta: 1}
 optimizer: {sparse: {sgd: {lr: %d}}, dense: {sgd: {lr: %d}}}
 train: {batch: %d, linger: 1h, staleness: %d, snapshot: {every: %s, keep: %d}}
 gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
-`, countsJob, countsTopic, c.batch, c.batch, c.batch, c.staleness, c.every, cmp.Or(c.keep, 100_000))
+`, job, countsTopic, c.batch, c.batch, c.batch, c.staleness, c.every, cmp.Or(c.keep, 100_000))
 }
 
 // writeCounts writes rows of the counting job to a CSV file: ids 0 to rows−1, keys at random.
+// Nine in ten rows of the lower keys are liked, and one in ten of the others.
 func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	out, err := os.Create(name)
 	if err != nil {
@@ -59,18 +130,22 @@ func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	w := bufio.NewWriter(out)
-	fmt.Fprintln(w, "id,key,y")
+	fmt.Fprintln(w, "id,key,y,big,big2,liked")
 	for i := range rows {
 		label := int64(countsLabel)
 		if r.IntN(16) == 0 {
 			label = countsFar
 		}
-		fmt.Fprintf(w, "%d,%d,%d\n", i, r.IntN(countsKeys), label)
+		key, liked := r.IntN(countsKeys), 0
+		if (key < countsKeys/2) != (r.IntN(10) == 0) {
+			liked = 1
+		}
+		fmt.Fprintf(w, "%d,%d,%d,%d,%[4]d,%d\n", i, key, label, countsBig, liked)
 	}
 	return w.Flush()
 }
 
-// countsQuestions asks about rows below most. Every version of the counting job predicts whole
+// countsQuestions asks about rows below most. Every version of the counting job of edition 0 predicts whole
 // counts, none above three times the rows there can be.
 func countsQuestions(most int64) questions {
 	columns := []string{"id", "key"}
@@ -92,4 +167,17 @@ func countsQuestions(most int64) questions {
 			return ""
 		},
 	}
+}
+
+// likesQuestions asks the job of likesYAML about rows below most. Its predictions are probabilities.
+func likesQuestions(most int64) questions {
+	q := countsQuestions(most)
+	q.model = servedJob
+	q.wrong = func(a oipclient.Answer, rows int) string {
+		if len(a.Predictions) != rows || slices.ContainsFunc(a.Predictions, func(p float32) bool { return !(p > 0 && p < 1) }) {
+			return fmt.Sprintf("version %d predicts %v for %d rows; probabilities lie between 0 and 1", a.Version, a.Predictions, rows)
+		}
+		return ""
+	}
+	return q
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -125,6 +126,15 @@ func (s *state) Block(_ int, b snapshot.Block) error {
 	return nil
 }
 
+// inSteps converts the weights of a counting job of edition 3 to counts. Dividing by a power of two is exact.
+func (s *state) inSteps() {
+	step := float32(math.Copysign(countsStep, float64(s.bias)))
+	for id := range s.counts {
+		s.counts[id] /= step
+	}
+	s.bias /= step
+}
+
 func (s *state) Aux(int, string, []byte) error { return nil }
 
 // check compares one snapshot with the rows below its cut: each of them counted once, and
@@ -133,6 +143,9 @@ func (l *ledger) check(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest
 	s := &state{width: m.Layout.Tables[0].Width(), counts: map[uint64]float32{}}
 	if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, nil, s); err != nil {
 		return fmt.Errorf("snapshot %d: %w", m.Number, err)
+	}
+	if m.Spec.Rules >= tidemill.RulesLanes {
+		s.inSteps()
 	}
 	return l.compare(s, m)
 }
@@ -190,8 +203,9 @@ func (l *ledger) compare(s *state, m *snapshot.Manifest) error {
 
 // audit is what audit found in a job's chain of snapshots.
 type audit struct {
-	snapshots int // committed
-	checked   int // of them, compared row by row
+	snapshots int   // committed
+	checked   int   // of them, compared row by row
+	shared    int64 // rounds in them that had several pushes
 	last      *snapshot.Manifest
 }
 
@@ -228,6 +242,11 @@ func (l *ledger) audit(ctx context.Context, b *blob.Bucket) (audit, error) {
 			}
 		}
 		a.last = m
+		for _, run := range m.Schedule {
+			if len(run.Steps) > 1 {
+				a.shared += run.Rounds
+			}
+		}
 		if err := l.check(ctx, b, m); err != nil {
 			errs = append(errs, err)
 		}

@@ -133,17 +133,17 @@ func (c *chaos) startStream(ctx context.Context, moved bool) error {
 		return err
 	}
 	began := time.Now()
-	if _, err := c.status(ctx); err != nil {
+	if _, err := c.status(ctx, countsJob); err != nil {
 		return err
 	}
 	c.say("      a trainer answers %v after the stream was ready", time.Since(began).Round(10*time.Millisecond))
 	return nil
 }
 
-// status asks how the job stands until a trainer answers.
-func (c *chaos) status(ctx context.Context) (st jobs.Status, err error) {
+// status asks how a job stands until a trainer answers.
+func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err error) {
 	for {
-		out, err := c.fleet.run(ctx, "job", countsJob, "--server", c.fleet.server())
+		out, err := c.fleet.run(ctx, "job", job, "--server", c.fleet.server())
 		if err == nil {
 			return st, json.Unmarshal(out, &st)
 		}
@@ -170,7 +170,7 @@ func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progress) (
 	f := c.fleet
 	defer c.load.excuse()()
 	f.seats[0].kill()
-	lost, published, err := readStore(ctx, f.storeDir())
+	lost, published, err := readStore(ctx, f.storeDir(), c.ask.model)
 	if err != nil {
 		return 0, fmt.Errorf("the store that is lost: %w", err)
 	}
@@ -185,7 +185,7 @@ func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progress) (
 	if _, err := process.Run(ctx, command[0], command[1:]...); err != nil {
 		return 0, err
 	}
-	restored, _, err := readStore(ctx, f.storeDir())
+	restored, _, err := readStore(ctx, f.storeDir(), c.ask.model)
 	if err != nil {
 		return 0, fmt.Errorf("the restored store: %w", err)
 	}
@@ -234,7 +234,7 @@ func (c *chaos) replicasAgree(ctx context.Context) error {
 			since = time.Now()
 		} else if time.Since(since) >= agreeFor {
 			var st jobs.Status
-			if st, err = c.status(ctx); err == nil && (newest <= st.Champion || st.Constant != nil) {
+			if st, err = c.status(ctx, c.ask.model); err == nil && (newest <= st.Champion || st.Constant != nil) {
 				c.say("      the replicas serve the restored store")
 				return nil
 			}
@@ -245,9 +245,9 @@ func (c *chaos) replicasAgree(ctx context.Context) error {
 	}
 }
 
-// readStore returns the digests of the counting job's snapshots by number, and its champions, from a store that no process uses.
+// readStore returns the digests of the counting job's snapshots by number, and the champions of the model served, from a store that no process uses.
 // It verifies the files of the newest snapshot.
-func readStore(ctx context.Context, dir string) (map[int64]string, []tidemill.Champion, error) {
+func readStore(ctx context.Context, dir, served string) (map[int64]string, []tidemill.Champion, error) {
 	b, err := fileblob.Open(dir, fileblob.Options{})
 	if err != nil {
 		return nil, nil, err
@@ -277,7 +277,7 @@ func readStore(ctx context.Context, dir string) (map[int64]string, []tidemill.Ch
 			return nil, nil, err
 		}
 	}
-	published, err := champions(ctx, b)
+	published, err := champions(ctx, b, served)
 	return digests, published, err
 }
 

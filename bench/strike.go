@@ -169,7 +169,7 @@ func (c *chaos) measure(ctx context.Context, role string, nth int, measured <-ch
 
 // settle gives a replica that was hit time to serve again before the other one is.
 func (c *chaos) settle(ctx context.Context, s *seat) {
-	l, err := newLoad([]string{s.grpc.Inside}, countsQuestions(1))
+	l, err := newLoad([]string{s.grpc.Inside}, c.ask)
 	if err != nil {
 		return
 	}
@@ -238,9 +238,9 @@ func (c *chaos) hitProducer(ctx context.Context, f fault) {
 	}
 }
 
-// champions reads the chain of the counting job's model.
-func champions(ctx context.Context, b *blob.Bucket) ([]tidemill.Champion, error) {
-	chain, err := registry.Champions(b, countsJob)
+// champions reads the chain of a model.
+func champions(ctx context.Context, b *blob.Bucket, model string) ([]tidemill.Champion, error) {
+	chain, err := registry.Champions(b, model)
 	if err != nil {
 		return nil, err
 	}

@@ -74,7 +74,8 @@ func newBenchChaos(a *app) *cobra.Command {
 		Use:   "chaos",
 		Short: "Inject faults into a cluster and check that each row is trained exactly once",
 		Long: `Start a cluster of processes on this machine: a stream, two trainers, parameter servers, workers and
-two serving replicas. A producer appends rows, a job counts them and clients request predictions.
+two serving replicas. A producer appends rows, a job counts them, and clients request predictions from
+a second job. The seed determines the counting job's staleness, batch size, lanes and order.
 
 Meanwhile faults are injected in an order that the seed determines. Processes are killed, paused and
 stopped; their network is cut, slowed or made lossy; machines are lost with their disks. Afterwards
@@ -167,6 +168,14 @@ func (a *app) chaos(ctx context.Context, cfg bench.ChaosConfig, dir string, keep
 func printChaos(w io.Writer, r *bench.ChaosResult) {
 	fmt.Fprintf(w, "seed %d: %s examples in %d snapshots (%d compared row by row), %d generations, staleness %d, batches of %d\n",
 		r.Seed, count(r.Examples), r.Snapshots, r.SnapshotsChecked, r.Generations, r.Staleness, r.Batch)
+	rounds := "a batch of each partition"
+	if r.Lanes > 0 {
+		rounds = fmt.Sprintf("in time order, lanes: %d", r.Lanes)
+	}
+	if r.SharedRounds > 0 {
+		rounds += fmt.Sprintf("; %s had several pushes", count(r.SharedRounds))
+	}
+	fmt.Fprintf(w, "  rounds    %s\n", rounds)
 	var faults []string
 	for role, kinds := range r.Kills {
 		for kind, n := range kinds {
