@@ -27,7 +27,7 @@ type AllConfig struct {
 
 // SuiteNames are the benchmarks that All runs, in its order.
 func SuiteNames() []string {
-	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale"}
+	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale", "partitions", "sequencer"}
 }
 
 // All runs the suite.
@@ -114,6 +114,18 @@ func (cfg *AllConfig) run(ctx context.Context, name string) (*report.Report, err
 			c.Rows, c.Workers, c.Batch, c.Hidden = 4000, []int{2}, 1024, []int{64}
 		}
 		return Scale(ctx, c)
+	case "partitions":
+		c := PartitionsConfig{Dir: cfg.Dir, Seed: cfg.Seed, Events: cfg.Events}
+		if quick {
+			c.Rows, c.Partitions = 500, []int{16}
+		}
+		return partitionsReport(ctx, c)
+	case "sequencer":
+		c := SequencerConfig{Dir: cfg.Dir, Seed: cfg.Seed, Runs: cfg.Runs, Events: cfg.Events}
+		if quick {
+			c.Rows, c.Partitions = 10_000, []int{8}
+		}
+		return Sequencer(ctx, c)
 	}
 	return nil, fmt.Errorf("no benchmark is called %q: %w", name, tidemill.ErrNotFound)
 }

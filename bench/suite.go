@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill/bench/report"
@@ -80,3 +81,13 @@ func over(ctx context.Context, what string) error {
 	}
 	return nil
 }
+
+// orAll sets an empty list to its default.
+func orAll[T any](v *[]T, def ...T) {
+	if len(*v) == 0 {
+		*v = def
+	}
+}
+
+// positive reports whether all numbers are above 0.
+func positive(v []int) bool { return !slices.ContainsFunc(v, func(n int) bool { return n < 1 }) }

@@ -33,7 +33,7 @@ func newBench(a *app) *cobra.Command {
 	}
 	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchPeers(a), newBenchQuality(a))
 	cmd.AddCommand(newBenchChaos(a), newBenchDisk(a), newBenchRecovery(a), newBenchStaleness(a), newBenchTrain(a), newBenchGate(a), newBenchIdle(a))
-	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a))
+	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a), newBenchPartitions(a), newBenchSequencer(a))
 	return cmd
 }
 

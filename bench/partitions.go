@@ -1,0 +1,288 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// Values of PartitionsConfig.Layouts and PartitionsConfig.Arrivals.
+const (
+	layoutTurn     = "turn"
+	layoutZipf     = "zipf"
+	arrivalBacklog = "backlog"
+	arrivalLive    = "live"
+)
+
+const (
+	// zipfKeys is the number of distinct keys in the layout zipf. The most frequent one has 9 % of the rows.
+	zipfKeys = 2000
+	// liveHead is the number of rows that a topic holds when its live jobs are submitted.
+	liveHead = 100
+)
+
+// PartitionsConfig says what Partitions compares. Dir is required.
+type PartitionsConfig struct {
+	Dir        string
+	Seed       uint64   // of the keys
+	Models     []string // architectures among auto, logistic, linear and deepfm; default all
+	Partitions []int    // numbers of partitions to compare with one; default 4, 16, 64 and 256
+	// Layouts say how rows are dealt to partitions: "turn", without a time column, or "zipf", by a skewed key and with a
+	// time column; default both.
+	Layouts []string
+	// Arrivals say when the rows are produced: "backlog", before the jobs start, or "live", while they run; default both.
+	Arrivals []string
+	Rows     int // the first rows of Elec2 to train on; default 20,000
+	Rate     int // rows per second of live topics; default 1,000
+	Rules    int // edition of the jobs, from 1; default tidemill.RulesNow
+	// Round is the number of rows in every round, so that all lanes share the rounds from the first row on.
+	// With 0 the jobs have default settings.
+	Round  int
+	Events func(Event)
+}
+
+// PartitionsResult is the progressive loss of one job, compared with that of the same job on one partition.
+type PartitionsResult struct {
+	Arrival    string  `json:"arrival"`
+	Layout     string  `json:"layout"`
+	Model      string  `json:"model"`
+	Partitions int     `json:"partitions"`
+	Rules      int     `json:"rules"`
+	Rows       int64   `json:"rows"`
+	Loss       float64 `json:"loss"`
+	OneLoss    float64 `json:"loss_one_partition"`
+	Ratio      float64 `json:"ratio"`       // Loss divided by OneLoss
+	SameDigest bool    `json:"same_digest"` // the two models have the same bits
+}
+
+// Partitions trains the same jobs on the same rows of Elec2 in one partition and in many. The results are ordered by arrival,
+// layout, model and partitions, each as in cfg.
+func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, error) {
+	if err := cfg.complete(); err != nil {
+		return nil, err
+	}
+	var out []PartitionsResult
+	began := time.Now()
+	for _, arrival := range cfg.Arrivals {
+		for _, layout := range cfg.Layouts {
+			lines, err := cfg.lines(layout)
+			if err != nil {
+				return nil, err
+			}
+			var ended [][]jobs.Status // by topic and model; the first topic has one partition
+			for _, n := range append([]int{1}, cfg.Partitions...) {
+				run := partitionsRun{cfg: &cfg, live: arrival == arrivalLive, keyed: layout == layoutZipf, partitions: n, lines: lines}
+				name := fmt.Sprintf("partitions %d, %s, %s", n, layout, arrival)
+				st, err := run.run(ctx)
+				if err != nil {
+					return nil, fmt.Errorf("%s: %w", name, err)
+				}
+				if ended = append(ended, st); cfg.Events != nil {
+					cfg.Events(Event{time.Since(began), name + ": trained"})
+				}
+			}
+			for m, model := range cfg.Models {
+				for i, n := range cfg.Partitions {
+					one, many := &ended[0][m], &ended[i+1][m]
+					out = append(out, PartitionsResult{
+						Arrival: arrival, Layout: layout, Model: model, Partitions: n, Rules: cfg.Rules, Rows: many.Examples,
+						Loss: many.Progress.Loss, OneLoss: one.Progress.Loss, Ratio: many.Progress.Loss / one.Progress.Loss, SameDigest: many.Digest == one.Digest,
+					})
+				}
+			}
+		}
+	}
+	return out, nil
+}
+
+// partitionsReport is Partitions as a benchmark of the suite.
+func partitionsReport(ctx context.Context, cfg PartitionsConfig) (*report.Report, error) {
+	r := report.New("partitions", "The progressive loss on Elec2 in many partitions, divided by that in one partition.")
+	all, err := Partitions(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range all {
+		r.Add(fmt.Sprintf("arrival=%s/layout=%s/model=%s/partitions=%d", x.Arrival, x.Layout, x.Model, x.Partitions), x.Rows,
+			map[string]float64{"loss": x.Loss, "of-one-partition": x.Ratio})
+	}
+	return r.Done(), nil
+}
+
+// complete fills in the defaults and checks the result.
+func (cfg *PartitionsConfig) complete() error {
+	or(&cfg.Rows, 20_000)
+	or(&cfg.Rate, 1000)
+	or(&cfg.Rules, tidemill.RulesNow)
+	orAll(&cfg.Partitions, 4, 16, 64, 256)
+	for _, list := range []struct {
+		what   string
+		chosen *[]string
+		known  []string
+	}{
+		{"model", &cfg.Models, []string{tidemill.Auto, tidemill.Logistic, tidemill.Linear, tidemill.DeepFM}},
+		{"layout", &cfg.Layouts, []string{layoutTurn, layoutZipf}},
+		{"arrival", &cfg.Arrivals, []string{arrivalBacklog, arrivalLive}},
+	} {
+		orAll(list.chosen, list.known...)
+		for i, v := range *list.chosen {
+			if !slices.Contains(list.known, v) || slices.Index(*list.chosen, v) < i {
+				return tidemill.Invalid("the %s %q is unknown or named twice", "use "+strings.Join(list.known, ", "), list.what, v)
+			}
+		}
+	}
+	if cfg.Rows <= liveHead || cfg.Rate < 1 || !positive(cfg.Partitions) {
+		return tidemill.Invalid("%d rows at %d rows/s in %v partitions", fmt.Sprintf("give more than %d rows, and other numbers above 0", liveHead), cfg.Rows, cfg.Rate, cfg.Partitions)
+	}
+	return nil
+}
+
+// lines returns the header and the rows as lines of CSV. The layout zipf adds each row's time, and a key that is independent of the label.
+func (cfg *PartitionsConfig) lines(layout string) ([][]byte, error) {
+	data, err := exampleRows("power/elec2.csv.gz")
+	if err != nil {
+		return nil, err
+	}
+	lines := slices.Collect(bytes.Lines(data))
+	if cfg.Rows >= len(lines) {
+		return nil, tidemill.Invalid("%d rows, and Elec2 has %d", "give fewer", cfg.Rows, len(lines)-1)
+	}
+	if lines = lines[:1+cfg.Rows]; layout != layoutZipf {
+		return lines, nil
+	}
+	first := time.Date(1996, time.May, 7, 0, 0, 0, 0, time.UTC)
+	r, keys := rand.New(rand.NewPCG(cfg.Seed, 1)), zipf{zipfKeys, 1}
+	lines[0] = append([]byte("ts,key,"), lines[0]...)
+	for i, line := range lines[1:] {
+		lines[1+i] = fmt.Appendf(nil, "%s,k%d,%s", first.Add(time.Duration(i)*30*time.Minute).Format(time.RFC3339), keys.rank(r), line)
+	}
+	return lines, nil
+}
+
+// partitionsRun trains all models at the same time on one topic, in a node of its own.
+type partitionsRun struct {
+	cfg         *PartitionsConfig
+	live, keyed bool
+	partitions  int
+	lines       [][]byte
+}
+
+// run returns the final status of each model's job.
+func (r *partitionsRun) run(ctx context.Context) (ended []jobs.Status, err error) {
+	dir, err := os.MkdirTemp(r.cfg.Dir, "partitions-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	err = withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *node.Node) error {
+		svc, err := leader(ctx, n)
+		if err != nil {
+			return err
+		}
+		before := r.cfg.Rows
+		if r.live {
+			before = liveHead
+		}
+		if err := r.produce(ctx, n, before, 0); err != nil {
+			return err
+		}
+		for _, model := range r.cfg.Models {
+			doc, err := spec.Parse([]byte(r.job(model)), "job")
+			if err != nil {
+				return err
+			}
+			if _, err := svc.SubmitSpec(ctx, doc); err != nil {
+				return err
+			}
+		}
+		if r.live {
+			if err := r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate); err != nil {
+				return err
+			}
+		}
+		for _, model := range r.cfg.Models {
+			st, err := r.finish(ctx, svc, model)
+			if err != nil {
+				return fmt.Errorf("job %s: %w", model, err)
+			}
+			ended = append(ended, st)
+		}
+		return nil
+	})
+	return ended, err
+}
+
+// produce appends those of the first rows that the topic does not hold yet.
+func (r *partitionsRun) produce(ctx context.Context, n *node.Node, rows, rate int) error {
+	cfg := produce.Config{
+		Topic: "elec2", Partitions: r.partitions, ID: "elec2", Rate: float64(rate),
+		Stdin: bytes.NewReader(bytes.Join(r.lines[:1+rows], nil)), Read: file.Options{Format: file.CSV},
+	}
+	if r.keyed {
+		cfg.KeyColumn = "key"
+	}
+	_, err := produce.Run(ctx, n.Stream(), cfg)
+	return err
+}
+
+// job returns the YAML of a model's job. The linear model predicts the demand; the others predict whether the price rises.
+// The gate is off, because it has no effect on the progressive loss.
+func (r *partitionsRun) job(model string) string {
+	label, features := "{column: class, type: binary, positive: 1}", "{column: nswdemand}, "
+	if model == tidemill.Linear {
+		label, features = "{column: nswdemand, type: regression}", ""
+	}
+	features += "{column: period}, {column: nswprice}, {column: vicprice}, {column: vicdemand}, {column: transfer}, " +
+		"{name: price, column: nswprice, bucketize: {geometric: [0.01, 0.3, 19]}}, {name: hour, column: period, bucketize: {uniform: [0, 1, 48]}}"
+	rounds := ClicksJobConfig{Round: r.cfg.Round}
+	text := fmt.Sprintf(`model: %s
+rules: %d
+stream: {topic: elec2, from: earliest}
+label: %s
+features: [%s]
+architecture: {kind: %[1]s}
+train: {until_end: %[5]t%[6]s}
+gate: {mode: off}
+`, model, r.cfg.Rules, label, features, !r.live, rounds.rounds())
+	if r.keyed {
+		text += "time: {column: ts}\n"
+	}
+	return text
+}
+
+// finish waits until a job has trained all rows, ends it if it is live, and returns its final status.
+func (r *partitionsRun) finish(ctx context.Context, svc *jobs.Service, job string) (jobs.Status, error) {
+	for rows, endless := int64(r.cfg.Rows), r.live; ; {
+		st, err := svc.Status(ctx, job)
+		switch {
+		case err != nil:
+			return st, err
+		case st.State == tidemill.JobFinished && st.Examples == rows && st.Progress.Examples == rows:
+			return st, nil
+		case st.State == tidemill.JobFinished, st.State == tidemill.JobFailed:
+			return st, fmt.Errorf("it is %s (%s) after %d of %d rows: %w", st.State, st.Reason, st.Examples, rows, tidemill.ErrCorrupt)
+		case endless && st.Examples == rows:
+			if _, err := svc.Command(ctx, job, jobs.VerbFinish, nil); err != nil {
+				return st, err
+			}
+			endless = false
+		}
+		if !retry.Sleep(ctx, 100*time.Millisecond) {
+			return st, ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package bench
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+)
+
+// On a backlog, many partitions give the model of one partition. With the rules of edition 2 they do not,
+// which shows that the rows and jobs are sensitive to partitions.
+func TestPartitions(t *testing.T) {
+	cfg := PartitionsConfig{Dir: t.TempDir(), Rows: 600, Partitions: []int{16}, Arrivals: []string{arrivalBacklog}}
+	all, err := Partitions(t.Context(), cfg)
+	if err != nil || len(all) != 2*4 {
+		t.Fatalf("%d results: %v", len(all), err)
+	}
+	for _, r := range all {
+		if r.Rows != 600 || r.Loss <= 0 || r.Ratio != 1 || !r.SameDigest {
+			t.Errorf("%+v", r)
+		}
+	}
+	cfg.Rules, cfg.Models, cfg.Layouts = tidemill.RulesTrees, []string{tidemill.Linear}, []string{layoutTurn}
+	if all, err = Partitions(t.Context(), cfg); err != nil || len(all) != 1 || all[0].Ratio < 1.1 || all[0].SameDigest {
+		t.Errorf("edition 2: %+v, %v", all, err)
+	}
+}
+
+func TestPartitionsLive(t *testing.T) {
+	all, err := Partitions(t.Context(), PartitionsConfig{
+		Dir: t.TempDir(), Rows: 600, Round: 16, Partitions: []int{4}, Models: []string{tidemill.Logistic}, Layouts: []string{layoutZipf}, Arrivals: []string{arrivalLive},
+	})
+	if err != nil || len(all) != 1 || all[0].Rows != 600 || all[0].Loss <= 0 || all[0].OneLoss <= 0 {
+		t.Errorf("%+v, %v", all, err)
+	}
+}
+
+func TestPartitionsRefusesBadSettings(t *testing.T) {
+	for _, cfg := range []PartitionsConfig{
+		{Models: []string{"dcn"}}, {Models: []string{"auto", "auto"}}, {Layouts: []string{"hash"}}, {Arrivals: []string{"late"}},
+		{Partitions: []int{0}}, {Rows: 10}, {Rows: 50_000}, {Rate: -1},
+	} {
+		if _, err := Partitions(t.Context(), cfg); !errors.Is(err, tidemill.ErrInvalid) {
+			t.Errorf("%+v: %v", cfg, err)
+		}
+	}
+}
+
+func TestSequencerTiny(t *testing.T) {
+	r, err := Sequencer(t.Context(), SequencerConfig{Dir: t.TempDir(), Rows: 1000, Partitions: []int{3}, Writes: []int{100}, Runs: 2})
+	if err != nil || len(r.Results) != 2 || r.Results[0].Metrics["rows/s"] <= 0 {
+		t.Errorf("%+v, %v", r, err)
+	}
+}

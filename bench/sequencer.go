@@ -1,0 +1,113 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+)
+
+// SequencerConfig says what Sequencer measures. Dir is required.
+type SequencerConfig struct {
+	Dir        string
+	Seed       uint64
+	Rows       int64 // of the backlog; default 500,000
+	Partitions []int // numbers of partitions; default 8 and 256
+	// Writes are the numbers of rows that the producer deals to the partitions at a time; default 4,096 and 65,536.
+	// Small writes to many partitions make small messages, which cost more per row.
+	Writes []int
+	Runs   int // default 3
+	Events func(Event)
+}
+
+// Sequencer measures how fast one sequencer puts a backlog on the embedded stream into time order. No job that reads its topic
+// as one log can train faster.
+func Sequencer(ctx context.Context, cfg SequencerConfig) (*report.Report, error) {
+	or(&cfg.Rows, 500_000)
+	orAll(&cfg.Partitions, 8, 256)
+	orAll(&cfg.Writes, 4096, 65536)
+	if cfg.Rows < 1 || !positive(cfg.Partitions) || !positive(cfg.Writes) {
+		return nil, tidemill.Invalid("%d rows in %v partitions and writes of %v rows", "give numbers above 0", cfg.Rows, cfg.Partitions, cfg.Writes)
+	}
+	r := report.New("sequencer", fmt.Sprintf("One sequencer orders a backlog of %d clicks on the embedded stream by their time column.", cfg.Rows))
+	for _, partitions := range cfg.Partitions {
+		for _, write := range cfg.Writes {
+			if err := cfg.measure(ctx, r, partitions, write); err != nil {
+				return nil, fmt.Errorf("sequencer: %d partitions: %w", partitions, err)
+			}
+		}
+	}
+	r.Note("An operation is one row of 41 columns. The CPU time includes that of the stream's server, which runs in the same process.")
+	return r.Done(), nil
+}
+
+// measure fills one topic and adds a result for each run over it.
+func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, partitions, write int) error {
+	dir, err := os.MkdirTemp(cfg.Dir, "sequencer-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	return withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *node.Node) error {
+		clicks := &workload.Clicks{Seed: cfg.Seed}
+		feed, err := clicksFeed(ctx, n, clicks, partitions)
+		if err != nil {
+			return err
+		}
+		defer feed.Close()
+		if err := putClicks(ctx, feed, clicks, 0, cfg.Rows, write); err != nil {
+			return err
+		}
+		name := fmt.Sprintf("partitions=%d/write=%d", partitions, write)
+		for range orRuns(cfg.Runs) {
+			took, err := timed(func() error { return orderClicks(ctx, n.Stream(), cfg.Rows) })
+			if err != nil {
+				return err
+			}
+			r.Add(name, cfg.Rows, took.metrics(cfg.Rows, "rows"))
+			if cfg.Events != nil {
+				cfg.Events(Event{time.Since(r.Began), fmt.Sprintf("sequencer %s: %.0f rows/s", name, float64(cfg.Rows)/took.seconds)})
+			}
+		}
+		return nil
+	})
+}
+
+// orderClicks runs a sequencer over the topic of clicks, and checks that it orders the given number of rows.
+func orderClicks(ctx context.Context, stream source.Stream, rows int64) error {
+	topic, err := stream.Open(ctx, topicName)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	s := &tidemill.Spec{Time: tidemill.TimeSpec{Column: "ts"}, Train: tidemill.TrainSpec{OrderBy: "ts", Backlog: info.Next}}
+	seq, err := merged.NewSequencer(ctx, topic, info, merged.Following(s, info.Schema, make(tidemill.Cut, info.Partitions), info.Next))
+	if err != nil {
+		return err
+	}
+	defer seq.Close()
+	const spanRows = 1 << 15 // as the trainer asks for
+	var ordered int64
+	for !seq.Done() {
+		next, err := seq.Next(ctx, spanRows, time.Time{})
+		if err != nil {
+			return err
+		}
+		ordered += next.Rows
+	}
+	if ordered != rows {
+		return fmt.Errorf("%d of %d rows were ordered: %w", ordered, rows, tidemill.ErrCorrupt)
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/bench/report"
+)
+
+func newBenchPartitions(a *app) *cobra.Command {
+	var cfg bench.PartitionsConfig
+	cmd := &cobra.Command{
+		Use:   "partitions",
+		Short: "Compare the loss of jobs on many partitions with their loss on one",
+		Long: `Train the same jobs, with default settings, on the same rows of Elec2 in one partition and in many.
+Print the progressive loss with many partitions divided by the loss with one, as a Markdown table or
+as one JSON line per result. The linear model predicts the demand; the others predict whether the
+price rises.
+
+Rows are dealt to the partitions in turn and have no time column (turn), or they are dealt by a key
+with a Zipf distribution and have one (zipf). They are produced before the jobs start (backlog) or
+while they run (live). Live jobs are compared with a live job on one partition.
+
+With default settings, the rounds of so few rows need only one lane. With --round, all lanes share
+every round.`,
+		Example: `  tidemill bench partitions
+  tidemill bench partitions --arrival backlog --rules 2
+  tidemill bench partitions --model deepfm --partitions 32 --round 64 --json`,
+		Args: args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if cfg.Rules < 1 || cfg.Rows < 1 || cfg.Rate < 1 {
+				return tidemill.Invalid("--rules, --rows and --rate are at least 1", "leave them out for their defaults")
+			}
+			if cfg.Dir, err = benchDir("", "partitions"); err != nil {
+				return err
+			}
+			defer os.RemoveAll(cfg.Dir)
+			cfg.Events = a.event
+			all, err := bench.Partitions(cmd.Context(), cfg)
+			if err != nil {
+				return err
+			}
+			if !a.json {
+				partitionsTable(a.out, all, cfg.Partitions)
+				return nil
+			}
+			for _, r := range all {
+				if err := a.line(r); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	f := cmd.Flags()
+	f.StringSliceVar(&cfg.Models, "model", nil, "architectures: auto, logistic, linear, deepfm (default all)")
+	f.IntSliceVar(&cfg.Partitions, "partitions", []int{4, 16, 64, 256}, "numbers of partitions to compare with one")
+	f.StringSliceVar(&cfg.Layouts, "layout", nil, "how rows are dealt to partitions: turn, zipf (default both)")
+	f.StringSliceVar(&cfg.Arrivals, "arrival", nil, "when rows are produced: backlog, live (default both)")
+	f.IntVar(&cfg.Rows, "rows", 20_000, "train on the first N of the 45,312 rows")
+	f.IntVar(&cfg.Rate, "rate", 1000, "rows per second of live topics")
+	f.IntVar(&cfg.Rules, "rules", tidemill.RulesNow, "edition of the jobs' rules")
+	f.IntVar(&cfg.Round, "round", 0, "rows of every round (default: rounds grow from one row)")
+	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the keys")
+	return cmd
+}
+
+// partitionsTable writes results as Markdown, with a column for each number of partitions.
+func partitionsTable(w io.Writer, all []bench.PartitionsResult, partitions []int) {
+	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2, rules %d. * marks the digest of one partition.\n\n", count(all[0].Rows), all[0].Rules)
+	fmt.Fprint(w, "| arrival | layout | model | loss with 1 |")
+	for _, n := range partitions {
+		fmt.Fprintf(w, " %d |", n)
+	}
+	fmt.Fprintf(w, "\n|---|---|---|---:|%s\n", strings.Repeat("---:|", len(partitions)))
+	for row := range slices.Chunk(all, len(partitions)) {
+		fmt.Fprintf(w, "| %s | %s | %s | %.4g |", row[0].Arrival, row[0].Layout, row[0].Model, row[0].OneLoss)
+		for _, r := range row {
+			mark := ""
+			if r.SameDigest {
+				mark = "*"
+			}
+			fmt.Fprintf(w, " %.3f%s |", r.Ratio, mark)
+		}
+		fmt.Fprintln(w)
+	}
+}
+
+func newBenchSequencer(a *app) *cobra.Command {
+	var (
+		f   suiteFlags
+		cfg bench.SequencerConfig
+	)
+	cmd := &cobra.Command{
+		Use:   "sequencer",
+		Short: "Measure the rate at which one sequencer puts rows into time order",
+		Long: `Fill a topic of the embedded stream with generated clicks, and let one sequencer order all partitions
+by their time column. Nothing is trained. A job whose topic receives more rows per second than this
+needs train.order: off.` + suiteOutput,
+		Example: `  tidemill bench sequencer
+  tidemill bench sequencer --partitions 64 --write 1024 --json`,
+		Args: args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.suite(&f, func(dir string) (*report.Report, error) {
+				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.runs, f.seed, a.event
+				return bench.Sequencer(cmd.Context(), cfg)
+			})
+		},
+	}
+	f.add(cmd)
+	fl := cmd.Flags()
+	fl.Int64Var(&cfg.Rows, "rows", 500_000, "rows in the topic")
+	fl.IntSliceVar(&cfg.Partitions, "partitions", []int{8, 256}, "numbers of partitions")
+	fl.IntSliceVar(&cfg.Writes, "write", []int{4096, 65536}, "rows that the producer deals to the partitions at a time")
+	return cmd
+}
