@@ -41,8 +41,8 @@ func TestAddedWorker(t *testing.T) {
 	f.submit(job, job, false,
 		"{kind: logistic}", "{kind: mlp, hidden: [1024, 1024]}",
 		"optimizer: {sparse: {sgd: {lr: 0.4}}, dense: {sgd: {lr: 0.4}}, average: {decay: 0.999}}", "optimizer: {sparse: {sgd: {lr: 0.01}}, dense: {sgd: {lr: 0.01}}}",
-		"batch: 1,", fmt.Sprintf("batch: %d,", batch), "staleness: 0", "staleness: 1", "every: 250 rows", "every: 1h",
-		"{margin: 0.01, alpha: 0.01, clip: 0.5, min_examples: 250}", "{mode: off}")
+		"batch: 1,", fmt.Sprintf("batch: %d, round: %d, first_batch: %[2]d,", batch, partitions*batch), "staleness: 0", "staleness: 1", "every: 250 rows", "every: 1h",
+		"{margin: 0.01, alpha: 0.01, min_examples: 250}", "{mode: off}")
 	examples := func() float64 { return f.metrics("ps").Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", job)) }
 	speed := func() float64 {
 		t.Helper()
@@ -56,7 +56,7 @@ func TestAddedWorker(t *testing.T) {
 	}
 	alone := speed()
 	f.start("worker2", "worker")
-	proctest.Until(t, patience, "each worker to have two partitions", func() bool {
+	proctest.Until(t, patience, "each worker to have two lanes", func() bool {
 		st, err := f.job(job)
 		if err != nil {
 			return false

@@ -69,7 +69,7 @@ func reference(t *testing.T, bin *proctest.Binary, file string) map[string]jobs.
 	want := map[string]jobs.Status{}
 	for _, topic := range topics {
 		f.produce(topic.name, file, topic.partitions)
-		f.submit(topic.name, topic.name, true)
+		f.submit(topic.name, topic.name, true, fullRounds(topic.partitions)...)
 		want[topic.name] = f.finished(topic.name)
 		t.Logf("one process, %d partitions: digest %s of %d examples, loss %.4f",
 			topic.partitions, want[topic.name].Digest, want[topic.name].Examples, want[topic.name].Progress.Loss)
@@ -146,7 +146,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 		name := fmt.Sprintf("%s-%d-%d", topic, workers, len(edits))
 		before := time.Now()
 		stop := f.watchShards(name, "ps1", "ps2")
-		f.submit(name, topic, true, edits...)
+		f.submit(name, topic, true, fullRounds(partitions, edits...)...)
 		st := f.finished(name)
 		owned := stop()
 		if len(owned) != 2 || owned["ps1"] < 16 || owned["ps2"] < 16 || owned["ps1"]+owned["ps2"] != 64 {
@@ -183,7 +183,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 	}
 	for _, victim := range testrun.Size([]string{"ps2"}, []string{"worker1", "ps2", "trainer"}) {
 		name := "kill-" + victim
-		f.submit(name, "four", true)
+		f.submit(name, "four", true, fullRounds(4)...)
 		f.trained(name, rows/5)
 		f.nodes[victim].Kill()
 		before := time.Now()

@@ -18,8 +18,8 @@ import (
 func testElastic(t *testing.T, bin *proctest.Binary) {
 	testrun.OnlyLong(t, "it starts and stops many processes")
 	file, rows := powerRows(t, 0, everything)
-	edits := []string{"every: 250 rows", "every: 2000 rows"}
 	const topic, partitions, job = "power", 4, "power"
+	edits := fullRounds(partitions, "every: 250 rows", "every: 2000 rows")
 
 	whole := newFleet(t, bin)
 	m := whole.start("stream")

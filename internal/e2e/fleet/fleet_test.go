@@ -161,8 +161,13 @@ func (f *fleet) produce(topic, file string, partitions int) {
 // submit starts a job of the power example, changed as edits say: pairs of old and new text.
 func (f *fleet) submit(model, topic string, untilEnd bool, edits ...string) {
 	f.t.Helper()
+	f.submitYAML(powerJob(f.t, append([]string{"model: power", "model: " + model, "topic: power", "topic: " + topic}, edits...)...), untilEnd)
+}
+
+// submitYAML starts a job.
+func (f *fleet) submitYAML(text string, untilEnd bool) {
+	f.t.Helper()
 	file := filepath.Join(f.t.TempDir(), "job.yaml")
-	text := powerJob(f.t, append([]string{"model: power", "model: " + model, "topic: power", "topic: " + topic}, edits...)...)
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		f.t.Fatal(err)
 	}
@@ -173,6 +178,11 @@ func (f *fleet) submit(model, topic string, untilEnd bool, edits ...string) {
 	if err := f.ask(nil, args...); err != nil {
 		f.t.Fatal(err)
 	}
+}
+
+// fullRounds returns the edits by which all lanes of the power job share every round, each with one row.
+func fullRounds(lanes int, more ...string) []string {
+	return append([]string{"batch: 1,", fmt.Sprintf("batch: 1, lanes: %d, round: %[1]d, first_batch: %[1]d,", lanes)}, more...)
 }
 
 // job asks how a job stands.

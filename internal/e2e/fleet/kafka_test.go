@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/source/kafka/brokertest"
 	"github.com/tidemill/tidemill/jobs"
@@ -58,7 +60,7 @@ func TestKafka(t *testing.T) {
 			t.Fatalf("run %d produced %d rows and skipped %d of %d", i+1, produced.Rows, produced.Skipped, rows)
 		}
 	}
-	jsonTopic(t, broker.Addr, "power-json", file, partitions)
+	jsonTopic(t, broker.Addr, "power-json", file, partitions, "")
 
 	check := func(st jobs.Status) {
 		t.Helper()
@@ -94,13 +96,18 @@ func TestKafka(t *testing.T) {
 const powerColumns = `[{name: period, type: float64}, {name: nswprice, type: float64},
   {name: nswdemand, type: float64}, {name: vicprice, type: float64}, {name: vicdemand, type: float64}, {name: transfer, type: float64}, {name: class, type: int64}]`
 
-// jsonTopic makes a topic and writes the rows of a CSV file to it as JSON objects, row i to
-// partition i mod partitions, as produce does.
-func jsonTopic(t *testing.T, addr, topic, file string, partitions int) {
+// jsonTopic makes a topic and writes the rows of a CSV file to it as JSON objects, with timestamps a millisecond apart.
+// Kafka's default partitioner deals them by the column key. If key is "", row i goes to partition i mod partitions, as with produce.
+// The result is the number of rows in each partition.
+func jsonTopic(t *testing.T, addr, topic, file string, partitions int, key string) tidemill.Cut {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	opts := []kgo.Opt{kgo.SeedBrokers(addr)}
+	if key == "" {
+		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	cl, err := kgo.NewClient(opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,6 +130,7 @@ func jsonTopic(t *testing.T, addr, topic, file string, partitions int) {
 		t.Fatal(err)
 	}
 	var records []*kgo.Record
+	first := time.Now().Add(-time.Duration(len(all)) * time.Millisecond)
 	for i, row := range all[1:] {
 		object := map[string]any{"not a column": map[string]any{"at": []int{i, i}}}
 		for k, name := range all[0] {
@@ -136,9 +144,18 @@ func jsonTopic(t *testing.T, addr, topic, file string, partitions int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		records = append(records, &kgo.Record{Topic: topic, Partition: int32(i % partitions), Value: v})
+		record := &kgo.Record{Topic: topic, Partition: int32(i % partitions), Value: v, Timestamp: first.Add(time.Duration(i) * time.Millisecond)}
+		if key != "" {
+			record.Key = []byte(row[slices.Index(all[0], key)])
+		}
+		records = append(records, record)
 	}
 	if err := cl.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
+	end := make(tidemill.Cut, partitions)
+	for _, record := range records {
+		end[record.Partition]++
+	}
+	return end
 }

@@ -40,7 +40,7 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 	whole := newFleet(t, bin)
 	whole.start("stream")
 	whole.produce(topic, file, partitions)
-	whole.submit(job, topic, true)
+	whole.submit(job, topic, true, fullRounds(partitions)...)
 	want := whole.finished(job)
 	whole.stop()
 
@@ -49,7 +49,7 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 	f.startSeven(2)
 	f.seat = "trainer"
 	f.produce(topic, file, partitions)
-	f.submit(job, topic, false)
+	f.submit(job, topic, false, fullRounds(partitions)...)
 	st := f.trained(job, 500)
 	order := func(verb string) jobs.Status {
 		t.Helper()
