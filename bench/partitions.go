@@ -67,6 +67,8 @@ type PartitionsResult struct {
 	OneLoss    float64 `json:"loss_one_partition"`
 	Ratio      float64 `json:"ratio"`       // Loss divided by OneLoss
 	SameDigest bool    `json:"same_digest"` // the two models have the same bits
+	// Rate is the number of rows per second that the producer of a live topic reached. On a busy machine it is below PartitionsConfig.Rate.
+	Rate float64 `json:"rows_per_second,omitempty"`
 }
 
 // Partitions trains the same jobs on the same rows of Elec2 in one partition and in many. The results are ordered by arrival,
@@ -83,23 +85,22 @@ func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, 
 			if err != nil {
 				return nil, err
 			}
-			var ended [][]jobs.Status // by topic and model; the first topic has one partition
+			var runs []*partitionsRun // the first has one partition
 			for _, n := range append([]int{1}, cfg.Partitions...) {
-				run := partitionsRun{cfg: &cfg, live: arrival == arrivalLive, keyed: layout == layoutZipf, partitions: n, lines: lines}
+				run := &partitionsRun{cfg: &cfg, live: arrival == arrivalLive, keyed: layout == layoutZipf, partitions: n, lines: lines}
 				name := fmt.Sprintf("partitions %d, %s, %s", n, layout, arrival)
-				st, err := run.run(ctx)
-				if err != nil {
+				if err := run.run(ctx); err != nil {
 					return nil, fmt.Errorf("%s: %w", name, err)
 				}
-				if ended = append(ended, st); cfg.Events != nil {
+				if runs = append(runs, run); cfg.Events != nil {
 					cfg.Events(Event{time.Since(began), name + ": trained"})
 				}
 			}
 			for m, model := range cfg.Models {
 				for i, n := range cfg.Partitions {
-					one, many := &ended[0][m], &ended[i+1][m]
+					one, many := &runs[0].ended[m], &runs[i+1].ended[m]
 					out = append(out, PartitionsResult{
-						Arrival: arrival, Layout: layout, Model: model, Partitions: n, Rules: cfg.Rules, Rows: many.Examples,
+						Arrival: arrival, Layout: layout, Model: model, Partitions: n, Rules: cfg.Rules, Rows: many.Examples, Rate: runs[i+1].rate,
 						Loss: many.Progress.Loss, OneLoss: one.Progress.Loss, Ratio: many.Progress.Loss / one.Progress.Loss, SameDigest: many.Digest == one.Digest,
 					})
 				}
@@ -179,16 +180,19 @@ type partitionsRun struct {
 	live, keyed bool
 	partitions  int
 	lines       [][]byte
+
+	ended []jobs.Status // the final status of each model's job
+	rate  float64       // rows per second that were produced while the jobs ran
 }
 
-// run returns the final status of each model's job.
-func (r *partitionsRun) run(ctx context.Context) (ended []jobs.Status, err error) {
+// run trains the jobs, and sets ended and rate.
+func (r *partitionsRun) run(ctx context.Context) error {
 	dir, err := os.MkdirTemp(r.cfg.Dir, "partitions-")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer os.RemoveAll(dir)
-	err = withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *node.Node) error {
+	return withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *node.Node) error {
 		svc, err := leader(ctx, n)
 		if err != nil {
 			return err
@@ -210,20 +214,21 @@ func (r *partitionsRun) run(ctx context.Context) (ended []jobs.Status, err error
 			}
 		}
 		if r.live {
-			if err := r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate); err != nil {
+			took, err := timed(func() error { return r.produce(ctx, n, r.cfg.Rows, r.cfg.Rate) })
+			if err != nil {
 				return err
 			}
+			r.rate = float64(r.cfg.Rows-before) / took.seconds
 		}
 		for _, model := range r.cfg.Models {
 			st, err := r.finish(ctx, svc, model)
 			if err != nil {
 				return fmt.Errorf("job %s: %w", model, err)
 			}
-			ended = append(ended, st)
+			r.ended = append(r.ended, st)
 		}
 		return nil
 	})
-	return ended, err
 }
 
 // produce appends those of the first rows that the topic does not hold yet.

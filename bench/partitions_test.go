@@ -30,7 +30,7 @@ func TestPartitionsLive(t *testing.T) {
 	all, err := Partitions(t.Context(), PartitionsConfig{
 		Dir: t.TempDir(), Rows: 600, Round: 16, Partitions: []int{4}, Models: []string{tidemill.Logistic}, Layouts: []string{layoutZipf}, Arrivals: []string{arrivalLive},
 	})
-	if err != nil || len(all) != 1 || all[0].Rows != 600 || all[0].Loss <= 0 || all[0].OneLoss <= 0 {
+	if err != nil || len(all) != 1 || all[0].Rows != 600 || all[0].Loss <= 0 || all[0].OneLoss <= 0 || all[0].Rate <= 0 {
 		t.Errorf("%+v, %v", all, err)
 	}
 }

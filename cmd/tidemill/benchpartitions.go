@@ -48,7 +48,7 @@ every round.`,
 				return err
 			}
 			if !a.json {
-				partitionsTable(a.out, all, cfg.Partitions)
+				partitionsTable(a.out, all, &cfg)
 				return nil
 			}
 			for _, r := range all {
@@ -73,7 +73,8 @@ every round.`,
 }
 
 // partitionsTable writes results as Markdown, with a column for each number of partitions.
-func partitionsTable(w io.Writer, all []bench.PartitionsResult, partitions []int) {
+func partitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.PartitionsConfig) {
+	partitions := cfg.Partitions
 	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2, rules %d. * marks the digest of one partition.\n\n", count(all[0].Rows), all[0].Rules)
 	fmt.Fprint(w, "| arrival | layout | model | loss with 1 |")
 	for _, n := range partitions {
@@ -91,6 +92,12 @@ func partitionsTable(w io.Writer, all []bench.PartitionsResult, partitions []int
 		}
 		fmt.Fprintln(w)
 	}
+	for _, r := range all {
+		if r.Model == all[0].Model && r.Rate > 0 && r.Rate < 0.9*float64(cfg.Rate) {
+			fmt.Fprintf(w, "\nThe live topic of %d partitions (%s) received only %.0f rows/s; --model trains fewer jobs at a time.", r.Partitions, r.Layout, r.Rate)
+		}
+	}
+	fmt.Fprintln(w)
 }
 
 func newBenchSequencer(a *app) *cobra.Command {
