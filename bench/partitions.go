@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -221,7 +222,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 			r.rate = float64(r.cfg.Rows-before) / took.seconds
 		}
 		for _, model := range r.cfg.Models {
-			st, err := r.finish(ctx, svc, model)
+			st, err := r.finish(ctx, n, model)
 			if err != nil {
 				return fmt.Errorf("job %s: %w", model, err)
 			}
@@ -270,10 +271,15 @@ gate: {mode: off}
 }
 
 // finish waits until a job has trained all rows, ends it if it is live, and returns its final status.
-func (r *partitionsRun) finish(ctx context.Context, svc *jobs.Service, job string) (jobs.Status, error) {
+func (r *partitionsRun) finish(ctx context.Context, n *node.Node, job string) (jobs.Status, error) {
 	for rows, endless := int64(r.cfg.Rows), r.live; ; {
+		svc, err := leader(ctx, n)
+		if err != nil {
+			return jobs.Status{}, err
+		}
 		st, err := svc.Status(ctx, job)
 		switch {
+		case errors.Is(err, tidemill.ErrNotReady): // on a busy machine the trainer can lose its lease and take it again
 		case err != nil:
 			return st, err
 		case st.State == tidemill.JobFinished && st.Examples == rows && st.Progress.Examples == rows:
