@@ -153,7 +153,7 @@ func (r *run) withMergedWindows(ctx context.Context, m *predict.Model, b tidemil
 			b.Offsets, refs = append(b.Offsets, piece.Offset(i)), append(refs, rows.Ref{Batch: int32(k), Row: int32(i)})
 		}
 	}
-	b.Rows, err = rows.Gather(from, refs)
+	b.Rows, err = rows.Gather(from, refs, nil)
 	return b, err
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -70,6 +71,7 @@ type run struct {
 	alien   bool         // this program does not know the job, and leaves it alone
 
 	stopSequencer context.CancelFunc
+	sequenced     *merged.Cache // of the sequencer; nil: none
 	sequencers    sync.WaitGroup
 
 	// Of the queue's goroutine. What it finds out about the lineage main reads after the event that says so.

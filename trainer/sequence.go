@@ -16,7 +16,7 @@ import (
 
 const (
 	// spanRows is the number of ranks that the core is handed at a time.
-	spanRows = 1 << 15
+	spanRows = 1 << 14
 	// growthWait bounds how long a sequencer waits for its successor after it has found new partitions.
 	growthWait = 5 * time.Second
 )
@@ -26,6 +26,7 @@ type sequencer struct {
 	r      *run
 	a      tidemill.Assignment // only its spec, origins and identity are used
 	number int64
+	cache  *merged.Cache
 	rank   int64
 	at     tidemill.Cut // of the topic, at rank
 	// waiting lists the results that may still wait for a full round, oldest first.
@@ -44,7 +45,13 @@ func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
 	s := &sequencer{r: r, a: r.core.Assignment(), number: e.Number, rank: e.Next, at: e.Cut.Clone()}
 	s.a.Origins = append([]tidemill.Origin(nil), s.a.Origins...) // the core changes them
 	ctx, r.stopSequencer = context.WithCancel(ctx)
-	r.sequencers.Go(func() { s.run(ctx) })
+	cache, remove := r.t.cfg.Sequenced.Open(r.line)
+	s.cache, r.sequenced = cache, cache
+	r.sequencers.Go(func() {
+		defer remove()
+		s.run(ctx)
+		<-ctx.Done() // the last rows of a bounded job are still to be trained
+	})
 }
 
 // run orders rows until ctx ends or a bounded job has all of them. An error that retrying cannot cure fails the job.
@@ -86,7 +93,9 @@ func (s *sequencer) read(ctx context.Context) error {
 		return fmt.Errorf("topic %q was made again since the job began: %w", info.Name, tidemill.ErrInvalid)
 	}
 	s.awaitGrowth(ctx, info)
-	seq, err := merged.NewSequencer(ctx, topic, info, merged.ConfigOf(spec, s.r.schema, order.MergeOf(&s.a, s.at.Clone())))
+	cfg := merged.ConfigOf(spec, s.r.schema, order.MergeOf(&s.a, s.at.Clone()))
+	cfg.Cache = s.cache
+	seq, err := merged.NewSequencer(ctx, topic, info, cfg)
 	if err != nil {
 		return err
 	}

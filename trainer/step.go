@@ -48,6 +48,9 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.Sequence || e.Kind == core.Grant }) {
 		r.publishOffsets()
 	}
+	if r.sequenced != nil && ev.Kind == core.ReportIn {
+		r.sequenced.Drop(r.core.Trained())
+	}
 	for _, e := range effects {
 		switch e.Kind {
 		case core.Sequence:

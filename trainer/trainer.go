@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -45,6 +46,8 @@ type Config struct {
 	// Isolator computes for engines that may end their process, when versions note their answers; nil
 	// computes all in this one.
 	Isolator engine.Isolator
+	// Sequenced gets the rows that sequencers read, for a worker in this process; nil: there is none.
+	Sequenced *merged.Caches
 	// Record, when given, is called with every event of a job's Core and what followed from
 	// it, in order; a recording replays on a new Core to the same effects.
 	Record func(job string, cfg core.Config, ev *core.Event, effects []core.Effect)

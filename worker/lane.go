@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -21,6 +22,7 @@ type mergedLog struct {
 	w          *Worker
 	stream     tidemill.StreamSpec
 	identity   string
+	lineage    string
 	generation uint64
 	parts      order.Parts
 
@@ -29,7 +31,7 @@ type mergedLog struct {
 }
 
 func newMergedLog(w *Worker, a *tidemill.Assignment) *mergedLog {
-	return &mergedLog{w: w, stream: a.Spec.Stream, identity: a.Identity, generation: a.Generation, parts: order.PartsOf(a), turn: make(chan struct{}, 1)}
+	return &mergedLog{w: w, stream: a.Spec.Stream, identity: a.Identity, lineage: a.Lineage, generation: a.Generation, parts: order.PartsOf(a), turn: make(chan struct{}, 1)}
 }
 
 // open returns the fetcher, which the first call opens.
@@ -161,7 +163,7 @@ func (l *lane) Next(ctx context.Context, most int) (tidemill.Batch, error) {
 			return tidemill.Batch{}, err
 		}
 	}
-	b, err := l.view.Next(l.position, int64(most))
+	b, err := l.view.Next(l.position, int64(most), rows.Reused)
 	if b.Partition, l.position = l.number, b.Range.Next; l.view.Left() == 0 {
 		l.view.Close()
 		l.view = nil
@@ -180,7 +182,7 @@ func (l *lane) openRun(ctx context.Context) (err error) {
 		}
 	}
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); ; {
-		if l.view, err = l.fetcher.Open(ctx, run.span, run.share); err == nil {
+		if l.view, err = l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.Of(l.log.lineage), run.span, run.share); err == nil {
 			break
 		}
 		if !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) || !wait.Wait(ctx) {
@@ -190,7 +192,7 @@ func (l *lane) openRun(ctx context.Context) (err error) {
 	}
 	l.fetcher.Forget(run.floor)
 	if l.position > run.First { // the lane's former owner has trained on these
-		skipped, err := l.view.Next(run.First, l.position-run.First)
+		skipped, err := l.view.Next(run.First, l.position-run.First, rows.Reused)
 		if err != nil {
 			return err
 		}
@@ -200,7 +202,7 @@ func (l *lane) openRun(ctx context.Context) (err error) {
 }
 
 // Buffered implements source.Reader.
-func (l *lane) Buffered() (rows int, end int64) { return 0, l.position }
+func (l *lane) Buffered() (int, int64) { return 0, l.position }
 
 // Position implements source.Reader.
 func (l *lane) Position() int64 { return l.position }

@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/worker/core"
 )
@@ -30,6 +31,8 @@ type Config struct {
 	Trainer func(ctx context.Context, m tidemill.Member) (wire.Coordinator, error)
 	// Graph returns the graph file with a SHA-256; nil: there are none.
 	Graph func(ctx context.Context, sum string) ([]byte, error)
+	// Sequenced has the rows that a trainer in this process has read for its jobs; nil: there is none.
+	Sequenced *merged.Caches
 	// Alive reports whether this process still holds its session lease by its own clock.
 	Alive  func() bool
 	Logger *slog.Logger

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
@@ -148,6 +149,10 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 			_ = p.Run(pctx, in)
 		}()
 	}
+	var sequenced *merged.Caches
+	if n.cfg.has(RoleWorker) {
+		sequenced = new(merged.Caches)
+	}
 	if n.cfg.has(RoleTrainer) {
 		events := n.metrics.judgeEvents(n.cfg.Judge, n.hintServing)
 		events.Labelled = func(model string) { n.hintServing(tidemill.Champion{Model: model}) }
@@ -168,7 +173,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf,
 			Logger: n.log, Events: n.metrics.trainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
-			Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer,
+			Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Sequenced: sequenced,
 		})
 		n.local.jobs.Store(jobs.New(jobs.Config{
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf, Leader: t,
@@ -185,7 +190,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		w := worker.New(worker.Config{
 			Member: m.ID, Slots: n.cfg.Slots, Source: n.source, PS: n.psOf, Trainer: n.trainerOf, Alive: alive,
 			Graph:  func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraph(ctx, n.bucket, sum) },
-			Logger: n.log, Events: n.metrics.workerEvents(n.workerEvents()), Record: n.cfg.RecordWorker,
+			Logger: n.log, Events: n.metrics.workerEvents(n.workerEvents()), Record: n.cfg.RecordWorker, Sequenced: sequenced,
 		})
 		in := fan()
 		g.Go(func() error { return w.Run(gctx, in) })

@@ -103,6 +103,11 @@ func (m *Merge) CaughtUp() bool {
 	return m.Done() || !slices.ContainsFunc(m.parts, func(q partition) bool { return q.owes() || q.read < min(q.end, q.limit) })
 }
 
+// Owes reports whether some released offset has no rank yet.
+func (m *Merge) Owes() bool {
+	return slices.ContainsFunc(m.parts, func(q partition) bool { return q.owes() })
+}
+
 // Done reports whether a bounded Merge has reached its last stop.
 func (m *Merge) Done() bool { return m.bounded && len(m.stops) == 0 }
 

@@ -25,7 +25,7 @@ type merged struct {
 
 const (
 	// orderedAhead is the number of ranks that the sequencer may be ahead of the grants.
-	orderedAhead = 1 << 17
+	orderedAhead = 1 << 15
 	// mostOrderBytes is the size of the order since the last cut at which the next cut is taken.
 	mostOrderBytes = 32 << 20
 )
@@ -193,6 +193,17 @@ func (c *Core) grantedOffsets() tidemill.Cut {
 		return c.granted()
 	}
 	return order.PartsOf(&c.asg).Offsets(c.granted(), c.log.queue.Cut())
+}
+
+// Trained returns a cut of the topic below which lanes need no row any more in this generation. The caller must not change it.
+func (c *Core) Trained() tidemill.Cut {
+	switch {
+	case c.log.queue == nil:
+		return nil
+	case len(c.log.tail) > 0:
+		return c.log.tail[0].From
+	}
+	return c.log.queue.Cut()
 }
 
 // Offsets returns a function that converts a parameter server's cut in this generation to one by the job's partitions.

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
@@ -97,27 +98,13 @@ func (f *Fetcher) Forget(rank int64) {
 	}
 }
 
-// has reports whether all offsets of rng were read.
-func (q *fetched) has(rng tidemill.Range) bool {
-	n := len(q.batches)
-	return n > 0 && q.batches[0].Range.First <= rng.First && q.batches[n-1].Range.Next >= rng.Next
-}
-
-// retain returns the batches that overlap rng. The caller releases them.
-func (q *fetched) retain(rng tidemill.Range) (out []tidemill.Batch) {
-	for _, b := range q.batches {
-		if b.Range.Overlaps(rng) {
-			b.Rows.Retain()
-			out = append(out, b)
-		}
-	}
-	return out
-}
-
-// load reads the offsets rng of a partition. The caller holds the partition's turn.
-func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (err error) {
+// load reads the offsets rng of a partition, and returns their batches. The caller holds the partition's turn, and releases them.
+func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (_ []tidemill.Batch, err error) {
 	q := &f.parts[p]
-	for !q.has(rng) {
+	for {
+		if batches := covering(q.batches, rng); batches != nil {
+			return batches, nil
+		}
 		if q.reader != nil {
 			first := q.reader.Position()
 			if len(q.batches) > 0 {
@@ -131,7 +118,7 @@ func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (err erro
 			q.reset()
 			if q.reader, err = f.open(p, rng.First); err != nil {
 				q.reader = nil
-				return err
+				return nil, err
 			}
 		}
 		skipping := q.reader.Position() < rng.First
@@ -140,18 +127,18 @@ func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (err erro
 		case err == nil:
 			q.batches = append(q.batches, b)
 		case ctx.Err() != nil:
-			return ctx.Err()
+			return nil, ctx.Err()
 		default:
 			if q.reset(); !skipping { // retention may have dropped rows that are passed over
-				return err
+				return nil, err
 			}
 		}
 	}
-	return nil
 }
 
 // Open waits for the rows of a span, and returns a View of a share of them. The caller closes it.
-func (f *Fetcher) Open(ctx context.Context, span order.Span, share order.Share) (*View, error) {
+// Rows that cache has are not read.
+func (f *Fetcher) Open(ctx context.Context, cache *Cache, span order.Span, share order.Share) (*View, error) {
 	f.mu.Lock()
 	if n := len(f.marks); n == 0 || f.marks[n-1].Rank < span.Rank {
 		f.marks = append(f.marks, order.Span{Rank: span.Rank, From: span.From})
@@ -165,11 +152,12 @@ func (f *Fetcher) Open(ctx context.Context, span order.Span, share order.Share) 
 		if v.parts[p].next = rng.First; rng.Empty() {
 			continue
 		}
+		if v.parts[p].batches = cache.get(p, rng); v.parts[p].batches != nil {
+			continue
+		}
 		select {
 		case q.turn <- struct{}{}:
-			if q.has(rng) {
-				v.parts[p].batches = q.retain(rng)
-			}
+			v.parts[p].batches = covering(q.batches, rng)
 			if <-q.turn; v.parts[p].batches != nil {
 				continue
 			}
@@ -182,10 +170,8 @@ func (f *Fetcher) Open(ctx context.Context, span order.Span, share order.Share) 
 			case <-ctx.Done():
 				return ctx.Err()
 			}
-			err := f.load(ctx, p, rng)
-			if err == nil {
-				v.parts[p].batches = q.retain(rng)
-			}
+			var err error
+			v.parts[p].batches, err = f.load(ctx, p, rng)
 			return err
 		})
 	}
@@ -235,8 +221,8 @@ func (v *View) Close() {
 }
 
 // Next returns the next offsets of the share, at least one and at most most, as a batch whose range begins at first.
-// Offsets that hold no row are gaps in the batch.
-func (v *View) Next(first, most int64) (out tidemill.Batch, err error) {
+// Offsets that hold no row are gaps in the batch. mem allocates the rows; nil means Go's heap.
+func (v *View) Next(first, most int64, mem memory.Allocator) (out tidemill.Batch, err error) {
 	out.Range = tidemill.Range{First: first, Next: first}
 	v.calls, v.from, v.refs = v.calls+1, v.from[:0], v.refs[:0]
 	end := first + min(most, v.left)
@@ -259,7 +245,7 @@ func (v *View) Next(first, most int64) (out tidemill.Batch, err error) {
 		}
 	}
 	v.left -= end - first
-	out.Rows, err = rows.Gather(v.from, v.refs)
+	out.Rows, err = rows.Gather(v.from, v.refs, mem)
 	return out, err
 }
 

@@ -51,7 +51,9 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 			must(topic.Append(ctx, rapid.IntRange(0, partitions-1).Draw(t, "p"), record(times...), ""))
 		}
 		info := must(topic.Info(ctx))
-		seq := must(NewSequencer(ctx, topic, info, Following(&byTime, schema, info.First, info.Next)))
+		cfg, cache := Following(&byTime, schema, info.First, info.Next), new(Cache)
+		cfg.Cache = cache
+		seq := must(NewSequencer(ctx, topic, info, cfg))
 		defer seq.Close()
 		queue := order.NewQueue(0, info.First)
 		for !seq.Done() {
@@ -73,14 +75,17 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 		f := NewFetcher(borrowed{topic}, partitions)
 		defer f.Close()
 		for _, r := range rapid.Permutation(runs).Draw(t, "order") {
-			v := must(f.Open(ctx, r.span, r.share))
+			v := must(f.Open(ctx, cache, r.span, r.share))
 			f.Forget(rapid.Int64Range(0, total).Draw(t, "floor"))
+			if rapid.Bool().Draw(t, "drop") {
+				cache.Drop(r.span.From)
+			}
 			var got, want []int64
 			for i := range v.Left() {
 				want = append(want, r.span.Rank+r.share.Rank(i))
 			}
 			for v.Left() > 0 {
-				got = append(got, timesOf(must(v.Next(0, rapid.Int64Range(1, 20).Draw(t, "most"))))...)
+				got = append(got, timesOf(must(v.Next(0, rapid.Int64Range(1, 20).Draw(t, "most"), nil)))...)
 			}
 			if v.Close(); !slices.Equal(got, want) {
 				t.Fatalf("share %+v has %v, want %v", r.share, got, want)
@@ -96,7 +101,7 @@ func TestGapsAndBadRecordsKeepTheirRanks(t *testing.T) {
 	}}
 	f.parts[1].batches = []tidemill.Batch{{Range: tidemill.Range{Next: 2}, Rows: record(2, 3)}}
 	span := order.Span{Rank: 100, Rows: 6, From: tidemill.Cut{10, 0}, Picks: order.Picks{}.Append(0, 1).Append(1, 2).Append(0, 3)}
-	b := must(must(f.Open(t.Context(), span, order.Share{Rows: 6, Every: 6})).Next(100, 6))
+	b := must(must(f.Open(t.Context(), nil, span, order.Share{Rows: 6, Every: 6})).Next(100, 6, nil))
 	if !slices.Equal(timesOf(b), []int64{1, 2, 3, 4}) || !slices.Equal(b.Offsets, []int64{100, 101, 102, 105}) || len(b.Bad) != 1 || b.Bad[0].Offset != 104 {
 		t.Fatalf("rows %v at %v, bad %v", timesOf(b), b.Offsets, b.Bad)
 	}

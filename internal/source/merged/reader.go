@@ -15,25 +15,19 @@ import (
 // job's order. Later rows may be in another order if they arrive out of time order. A Reader belongs to one goroutine.
 type Reader struct {
 	seq   *Sequencer
+	cache *Cache
 	fetch *Fetcher
 	queue *order.Queue
 }
 
-// readerAhead is the number of rows that a Reader holds beyond those which its merge needs.
-const readerAhead = 1 << 17
-
 // NewReader begins to read the partitions of cfg.From. info describes the topic now. The caller closes the Reader, and then the topic.
 func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Reader, error) {
-	// The Fetcher gets every batch from the Sequencer, and so never reads.
-	f := NewFetcher(borrowed{topic}, len(cfg.From))
-	seq, err := newSequencer(ctx, topic, info, cfg, readerAhead, func(b tidemill.Batch) {
-		f.parts[b.Partition].batches = append(f.parts[b.Partition].batches, b)
-	})
+	cfg.Cache = new(Cache)
+	seq, err := NewSequencer(ctx, topic, info, cfg)
 	if err != nil {
-		f.Close()
 		return nil, err
 	}
-	return &Reader{seq: seq, fetch: f, queue: order.NewQueue(0, cfg.From)}, nil
+	return &Reader{seq: seq, cache: cfg.Cache, fetch: NewFetcher(borrowed{topic}, len(cfg.From)), queue: order.NewQueue(0, cfg.From)}, nil
 }
 
 // borrowed is a topic that another owner closes.
@@ -45,6 +39,7 @@ func (borrowed) Close() error { return nil }
 func (r *Reader) Close() {
 	r.seq.Close()
 	r.fetch.Close()
+	r.cache.Clear()
 }
 
 // Cut returns the offsets below which Next has returned all rows.
@@ -62,13 +57,14 @@ func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span o
 	}
 	r.queue.Add(next.Picks)
 	span = r.queue.Take(next.Rows)
-	v, err := r.fetch.Open(ctx, span, order.Share{Rows: span.Rows, Every: span.Rows})
+	v, err := r.fetch.Open(ctx, r.cache, span, order.Share{Rows: span.Rows, Every: span.Rows})
 	if err != nil {
 		return b, span, err
 	}
 	defer v.Close()
 	r.fetch.Forget(span.Rank)
-	b, err = v.Next(span.Rank, span.Rows)
+	r.cache.Drop(r.queue.Cut())
+	b, err = v.Next(span.Rank, span.Rows, nil)
 	return b, span, err
 }
 

@@ -18,6 +18,9 @@ import (
 const (
 	// readRows is the number of rows that are asked of a partition's reader at a time.
 	readRows = 4096
+	// aheadRows is the number of rows that are read beyond those which the merge needs, and mostRows the number while it waits
+	// for the rest of a large write. Their keys take 32 bytes each.
+	aheadRows, mostRows = 1 << 15, 1 << 21
 	// opening is the number of readers that are opened at the same time.
 	opening = 32
 	// writePatience is how long the rows of an incomplete write are held back after the last of them arrived.
@@ -37,6 +40,8 @@ type Config struct {
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
+	// Cache gets the rows that were read; it may be nil.
+	Cache *Cache
 }
 
 // ConfigOf returns the Config by which a job merges a topic of this schema.
@@ -67,9 +72,7 @@ func Following(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Co
 type Sequencer struct {
 	cfg     Config
 	merge   *order.Merge
-	ahead   int                  // rows that are read beyond those which the merge needs
-	keep    func(tidemill.Batch) // takes over the batches that were read; nil: they are released
-	old     tidemill.Cut         // the topic's end at the start
+	old     tidemill.Cut // the topic's end at the start
 	cancel  context.CancelFunc
 	readers sync.WaitGroup
 
@@ -115,11 +118,6 @@ type held struct {
 
 // NewSequencer begins to read the partitions of cfg.From. info describes the topic now. The caller closes the Sequencer, and then the topic.
 func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Sequencer, error) {
-	// Without the rows, a million keys take 32 MB.
-	return newSequencer(ctx, topic, info, cfg, 1<<20, nil)
-}
-
-func newSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg Config, ahead int, keep func(tidemill.Batch)) (*Sequencer, error) {
 	if len(cfg.From) > info.Partitions {
 		return nil, fmt.Errorf("partition %d of topic %q is not known here yet: %w", len(cfg.From)-1, info.Name, tidemill.ErrNotReady)
 	}
@@ -130,7 +128,7 @@ func newSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	s := &Sequencer{
-		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), ahead: ahead, keep: keep, old: info.Next, cancel: cancel,
+		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), old: info.Next, cancel: cancel,
 		arrivals: make(chan arrival, len(cfg.From)), writes: map[int64]*write{},
 	}
 	slots := make(chan struct{}, opening)
@@ -317,17 +315,14 @@ func (s *Sequencer) add(a arrival) error {
 			s.held = append(s.held, h)
 		}
 	}
-	if s.resting = append(s.resting, p); s.keep != nil {
-		s.keep(a.Batch)
-	} else {
-		a.Rows.Release()
-	}
+	s.resting = append(s.resting, p)
+	s.cfg.Cache.add(a.Batch)
 	return nil
 }
 
 // release releases the offsets that have waited long enough. It returns when the next ones will have, or zero.
 func (s *Sequencer) release(now time.Time) (next time.Time) {
-	full := s.merge.Buffered() >= s.ahead // the rows that are waited for may not be read any more
+	full := s.merge.Buffered() >= mostRows // the rows that are waited for may not be read any more
 	s.held = slices.DeleteFunc(s.held, func(h held) bool {
 		due := h.since.Add(s.cfg.Hold)
 		if h.write != nil {
@@ -351,7 +346,7 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 
 // giveTurns lets partitions read on: all while there is room, and otherwise those that the merge is about to need.
 func (s *Sequencer) giveTurns() {
-	room := s.merge.Buffered() < s.ahead
+	room := s.merge.Buffered() < aheadRows || len(s.held) > 0 && !s.merge.Owes() && s.merge.Buffered() < mostRows
 	s.resting = slices.DeleteFunc(s.resting, func(p int) bool {
 		if !room && !s.merge.Low(p) {
 			return false

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"unsafe"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -16,9 +17,13 @@ import (
 // A Ref names one row of one of several batches.
 type Ref struct{ Batch, Row int32 }
 
-// Gather copies the rows that refs name into one batch on Go's heap, which the caller releases. from holds at least one batch.
+// Gather copies the rows that refs name into one batch. from holds at least one batch.
+// The caller releases the result. mem nil means Go's heap.
 // The batches may have different versions of a topic's schema; the result has the newest.
-func Gather(from []arrow.RecordBatch, refs []Ref) (arrow.RecordBatch, error) {
+func Gather(from []arrow.RecordBatch, refs []Ref, mem memory.Allocator) (arrow.RecordBatch, error) {
+	if mem == nil {
+		mem = memory.DefaultAllocator
+	}
 	schema, mixed := from[0].Schema(), false
 	for _, rec := range from[1:] {
 		if s := rec.Schema(); s != schema && !Same(s, schema) {
@@ -42,7 +47,7 @@ func Gather(from []arrow.RecordBatch, refs []Ref) (arrow.RecordBatch, error) {
 	}
 	cols, same := make([]arrow.Array, schema.NumFields()), make([]arrow.Array, len(from))
 	defer ReleaseAll(cols)
-	var g gatherer
+	g := gatherer{mem: mem}
 	for c := range cols {
 		for i, rec := range from {
 			same[i] = rec.Column(c)
@@ -57,8 +62,24 @@ func Gather(from []arrow.RecordBatch, refs []Ref) (arrow.RecordBatch, error) {
 
 // gatherer holds the buffers of the source arrays of one column, by batch.
 type gatherer struct {
+	mem     memory.Allocator
 	values  [][]byte
-	offsets [][]int32
+	sources []textSource
+	bitmaps []bitSource
+}
+
+// bitSource is a bitmap in which row i has bit (first + i) & mask.
+type bitSource struct {
+	bytes       []byte
+	first, mask uint32
+}
+
+var allOnes = []byte{0xff}
+
+// textSource is the buffers of an array of texts.
+type textSource struct {
+	text    []byte
+	offsets []int32
 }
 
 func (g *gatherer) column(from []arrow.Array, refs []Ref) (arrow.Array, error) {
@@ -72,36 +93,31 @@ func (g *gatherer) column(from []arrow.Array, refs []Ref) (arrow.Array, error) {
 		if err != nil {
 			return nil, err
 		}
-		buffers = []*memory.Buffer{nil, memory.NewBufferBytes(offsets), memory.NewBufferBytes(text)}
+		buffers = []*memory.Buffer{nil, g.buffer(offsets), g.buffer(text)}
 	case typ.ID() == arrow.BOOL:
-		bits := make([]byte, bitutil.BytesForBits(int64(len(refs))))
-		for k, r := range refs {
-			if data := from[r.Batch].Data(); bitutil.BitIsSet(data.Buffers()[1].Bytes(), data.Offset()+int(r.Row)) {
-				bitutil.SetBit(bits, k)
-			}
-		}
-		buffers = []*memory.Buffer{nil, memory.NewBufferBytes(bits)}
+		buffers = []*memory.Buffer{nil, g.buffer(g.bits(from, 1, refs))}
 	case fixed && typ.ID() != arrow.DICTIONARY && w.BitWidth() > 0 && w.BitWidth()%8 == 0 && len(from[0].Data().Children()) == 0:
-		buffers = []*memory.Buffer{nil, memory.NewBufferBytes(g.fixed(from, refs, w.BitWidth()/8))}
+		buffers = []*memory.Buffer{nil, g.buffer(g.fixed(from, refs, w.BitWidth()/8))}
 	default:
 		return gatherSlices(from, refs)
 	}
 	nulls := 0
 	if slices.ContainsFunc(from, func(a arrow.Array) bool { return a.NullN() > 0 }) {
-		valid := make([]byte, bitutil.BytesForBits(int64(len(refs))))
-		for k, r := range refs {
-			if from[r.Batch].IsValid(int(r.Row)) {
-				bitutil.SetBit(valid, k)
-			} else {
-				nulls++
-			}
-		}
-		buffers[0] = memory.NewBufferBytes(valid)
+		valid := g.bits(from, 0, refs)
+		buffers[0], nulls = g.buffer(valid), len(refs)-bitutil.CountSetBits(valid, 0, len(refs))
 	}
 	data := array.NewData(typ, len(refs), buffers, nil, nulls, 0)
 	defer data.Release()
+	for _, b := range buffers {
+		if b != nil {
+			b.Release()
+		}
+	}
 	return array.MakeFromData(data), nil
 }
+
+// buffer returns bytes of g.mem as a buffer that frees them with its last release.
+func (g *gatherer) buffer(b []byte) *memory.Buffer { return memory.NewBufferWithAllocator(b, g.mem) }
 
 // bytesOf returns buffer i of an array; nil if the array has none.
 func bytesOf(data arrow.ArrayData, i int) []byte {
@@ -111,22 +127,41 @@ func bytesOf(data arrow.ArrayData, i int) []byte {
 	return nil
 }
 
+// bits gathers the bitmap in a buffer of the arrays. An array without that buffer counts as all ones.
+func (g *gatherer) bits(from []arrow.Array, buffer int, refs []Ref) []byte {
+	g.bitmaps = g.bitmaps[:0]
+	for _, a := range from {
+		s := bitSource{bytesOf(a.Data(), buffer), uint32(a.Data().Offset()), math.MaxUint32}
+		if len(s.bytes) == 0 || buffer == 0 && a.NullN() == 0 {
+			s = bitSource{bytes: allOnes}
+		}
+		g.bitmaps = append(g.bitmaps, s)
+	}
+	src, out := g.bitmaps, g.mem.Allocate((len(refs)+7)/8)
+	for i := range out {
+		var eight byte
+		for k, r := range refs[8*i : min(8*i+8, len(refs))] {
+			s := &src[r.Batch]
+			at := (s.first + uint32(r.Row)) & s.mask
+			eight |= s.bytes[at>>3] >> (at & 7) & 1 << (k & 7)
+		}
+		out[i] = eight
+	}
+	return out
+}
+
 // fixed gathers values of width bytes.
 func (g *gatherer) fixed(from []arrow.Array, refs []Ref, width int) []byte {
 	g.values = g.values[:0]
 	for _, a := range from {
 		g.values = append(g.values, bytesOf(a.Data(), 1)[a.Data().Offset()*width:])
 	}
-	src, dst := g.values, make([]byte, (len(refs)*width+7)&^7)[:len(refs)*width] // aligned to 8 bytes
+	src, dst := g.values, g.mem.Allocate(len(refs)*width)
 	switch width {
 	case 8:
-		for k, r := range refs {
-			*(*[8]byte)(dst[k*8:]) = *(*[8]byte)(src[r.Batch][int(r.Row)*8:])
-		}
+		gatherValues[[8]byte](dst, src, refs)
 	case 4:
-		for k, r := range refs {
-			*(*[4]byte)(dst[k*4:]) = *(*[4]byte)(src[r.Batch][int(r.Row)*4:])
-		}
+		gatherValues[[4]byte](dst, src, refs)
 	default:
 		for k, r := range refs {
 			copy(dst[k*width:(k+1)*width], src[r.Batch][int(r.Row)*width:])
@@ -135,34 +170,46 @@ func (g *gatherer) fixed(from []arrow.Array, refs []Ref, width int) []byte {
 	return dst
 }
 
+// gatherValues is fixed for values of type T.
+func gatherValues[T any](dst []byte, src [][]byte, refs []Ref) {
+	out := unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(dst))), len(refs))
+	size := int(unsafe.Sizeof(out[0]))
+	for k, r := range refs {
+		out[k] = *(*T)(unsafe.Pointer(&src[r.Batch][int(r.Row)*size]))
+	}
+}
+
 // texts gathers values of any length, and returns their offsets and their bytes.
 func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, err error) {
-	g.values, g.offsets = g.values[:0], g.offsets[:0]
+	g.sources = g.sources[:0]
 	for _, a := range from {
 		data := a.Data()
-		g.values = append(g.values, bytesOf(data, 2))
-		g.offsets = append(g.offsets, arrow.Int32Traits.CastFromBytes(bytesOf(data, 1))[data.Offset():])
-	}
-	ends, size := make([]int32, len(refs)+1), 0
-	for k, r := range refs {
-		at := g.offsets[r.Batch][r.Row:]
-		size += int(at[1] - at[0])
-		ends[k+1] = int32(size)
-	}
-	if size > math.MaxInt32 {
-		return nil, nil, fmt.Errorf("%d rows hold more than 2 GiB of text in one column: %w", len(refs), tidemill.ErrInvalid)
+		g.sources = append(g.sources, textSource{bytesOf(data, 2), arrow.Int32Traits.CastFromBytes(bytesOf(data, 1))[data.Offset():]})
 	}
 	const short = 16 // a copy of this fixed length is faster than one of any length
-	text = make([]byte, size+short)
+	offsets, text = g.mem.Allocate(4*(len(refs)+1)), g.mem.Allocate(short*len(refs))
+	ends, size := arrow.Int32Traits.CastFromBytes(offsets), 0
+	ends[0], ends = 0, ends[1:len(refs)+1]
+	src := g.sources
 	for k, r := range refs {
-		src, lo, hi := g.values[r.Batch][g.offsets[r.Batch][r.Row]:], ends[k], ends[k+1]
-		if hi-lo <= short && len(src) >= short {
-			*(*[short]byte)(text[lo:]) = *(*[short]byte)(src)
+		s := &src[r.Batch]
+		lo := int(s.offsets[r.Row])
+		n := int(s.offsets[r.Row+1]) - lo
+		if n <= short && lo+short <= len(s.text) && size+short <= len(text) {
+			*(*[short]byte)(unsafe.Pointer(&text[size])) = *(*[short]byte)(unsafe.Pointer(&s.text[lo]))
 		} else {
-			copy(text[lo:hi], src)
+			if size+n > math.MaxInt32 {
+				return nil, nil, fmt.Errorf("%d rows hold more than 2 GiB of text in one column: %w", len(refs), tidemill.ErrInvalid)
+			}
+			if size+n > len(text) {
+				text = g.mem.Reallocate(2*(size+n), text)
+			}
+			copy(text[size:], s.text[lo:lo+n])
 		}
+		size += n
+		ends[k] = int32(size)
 	}
-	return arrow.Int32Traits.CastToBytes(ends), text[:size], nil
+	return offsets, text[:size], nil
 }
 
 // gatherSlices joins runs of neighbouring rows; it serves the nested types.

@@ -65,8 +65,12 @@ func TestGatherEqualsConcatAndTake(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Gather(from, refs); err != nil || !array.RecordEqual(got, want) {
-			t.Fatalf("got %v, want %v: %v", got, want, err)
+		for _, mem := range []memory.Allocator{nil, Reused} {
+			got, err := Gather(from, refs, mem)
+			if err != nil || !array.RecordEqual(got, want) {
+				t.Fatalf("got %v, want %v: %v", got, want, err)
+			}
+			got.Release()
 		}
 	})
 }

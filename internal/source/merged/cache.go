@@ -1,0 +1,132 @@
+package merged
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// A Cache holds the rows that a job's Sequencer has read until they are trained, so that a Fetcher in the same process
+// need not read them again. A row that is missing here costs only that second read. A nil Cache holds nothing.
+// It is safe for concurrent use.
+type Cache struct {
+	mu    sync.Mutex
+	parts [][]tidemill.Batch // by partition, ascending
+	sizes [][]int            // of these batches
+	bytes int
+}
+
+// A Cache holds at most cacheBytes, and cacheBytesEach for each partition: the merge needs a message of every partition at once.
+const cacheBytes, cacheBytesEach = 128 << 20, 2 << 20
+
+// add takes a batch over.
+func (c *Cache) add(b tidemill.Batch) {
+	if c == nil {
+		b.Rows.Release()
+		return
+	}
+	p, size := b.Partition, rows.Size(b.Rows)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.parts) <= p {
+		c.parts, c.sizes = append(c.parts, nil), append(c.sizes, nil)
+	}
+	// A Sequencer that has started again repeats rows.
+	if n := len(c.parts[p]); c.bytes+size > cacheBytes+cacheBytesEach*len(c.parts) || n > 0 && c.parts[p][n-1].Range.Next > b.Range.First {
+		b.Rows.Release()
+		return
+	}
+	c.parts[p], c.sizes[p], c.bytes = append(c.parts[p], b), append(c.sizes[p], size), c.bytes+size
+}
+
+// get returns the batches that hold the offsets rng of a partition, or nil if some are missing. The caller releases them.
+func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p >= len(c.parts) {
+		return nil
+	}
+	return covering(c.parts[p], rng)
+}
+
+// covering returns those of ascending batches that hold the offsets rng, or nil if some are missing. The caller releases them.
+func covering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Batch {
+	first, _ := slices.BinarySearchFunc(batches, rng.First, func(b tidemill.Batch, offset int64) int { return int(b.Range.Next - 1 - offset) })
+	next := first
+	for at := rng.First; at < rng.Next; next++ {
+		if next == len(batches) || batches[next].Range.First > at {
+			return nil
+		}
+		at = batches[next].Range.Next
+	}
+	for _, b := range batches[first:next] {
+		b.Rows.Retain()
+	}
+	return slices.Clone(batches[first:next])
+}
+
+// Drop releases the rows below a cut.
+func (c *Cache) Drop(below tidemill.Cut) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p := range min(len(below), len(c.parts)) {
+		c.drop(p, below[p])
+	}
+}
+
+// drop releases a partition's batches below an offset. mu is held.
+func (c *Cache) drop(p int, below int64) {
+	n := 0
+	for ; n < len(c.parts[p]) && c.parts[p][n].Range.Next <= below; n++ {
+		c.parts[p][n].Rows.Release()
+		c.bytes -= c.sizes[p][n]
+	}
+	c.parts[p], c.sizes[p] = slices.Delete(c.parts[p], 0, n), slices.Delete(c.sizes[p], 0, n)
+}
+
+// Clear releases all rows.
+func (c *Cache) Clear() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p := range c.parts {
+		c.drop(p, 1<<63-1)
+	}
+}
+
+// Caches holds the Cache of each job whose Sequencer runs in this process. Its zero value is empty, and a nil pointer has no Cache
+// for any job. It is safe for concurrent use.
+type Caches struct{ byLineage sync.Map }
+
+// Open returns a new Cache for the job with a lineage, and the function that removes and clears it.
+func (s *Caches) Open(lineage string) (c *Cache, remove func()) {
+	if s == nil {
+		return nil, func() {}
+	}
+	c = new(Cache)
+	s.byLineage.Store(lineage, c)
+	return c, func() {
+		s.byLineage.CompareAndDelete(lineage, c)
+		c.Clear()
+	}
+}
+
+// Of returns the Cache of the job with a lineage, or nil.
+func (s *Caches) Of(lineage string) *Cache {
+	if s == nil {
+		return nil
+	}
+	c, _ := s.byLineage.Load(lineage)
+	cache, _ := c.(*Cache)
+	return cache
+}

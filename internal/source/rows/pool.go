@@ -1,0 +1,42 @@
+package rows
+
+import (
+	"math/bits"
+	"sync"
+	"unsafe"
+
+	"github.com/apache/arrow-go/v18/arrow/memory"
+)
+
+// pool is a memory.Allocator that uses freed buffers again, and does not clear them. Capacities are powers of two.
+type pool struct{ free [bits.UintSize]sync.Pool }
+
+// Reused allocates memory that is not cleared, and that is used again once it is freed.
+// Values of its arrays, strings among them, must not be kept after the arrays are released.
+var Reused memory.Allocator = new(pool)
+
+// leastPooled is the smallest capacity. It keeps buffers aligned to 64 bytes.
+const leastPooled = 64
+
+// Allocate implements memory.Allocator.
+func (p *pool) Allocate(size int) []byte {
+	class := bits.Len(uint(max(size, leastPooled) - 1))
+	if first, ok := p.free[class].Get().(*byte); ok {
+		return unsafe.Slice(first, 1<<class)[:size]
+	}
+	return make([]byte, size, 1<<class)
+}
+
+// Reallocate implements memory.Allocator.
+func (p *pool) Reallocate(size int, b []byte) []byte {
+	if size <= cap(b) {
+		return b[:size]
+	}
+	larger := p.Allocate(size)
+	copy(larger, b)
+	p.Free(b)
+	return larger
+}
+
+// Free implements memory.Allocator.
+func (p *pool) Free(b []byte) { p.free[bits.Len(uint(cap(b)-1))].Put(unsafe.SliceData(b)) }
