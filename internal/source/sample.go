@@ -30,7 +30,7 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 		for k := range places {
 			// Of equal parts of the partition the first rows.
 			from := first + (next-first)*k/places
-			err := piece(ctx, topic, p, from, from+want/places, f)
+			err := ReadRange(ctx, topic, p, tidemill.Range{First: from, Next: from + want/places}, f)
 			if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // those dropped meanwhile are nobody's sample
 				return err
 			}
@@ -39,15 +39,15 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 	return nil
 }
 
-// piece reads the rows of a partition from one offset up to another.
-func piece(ctx context.Context, topic Topic, p int, from, to int64, f func(partition int, rec arrow.RecordBatch)) error {
-	r, err := topic.Reader(ctx, p, from)
+// ReadRange calls f with the rows of a partition in a range, as Sample does.
+func ReadRange(ctx context.Context, topic Topic, p int, rng tidemill.Range, f func(partition int, rec arrow.RecordBatch)) error {
+	r, err := topic.Reader(ctx, p, rng.First)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
-	for r.Position() < to {
-		b, err := r.Next(ctx, int(to-r.Position()))
+	for r.Position() < rng.Next {
+		b, err := r.Next(ctx, int(rng.Next-r.Position()))
 		if err != nil {
 			return err
 		}

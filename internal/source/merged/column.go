@@ -3,6 +3,8 @@ package merged
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -17,9 +19,10 @@ func InTimeOrder(s *tidemill.Spec) bool {
 }
 
 const (
-	// orderSampleRows is the number of rows in which Column compares times, and leastPairs the comparisons that decide.
-	orderSampleRows = 8192
-	leastPairs      = 20
+	// Column compares the times of up to comparedRows rows in each of the comparedPartitions longest partitions.
+	comparedRows, comparedPartitions = 512, 8
+	// leastPairs is the number of comparisons that can decide.
+	leastPairs = 20
 )
 
 // Column returns the column by whose times a job merges its topic, or "". That is time.column, or else the first column
@@ -47,17 +50,24 @@ func Column(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sour
 	return "", nil
 }
 
-// fallingTimes compares the times of distant rows in a sample of each partition, and counts the pairs in which the later row is older.
+// fallingTimes compares the times of distant rows in a sample of the longest partitions, and counts the pairs in which the later row is older.
 func fallingTimes(ctx context.Context, s *tidemill.Spec, column string, topic source.Topic, info source.Info) (pairs, falls int, err error) {
 	by := *s
 	if by.Time.Column = column; !feature.Extend(&by, info.Schema).HasField(column) {
 		return 0, 0, nil // the check of the spec reports it
 	}
-	clock, times := feature.NewClock(&by, info.Schema), make([][]int64, info.Partitions)
-	err = source.Sample(ctx, topic, info, orderSampleRows, func(p int, rec arrow.RecordBatch) {
-		times[p] = append(times[p], clock.Times(nil, rec)...)
-	})
-	for _, all := range times {
+	clock, longest := feature.NewClock(&by, info.Schema), make([]int, info.Partitions)
+	for p := range longest {
+		longest[p] = p
+	}
+	slices.SortStableFunc(longest, func(p, q int) int { return cmp.Compare(info.Next[q]-info.First[q], info.Next[p]-info.First[p]) })
+	for _, p := range longest[:min(len(longest), comparedPartitions)] {
+		var all []int64
+		rng := tidemill.Range{First: info.First[p], Next: min(info.Next[p], info.First[p]+comparedRows)}
+		err := source.ReadRange(ctx, topic, p, rng, func(_ int, rec arrow.RecordBatch) { all = append(all, clock.Times(nil, rec)...) })
+		if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // retention may have dropped the rows meanwhile
+			return 0, 0, err
+		}
 		for i, later := range all[(len(all)+1)/2:] {
 			if all[i] != feature.NoTime && later != feature.NoTime {
 				pairs++
@@ -65,5 +75,5 @@ func fallingTimes(ctx context.Context, s *tidemill.Spec, column string, topic so
 			}
 		}
 	}
-	return pairs, falls, err
+	return pairs, falls, nil
 }
