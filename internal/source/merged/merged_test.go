@@ -148,6 +148,26 @@ func TestLiveRowsWaitForTheOtherPartitions(t *testing.T) {
 	}
 }
 
+func TestCompleteWriteWaitsForAnEarlierOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		topic := must(mem.New(mem.Config{}).Create(ctx, "t", 3, schema))
+		info := must(topic.Info(ctx))
+		r := must(NewReader(ctx, topic, info, Following(&byTime, schema, info.First, nil)))
+		defer r.Close()
+		now := time.Now().UnixNano()
+		put := func(p int, w source.Write) {
+			must(topic.(source.WriteAppender).AppendWrite(ctx, p, record(int64(p)), "", w))
+		}
+		put(0, source.Write{Time: now, Of: 2, Index: []int32{0}})
+		put(2, source.Write{Time: now + 1, Of: 1, Index: []int32{0}})
+		time.AfterFunc(time.Second, func() { put(1, source.Write{Time: now, Of: 2, Index: []int32{1}}) })
+		if b, _, err := r.Next(ctx, 10); err != nil || !slices.Equal(timesOf(b), []int64{0, 1, 2}) {
+			t.Errorf("rows %v: %v", timesOf(b), err)
+		}
+	})
+}
+
 func TestColumnMustRise(t *testing.T) {
 	for want, step := range map[string]int64{"ts": 1, "": -1} {
 		topic := must(mem.New(mem.Config{}).Create(t.Context(), "t", 4, schema))

@@ -3,6 +3,7 @@ package merged
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -104,6 +105,7 @@ type writeRows struct {
 
 // write counts the rows of a source.Write that have arrived.
 type write struct {
+	time    int64 // source.Write.Time
 	missing int32
 	last    time.Time // of the last arrival
 }
@@ -301,7 +303,7 @@ func (s *Sequencer) add(a arrival) error {
 		h := held{partition: p, next: part.next, since: now}
 		if part.Of > 0 {
 			if h.write = s.writes[part.Time]; h.write == nil {
-				h.write = &write{missing: part.Of}
+				h.write = &write{time: part.Time, missing: part.Of}
 				s.writes[part.Time] = h.write
 			}
 			h.write.missing, h.write.last = h.write.missing-part.rows, now
@@ -323,12 +325,21 @@ func (s *Sequencer) add(a arrival) error {
 // release releases the offsets that have waited long enough. It returns when the next ones will have, or zero.
 func (s *Sequencer) release(now time.Time) (next time.Time) {
 	full := s.merge.Buffered() >= mostRows // the rows that are waited for may not be read any more
+	// Readers lag by different amounts, so a write can be complete here before an earlier one. It then waits for that one too.
+	firstIncomplete := int64(math.MaxInt64)
+	for id, w := range s.writes {
+		if w.missing <= 0 || now.Sub(w.last) >= writePatience {
+			delete(s.writes, id)
+		} else if id < firstIncomplete {
+			firstIncomplete = id
+		}
+	}
 	s.held = slices.DeleteFunc(s.held, func(h held) bool {
 		due := h.since.Add(s.cfg.Hold)
 		if h.write != nil {
 			due = h.write.last.Add(writePatience)
 		}
-		if !full && due.After(now) && (h.write == nil || h.write.missing > 0) {
+		if !full && due.After(now) && (h.write == nil || h.write.time >= firstIncomplete) {
 			next = earlier(next, due)
 			return false
 		}
@@ -336,11 +347,6 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 		s.oldest = earlier(s.oldest, h.since)
 		return true
 	})
-	for id, w := range s.writes {
-		if w.missing <= 0 || now.Sub(w.last) >= writePatience {
-			delete(s.writes, id)
-		}
-	}
 	return next
 }
 
