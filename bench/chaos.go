@@ -115,7 +115,7 @@ type chaos struct {
 	fleet *fleet
 	spec  countsSpec
 	jobs  []string  // the YAML of each job
-	ask   questions // of the clients
+	ask   questions // the requests that clients send
 	rows  int
 	file  string
 	began time.Time

@@ -204,7 +204,7 @@ func (l *ledger) compare(s *state, m *snapshot.Manifest) error {
 // audit is what audit found in a job's chain of snapshots.
 type audit struct {
 	snapshots int   // committed
-	checked   int   // of them, compared row by row
+	checked   int   // snapshots that were compared row by row
 	shared    int64 // rounds in them that had several pushes
 	last      *snapshot.Manifest
 }

@@ -36,10 +36,10 @@ const (
 	liveHead = 100
 )
 
-// PartitionsConfig says what Partitions compares. Dir is required.
+// PartitionsConfig configures Partitions. Dir is required.
 type PartitionsConfig struct {
 	Dir        string
-	Seed       uint64   // of the keys
+	Seed       uint64   // seeds the Zipf keys
 	Models     []string // architectures among auto, logistic, linear and deepfm; default all
 	Partitions []int    // numbers of partitions to compare with one; default 4, 16, 64 and 256
 	// Layouts say how rows are dealt to partitions: "turn", without a time column, or "zipf", by a skewed key and with a
@@ -232,7 +232,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 	})
 }
 
-// produce appends those of the first rows that the topic does not hold yet.
+// produce appends rows until the topic holds the given number.
 func (r *partitionsRun) produce(ctx context.Context, n *node.Node, rows, rate int) error {
 	cfg := produce.Config{
 		Topic: "elec2", Partitions: r.partitions, ID: "elec2", Rate: float64(rate),

@@ -14,11 +14,11 @@ import (
 	"github.com/tidemill/tidemill/internal/source/merged"
 )
 
-// SequencerConfig says what Sequencer measures. Dir is required.
+// SequencerConfig configures Sequencer. Dir is required.
 type SequencerConfig struct {
 	Dir        string
 	Seed       uint64
-	Rows       int64 // of the backlog; default 500,000
+	Rows       int64 // rows in the backlog; default 500,000
 	Partitions []int // numbers of partitions; default 8 and 256
 	// Writes are the numbers of rows that the producer deals to the partitions at a time; default 4,096 and 65,536.
 	// Small writes to many partitions make small messages, which cost more per row.

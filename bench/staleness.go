@@ -30,7 +30,7 @@ type StalenessConfig struct {
 	Dir        string   // where data go; made, and left to the caller
 	Data       []string // names of the demo's streams
 	Staleness  []int    // as train.staleness
-	Partitions int      // of the topic, and lanes of the job; at least 1
+	Partitions int      // the number of partitions and of lanes; at least 1
 	Slots      int      // batches computed at the same time; at least 1
 	Batch      int      // rows per batch; 0: the example's
 	Rows       int      // only the first so many; 0: all

@@ -80,7 +80,7 @@ type span struct{ term, from, end int32 }
 type blockSum struct {
 	tensor, index int
 	grads         [][]float32
-	shares        []float32 // of the term of each gradient
+	shares        []float32 // the factor of each gradient in the sum
 }
 
 func newRoundSum(j *job) *roundSum {

@@ -42,7 +42,7 @@ type past struct {
 	deaf    atomic.Bool  // the log cannot be read
 	ready   chan struct{}
 	grown   chan struct{} // capacity 1: the job has got further partitions
-	lookers sync.Pool     // of *windowed.Looker
+	lookers sync.Pool     // holds *windowed.Looker
 
 	users      int // guarded by served.mu
 	partitions int // the most that a version's cut had; guarded by served.mu

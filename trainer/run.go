@@ -71,7 +71,7 @@ type run struct {
 	alien   bool         // this program does not know the job, and leaves it alone
 
 	stopSequencer context.CancelFunc
-	sequenced     *merged.Cache // of the sequencer; nil: none
+	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
 	sequencers    sync.WaitGroup
 
 	// Of the queue's goroutine. What it finds out about the lineage main reads after the event that says so.

@@ -28,7 +28,7 @@ type sequencer struct {
 	number int64
 	cache  *merged.Cache
 	rank   int64
-	at     tidemill.Cut // of the topic, at rank
+	at     tidemill.Cut // the offsets in the topic at rank
 	// waiting lists the results that may still wait for a full round, oldest first.
 	waiting []waitingRanks
 }

@@ -79,9 +79,9 @@ type lane struct {
 	runs []laneRun // guarded by mu; contiguous, from the one that is being trained on
 	end  int64     // guarded by mu; offset after the last run
 
-	// Of the goroutine that reads.
+	// Only the reading goroutine uses these fields.
 	position int64
-	view     *merged.View // of the run that holds position; nil between two runs
+	view     *merged.View // the rows of the run that holds position; nil between two runs
 }
 
 // laneRun is a lane's share of a granted run.

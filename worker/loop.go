@@ -27,7 +27,7 @@ type loop struct {
 	generation uint64
 	epoch      uint64
 	routes     uint64
-	log        *mergedLog // of a lane; nil for a partition, which reads origin
+	log        *mergedLog // a lane's rows; nil for a partition, which reads origin
 	source     int        // the job's partition that origin is
 	origin     tidemill.Origin
 	final      int64        // offset, or of a lane rank, after the job's last row; -1: none

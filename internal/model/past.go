@@ -15,7 +15,7 @@ import (
 // Past is what a job remembers at a cut, by the partitions of its topic.
 type Past struct {
 	Cut   tidemill.Cut
-	Pages []*windowed.Pages // of the merged log: one for all partitions
+	Pages []*windowed.Pages // one set of pages for all partitions
 }
 
 // mostPages is how many pages of a length are kept of a partition where the job has no bound.

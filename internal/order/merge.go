@@ -58,7 +58,7 @@ type partition struct {
 	next, read, end, released int64
 	limit                     int64 // the next stop
 	from, to                  int64 // the stretch in which positions are measured
-	time                      int64 // of rows[0], as it is compared
+	time                      int64 // the time by which rows[0] is compared
 	position                  float64
 }
 

@@ -43,7 +43,7 @@ type writer struct {
 	c       file.Chunk
 	batch   int     // the most rows of one append
 	time    int64   // Time of the source.Write
-	of      int32   // Of of the source.Write; 0 if the topic has one partition and needs none
+	of      int32   // the value for source.Write.Of; 0 if the topic has one partition and needs no stamp
 	numbers []int32 // the number in the write of each row of c
 	waiting func()  // calls Config.Waiting once for all appends; may be nil
 
@@ -79,7 +79,7 @@ func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
 	return w.run(ctx, byPart)
 }
 
-// numberRows numbers those of n rows that byPart lists, from 0 and in the order of the input.
+// numberRows numbers the rows that byPart lists, from 0 and in input order. The input has n rows.
 func numberRows(byPart [][]int, n int64) []int32 {
 	numbers := make([]int32, n)
 	for _, idx := range byPart {

@@ -200,7 +200,7 @@ func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage 
 type path struct {
 	base      *snapshot.Manifest
 	manifests []*snapshot.Manifest
-	order     *order.Queue // of the rows that lanes train on again; nil without lanes
+	order     *order.Queue // the recorded order of the rows to train on again; nil without lanes
 }
 
 func (p *path) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }

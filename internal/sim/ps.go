@@ -30,7 +30,7 @@ type psNode struct {
 	news     map[int]map[uint64]bool // what changed since the last delta; nil: nobody asks
 	nextID   uint64
 	calls    map[uint64]*psCall
-	sum      update // of the pushes since the last optimizer step
+	sum      update // the sum of the pushes since the last optimizer step
 	fault    error  // answers everything in the generation that it was found in
 	watch    psWatch
 }

@@ -100,7 +100,7 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 	}
 }
 
-// knows reports whether the end of a partition's log was heard of. A lane has no log of its own.
+// knows reports whether the worker has been told the end of a partition's log. A lane has no log of its own.
 func (k *workerNode) knows(l *loop) bool { return l.lane == nil && k.w.logOf(l.source) < len(k.ends) }
 
 // heard learns where the log ends now.

@@ -72,7 +72,7 @@ type Config struct {
 	Window     int64   // rows granted ahead of what is acknowledged, at least two batches
 	Every      int64   // rows between cuts; 0: only when asked
 	Proofs     []int64 // sums of the offsets at which there is a cut in any case, ascending
-	Partitions int     // of the job, whatever its lanes
+	Partitions int     // the number of partitions, also in a job with lanes
 	Shards     int
 	End        tidemill.Cut       // of a bounded job; nil otherwise
 	MaxBadRows tidemill.BadBudget // beyond it the job pauses

@@ -90,7 +90,7 @@ type keyedJob struct {
 	table  *keyedTable
 	name   string
 	broker string
-	end    tidemill.Cut // of the topic
+	end    tidemill.Cut // the end offsets of the topic
 	round  int          // rows of every round; 0: the default rounds, which grow
 }
 

@@ -14,7 +14,7 @@ import (
 type Cache struct {
 	mu    sync.Mutex
 	parts [][]tidemill.Batch // by partition, ascending
-	sizes [][]int            // of these batches
+	sizes [][]int            // the sizes of these batches
 	bytes int
 }
 
@@ -54,7 +54,7 @@ func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
 	return covering(c.parts[p], rng)
 }
 
-// covering returns those of ascending batches that hold the offsets rng, or nil if some are missing. The caller releases them.
+// covering returns the batches that hold the offsets rng, or nil if some are missing. The input is ascending. The caller releases them.
 func covering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Batch {
 	first, _ := slices.BinarySearchFunc(batches, rng.First, func(b tidemill.Batch, offset int64) int { return int(b.Range.Next - 1 - offset) })
 	next := first

@@ -192,7 +192,7 @@ type View struct {
 	partition        int
 	pending, inRound int64
 
-	calls int // of Next
+	calls int // the number of calls to Next
 	from  []arrow.RecordBatch
 	refs  []rows.Ref
 }

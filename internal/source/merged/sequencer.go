@@ -107,7 +107,7 @@ type writeRows struct {
 type write struct {
 	time    int64 // source.Write.Time
 	missing int32
-	last    time.Time // of the last arrival
+	last    time.Time // when rows last arrived
 }
 
 // held is offsets of a partition, up to next, that have arrived and are not released yet.

@@ -38,7 +38,7 @@ type Cursor struct {
 	cur       Piece // it may be behind pos
 	fitter    *Fitter
 	parts     []arrow.RecordBatch
-	stamps    stamps // of the last batch
+	stamps    stamps // the stamps of the last batch
 }
 
 // NewCursor returns a Cursor at offset pos. mem nil means Go's heap.
