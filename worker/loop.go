@@ -336,7 +336,7 @@ func (o *loop) offer() (time.Duration, error) {
 		end = min(end, last)
 	}
 	for {
-		size, most := o.m.Spec.Train.BatchesAt(o.upTo - o.first)
+		size, most := o.nextBatches()
 		n := min((end-o.upTo)/size, most)
 		if n <= 0 {
 			break
@@ -364,6 +364,14 @@ func (o *loop) offer() (time.Duration, error) {
 	o.extend(wire.Offer{First: o.upTo, Step: rest, Count: 1})
 	o.pending = time.Time{}
 	return idle, nil
+}
+
+// nextBatches returns the size and the number of the batches that follow the offered ones.
+func (o *loop) nextBatches() (size, count int64) {
+	if s := o.m.Spec; s.Rules >= tidemill.RulesLanes {
+		return order.BatchesAt(&s.Train, o.upTo-o.first)
+	}
+	return o.m.Spec.Train.BatchesAt(o.upTo - o.first)
 }
 
 func (o *loop) extend(f wire.Offer) {

@@ -216,12 +216,12 @@ func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
 		spec.Round = rapid.IntRange(0, spec.Batch*spec.Lanes).Draw(t, "round")
 		rows, available := rapid.Int64Range(0, 1<<22).Draw(t, "rows"), rapid.Int64Range(1, 1<<14).Draw(t, "available")
 		one := tidemill.TrainSpec{Batch: int(RoundRows(&spec)), FirstBatch: 1}
-		size, _ := one.BatchesAt(rows)
+		size, _ := BatchesAt(&one, rows)
 		if r := Next(&spec, rows, available, false); (r.Count > 0) != (available >= size) {
 			t.Fatalf("%+v with %d rows for rounds of %d", r, available, size)
 		}
 		r := Next(&spec, rows, available, true)
-		if last, _ := one.BatchesAt(rows + (r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
+		if last, _ := BatchesAt(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
 			t.Fatalf("%+v for rounds of %d", r, size)
 		}
 		sum := int64(0)
@@ -232,6 +232,24 @@ func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
 		}
 		if sum != r.Rows {
 			t.Fatalf("the lanes of %+v have %d rows", r, sum)
+		}
+	})
+}
+
+func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		spec := tidemill.TrainSpec{Batch: rapid.IntRange(1, 100).Draw(t, "batch"), Growth: rapid.IntRange(0, 300).Draw(t, "growth")}
+		spec.FirstBatch, spec.Rest = rapid.IntRange(0, spec.Batch).Draw(t, "first"), rapid.IntRange(0, spec.Batch).Draw(t, "rest")
+		rows := rapid.Int64Range(0, 1<<17).Draw(t, "rows")
+		var begin, size, count int64 // the batch of a backlog that holds this row
+		for ; begin+size <= rows; size, count = spec.BatchesAt(begin) {
+			begin += size
+		}
+		if rows > begin {
+			size, count = begin+size-rows, 1
+		}
+		if got, n := BatchesAt(&spec, rows); got != size || min(n, 1<<30) != min(count, 1<<30) {
+			t.Fatalf("%d batches of %d rows after %d, want %d of %d", n, got, rows, count, size)
 		}
 	})
 }

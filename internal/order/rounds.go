@@ -2,6 +2,7 @@ package order
 
 import (
 	"cmp"
+
 	"github.com/tidemill/tidemill"
 )
 
@@ -34,7 +35,25 @@ func (r Rounds) Step(i int) int64 {
 // Where batches do not grow, rounds begin with one batch.
 func SizeAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	whole := tidemill.TrainSpec{Batch: int(RoundRows(t)), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
-	return whole.BatchesAt(rows)
+	return BatchesAt(&whole, rows)
+}
+
+// BatchesAt is TrainSpec.BatchesAt for edition 3. After a short batch it returns the rest of the batch that was interrupted.
+// A pause in the stream therefore does not move the boundaries of later batches, which stay those of a backlog.
+func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
+	if rows < 0 {
+		return t.BatchesAt(rows)
+	}
+	for first := int64(0); ; first += size * count {
+		size, count = t.BatchesAt(first)
+		switch whole, begun := (rows-first)/size, (rows-first)%size; {
+		case whole >= count:
+		case begun > 0:
+			return size - begun, 1
+		default:
+			return size, count - whole
+		}
+	}
 }
 
 // Next returns the rounds that follow so many rows of the job, where available more have a rank. Count is 0 if these are too few
