@@ -10,8 +10,9 @@ import (
 // NoTime is the Time of a row that has none.
 const NoTime = math.MinInt64
 
-// lookahead is the number of later rows of its partition that limit a row's time. A row with a wrong clock in the future would
-// otherwise hold up its partition until all others have reached that time.
+// lookahead is the number of later rows of its partition with which a row's time is compared. If more than a quarter of them,
+// and at least two, are earlier, the row takes the earliest time. A row with a wrong clock in the future would otherwise hold up its
+// partition until all others have reached that time. A single late row does not move the rows before it.
 const lookahead = 8
 
 // A Row is the part of a row that decides its rank.
@@ -220,10 +221,17 @@ func (m *Merge) setKey(q *partition) bool {
 		return false
 	}
 	if q.time = q.rows[0].Time; q.time != NoTime {
+		least, timed, earlier := q.time, 0, 0
 		for _, r := range q.rows[1:min(len(q.rows), 1+lookahead)] {
-			if r.Time < q.time && r.Time != NoTime && r.Offset < q.limit {
-				q.time = r.Time
+			if r.Time == NoTime || r.Offset >= q.limit {
+				continue
 			}
+			if timed++; r.Time < q.time {
+				least, earlier = min(least, r.Time), earlier+1
+			}
+		}
+		if earlier > max(1, timed/4) {
+			q.time = least
 		}
 	}
 	if q.position = float64(q.rows[0].Offset); !m.even {

@@ -156,6 +156,13 @@ func TestWrongClockDoesNotHoldUpItsPartition(t *testing.T) {
 	}
 }
 
+func TestLateRowDoesNotMoveTheRowsBeforeIt(t *testing.T) {
+	got := deal(2, 0, 1, 2, 3, 4, 5, -100, 7).whole()
+	if want := []place{{0, 0}, {1, 0}, {0, 1}, {1, 1}, {0, 2}, {0, 3}, {1, 2}, {1, 3}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestHeldRowsWaitUnlessAReleasedOneFollows(t *testing.T) {
 	from := tidemill.Cut{0, 0, 0}
 	m := NewMerge(MergeConfig{From: from}, from)
