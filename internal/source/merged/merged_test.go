@@ -119,7 +119,7 @@ func TestLiveRowsWaitForTheOtherPartitions(t *testing.T) {
 		first      []int64
 	}{
 		"plain appends":       {false, 50 * time.Millisecond, 100 * time.Millisecond, []int64{1, 2, 3}},
-		"a slow write":        {true, time.Second, time.Second, []int64{1, 2, 3}},
+		"a slow write":        {true, time.Second, time.Second + readerSkew, []int64{1, 2, 3}},
 		"a write that breaks": {true, time.Hour, writePatience, []int64{2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {

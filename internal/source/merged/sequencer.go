@@ -27,6 +27,8 @@ const (
 	// writePatience is how long the rows of an incomplete write are held back after the last of them arrived.
 	// Its producer may have died.
 	writePatience = 2 * time.Second
+	// readerSkew is how long a complete write is held back, in case no row of an earlier write has arrived yet.
+	readerSkew = 20 * time.Millisecond
 	// clockSlack is how much later than its stamp a row's time can be. A later time comes from a wrong clock.
 	clockSlack = time.Minute
 	// pause is the least time between two results of a Sequencer that has caught up.
@@ -336,10 +338,12 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 	}
 	s.held = slices.DeleteFunc(s.held, func(h held) bool {
 		due := h.since.Add(s.cfg.Hold)
-		if h.write != nil {
+		if h.write != nil && h.write.time >= firstIncomplete {
 			due = h.write.last.Add(writePatience)
+		} else if h.write != nil {
+			due = h.write.last.Add(min(s.cfg.Hold, readerSkew))
 		}
-		if !full && due.After(now) && (h.write == nil || h.write.time >= firstIncomplete) {
+		if !full && due.After(now) {
 			next = earlier(next, due)
 			return false
 		}
