@@ -58,7 +58,7 @@ func (c *countsSpec) drawRounds(r *rand.Rand) {
 	c.unordered = c.lanes == 0
 }
 
-// edition0 reports whether the job has the rules of edition 0. Otherwise it has those of edition 3.
+// edition0 reports whether the job has the rules of edition 0. Otherwise its edition is 3.
 func (c countsSpec) edition0() bool { return c.lanes == 0 && !c.unordered }
 
 // rounds returns the keys of train that give a job of edition 3 full rounds from the first row on.

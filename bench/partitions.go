@@ -42,7 +42,7 @@ type PartitionsConfig struct {
 	Seed       uint64   // seeds the Zipf keys
 	Models     []string // architectures among auto, logistic, linear and deepfm; default all
 	Partitions []int    // numbers of partitions to compare with one; default 4, 16, 64 and 256
-	// Layouts say how rows are dealt to partitions: "turn", without a time column, or "zipf", by a skewed key and with a
+	// Layouts lists the ways in which rows are dealt to partitions: "turn", without a time column, or "zipf", by a skewed key and with a
 	// time column; default both.
 	Layouts []string
 	// Arrivals say when the rows are produced: "backlog", before the jobs start, or "live", while they run; default both.

@@ -216,7 +216,7 @@ func TestTopicGainsPartitionsUnderAWindow(t *testing.T) {
 		s.exact("m", (i+1)*part)
 	}
 	s.rebuilds("m")
-	// The pages of counts do not depend on the order of rows, so they equal those of one partition.
+	// The pages of counts do not depend on the order of rows, so they equal the pages of one partition.
 	s.byShop("one", "0", 1, text)
 	s.submit(shopJob(t, "one", "one", countsByCard, nil))
 	s.finish("one")

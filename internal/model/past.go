@@ -23,7 +23,7 @@ const mostPages = 1 << 26
 
 // ReadPast reads what a job remembered at the newest of its snapshots that does not lie behind a cut of its topic (nil: at the newest) and
 // has all that plan remembers: a job that was submitted again may have other columns. It returns nil where there is none any more.
-// merged asks for the pages of the merged log instead of those of each partition.
+// merged asks for the pages of the merged log instead of each partition's pages.
 func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*Past, error) {
 	if snapshot.CheckName("job", job) != nil {
 		return nil, nil

@@ -222,7 +222,7 @@ func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 }
 
 // serial computes the rounds of the manifest's schedule one after the other, from the parent's
-// state, and compares every value with those of shards, unless there are none. merged is the rows that the lanes share.
+// state, and compares every value with the values in shards, if any are given. merged is the rows that the lanes share.
 func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
 	parent, ok := c.refs[m.Parent]
 	if !ok {

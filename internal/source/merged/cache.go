@@ -121,7 +121,7 @@ func (s *Caches) Open(lineage string) (c *Cache, remove func()) {
 	}
 }
 
-// Of returns the Cache of the job with a lineage, or nil.
+// Of returns the Cache for a job's lineage, or nil.
 func (s *Caches) Of(lineage string) *Cache {
 	if s == nil {
 		return nil

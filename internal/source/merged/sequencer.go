@@ -19,7 +19,7 @@ import (
 const (
 	// readRows is the number of rows that are asked of a partition's reader at a time.
 	readRows = 4096
-	// aheadRows is the number of rows that are read beyond those which the merge needs, and mostRows the number while it waits
+	// aheadRows is the number of rows that are read ahead of the merge, and mostRows the number while it waits
 	// for the rest of a large write. Their keys take 32 bytes each.
 	aheadRows, mostRows = 1 << 15, 1 << 21
 	// opening is the number of readers that are opened at the same time.
@@ -231,7 +231,7 @@ type Ordered struct {
 	Rows  int64 // number of offsets in Picks
 	// Arrived is when the oldest of the rows arrived here.
 	Arrived time.Time
-	// CaughtUp reports that the topic is not known to hold further rows, apart from those that are held back.
+	// CaughtUp reports that the topic is not known to hold further rows, apart from rows that are held back.
 	CaughtUp bool
 }
 
