@@ -3,6 +3,7 @@ package faultnet
 import (
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -217,9 +218,10 @@ func (n *Network) Worsen(host string, l Link) {
 // Reset breaks every connection to and from a host.
 func (n *Network) Reset(host string) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
-	for c, w := range n.conns {
-		if w.host == host || n.opener(w) == host {
+	conns := maps.Clone(n.conns)
+	n.mu.Unlock()
+	for c, w := range conns {
+		if w.host == host || w.opener() == host {
 			if tcp, ok := c.(*net.TCPConn); ok {
 				_ = tcp.SetLinger(0) // what was under way is lost
 			}
@@ -312,7 +314,7 @@ func (n *Network) accept(l *net.TCPListener, host, to string) {
 // pipe passes on a connection's bytes, both ways, and holds them while a cut lies between its
 // ends.
 func (n *Network) pipe(in *net.TCPConn, host, to string) {
-	w := &wire{n: n, conn: in, host: host}
+	w := &wire{n: n, host: host, opener: sync.OnceValue(func() string { return n.owner(in) })}
 	if !n.keep(in, w) {
 		return
 	}
@@ -358,32 +360,37 @@ func (n *Network) drop(c net.Conn) {
 // wire is one connection to a host.
 type wire struct {
 	n    *Network
-	conn *net.TCPConn // from whoever opened it
 	host string
-
-	asked  bool
-	opener string // host that opened it; "" when it is not known; guarded by n.mu
+	// opener returns the host that opened the connection, or "" if it is not known. The caller must not hold n.mu.
+	opener func() string
 }
 
-// opener returns who opened a connection, asking once. mu is held.
-func (n *Network) opener(w *wire) string {
-	if !w.asked {
-		w.asked = true
-		w.opener = ownerOf(w.conn, n.pids)
-	}
-	return w.opener
+// owner returns the host that opened a connection. The lookup reads /proc and is slow, so it runs without mu.
+func (n *Network) owner(conn *net.TCPConn) string {
+	n.mu.Lock()
+	pids := maps.Clone(n.pids)
+	n.mu.Unlock()
+	return ownerOf(conn, pids)
+}
+
+// perfect reports whether the network has no cut and no bad link.
+func (n *Network) perfect() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.whole() && len(n.links) == 0
 }
 
 // cost returns how long the bytes at hand are under way.
 func (w *wire) cost() time.Duration {
 	n := w.n
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if len(n.links) == 0 {
+	if n.perfect() {
 		return 0
 	}
+	opener := w.opener()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	sum := time.Duration(0)
-	for _, h := range []string{n.opener(w), w.host} {
+	for _, h := range []string{opener, w.host} {
 		if l, ok := n.links[h]; ok {
 			sum += l.Delay
 			if n.rng.Float64() < l.Loss {
@@ -398,9 +405,12 @@ func (w *wire) cost() time.Duration {
 // back, whichever is asked for. It returns false when the network has ended.
 func (w *wire) open(there, back bool) bool {
 	n := w.n
-	for {
+	if n.perfect() {
+		return true
+	}
+	for opener := w.opener(); ; {
 		n.mu.Lock()
-		pass := n.whole() || (!there || n.passes(n.opener(w), w.host)) && (!back || n.passes(w.host, n.opener(w)))
+		pass := n.whole() || (!there || n.passes(opener, w.host)) && (!back || n.passes(w.host, opener))
 		changed := n.changed
 		n.mu.Unlock()
 		if pass {
