@@ -190,7 +190,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 			return err
 		}
 		defer done()
-		if waited { // there may be a newer one, which this one is not worth loading before
+		if waited || len(m.hint) > 0 { // a newer record may have come since rec was read; its version is loaded instead
 			return s.catchUp(ctx, m, chain, core, true)
 		}
 	}
