@@ -168,6 +168,36 @@ func TestCompleteWriteWaitsForAnEarlierOne(t *testing.T) {
 	})
 }
 
+// A reader that begins inside a write of the backlog never sees all rows of that write.
+func TestNoWriteWaitsForTheBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		topic := must(mem.New(mem.Config{}).Create(ctx, "t", 2, schema))
+		began := time.Now()
+		put := func(p int, at int64, w source.Write) {
+			must(topic.(source.WriteAppender).AppendWrite(ctx, p, record(at), "", w))
+		}
+		put(0, 1, source.Write{Time: began.UnixNano(), Of: 2, Index: []int32{0}})
+		put(1, 2, source.Write{Time: began.UnixNano(), Of: 2, Index: []int32{1}})
+		info, job := must(topic.Info(ctx)), byTime
+		job.Train.Backlog = info.Next
+		r := must(NewReader(ctx, topic, info, Following(&job, schema, tidemill.Cut{1, 0}, nil)))
+		defer r.Close()
+		put(0, 3, source.Write{Time: began.UnixNano() + 1, Of: 1, Index: []int32{0}})
+		var got []int64
+		for len(got) < 2 {
+			b, _, err := r.Next(ctx, 10)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, timesOf(b)...)
+		}
+		if took := time.Since(began); !slices.Equal(got, []int64{2, 3}) || took >= writePatience {
+			t.Errorf("rows %v after %v", got, took)
+		}
+	})
+}
+
 func TestColumnMustRise(t *testing.T) {
 	for want, step := range map[string]int64{"ts": 1, "": -1} {
 		topic := must(mem.New(mem.Config{}).Create(t.Context(), "t", 4, schema))

@@ -110,6 +110,8 @@ type write struct {
 	time    int64 // source.Write.Time
 	missing int32
 	last    time.Time // when rows last arrived
+	// old is set if some of its rows were released at once. Others may lie before the first cut, so no row waits for this write.
+	old bool
 }
 
 // held is offsets of a partition, up to next, that have arrived and are not released yet.
@@ -314,7 +316,9 @@ func (s *Sequencer) add(a arrival) error {
 		backlog := p < len(s.cfg.Backlog) && part.next <= s.cfg.Backlog[p]
 		if backlog || part.next <= s.old[p] && (s.cfg.Bounded || now.Sub(time.Unix(0, part.Time)) > writePatience) {
 			s.merge.Release(p, part.next)
-			s.oldest = earlier(s.oldest, now)
+			if s.oldest = earlier(s.oldest, now); h.write != nil {
+				h.write.old = true
+			}
 		} else {
 			s.held = append(s.held, h)
 		}
@@ -332,7 +336,7 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 	for id, w := range s.writes {
 		if w.missing <= 0 || now.Sub(w.last) >= writePatience {
 			delete(s.writes, id)
-		} else if id < firstIncomplete {
+		} else if id < firstIncomplete && !w.old {
 			firstIncomplete = id
 		}
 	}
