@@ -98,7 +98,11 @@ func rivalTakesOver(t *testing.T, partitions int) {
 			t.Fatal(err)
 		}
 	}
-	// more adds rows, and waits until the rival has learned them.
+	newest := func() judge.VersionStatus {
+		all := s.versions("fraud-rival")
+		return all[len(all)-1]
+	}
+	// more adds rows, and waits until the rival has learned them and its judge has seen the version.
 	more := func() {
 		t.Helper()
 		add()
@@ -106,8 +110,8 @@ func rivalTakesOver(t *testing.T, partitions int) {
 			if s.status("fraud-rival").SnapshotExamples < at {
 				return false
 			}
-			all := s.versions("fraud-rival")
-			return all[len(all)-1].Examples == at && all[len(all)-1].By != ""
+			v := newest()
+			return v.Examples == at && (v.By != "" || v.Waits != "")
 		})
 	}
 	for range 4 {
@@ -141,6 +145,9 @@ func rivalTakesOver(t *testing.T, partitions int) {
 		t.Helper()
 		more()
 		s.until("the rival's newest version answers requests for the model", func() bool {
+			if newest().Waits != "" { // the rival's gate needs further rows to decide
+				more()
+			}
 			v := s.champion("fraud")
 			return v.Job == "fraud-rival" && v.Examples == at && s.Serving().Live("fraud") == v.Number
 		})
