@@ -90,7 +90,7 @@ func TestWriteCounts(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	if len(lines) != 51 || lines[0] != "id,key,y,big,big2,liked" {
+	if len(lines) != 51 || lines[0] != "id,key,y,big,big2,liked,ts" {
 		t.Fatalf("%d lines, the first %q", len(lines), lines[0])
 	}
 	for i, l := range lines[1:] {

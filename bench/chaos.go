@@ -121,6 +121,8 @@ type chaos struct {
 	began time.Time
 	slow  []string // the slowKinds that are drawn
 	load  *load
+	// companions run beside jobs. A run that measures has none.
+	companions []companion
 	// replaced are the champions of stores that a restore has replaced. Of the goroutine that strikes.
 	replaced []tidemill.Champion
 
@@ -168,7 +170,9 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 	}
 	unit := countsPartitions * c.spec.batch
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
-	c.chooseJobs(rounds)
+	if c.chooseJobs(rounds); cfg.steady == nil {
+		c.companions = companions()
+	}
 	c.res = ChaosResult{
 		Seed: cfg.Seed, Seconds: int(cfg.Lasts.Seconds()), Staleness: c.spec.staleness, Batch: c.spec.batch, Lanes: c.spec.lanes,
 		Kills: map[string]map[string]int{}, RecoverySeconds: map[string]Spread{}, Problems: []string{}, Dir: cfg.Dir,
@@ -350,16 +354,16 @@ func (c *chaos) begin(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return c.submitCompanions(ctx)
 }
 
 // submit writes a job's file and submits it as soon as its topic exists.
-func (c *chaos) submit(ctx context.Context, file, text string) error {
+func (c *chaos) submit(ctx context.Context, file, text string, flags ...string) error {
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		return err
 	}
 	for {
-		_, err := c.fleet.run(ctx, "submit", file, "--server", c.fleet.server())
+		_, err := c.fleet.run(ctx, append([]string{"submit", file, "--server", c.fleet.server()}, flags...)...)
 		if err == nil {
 			return nil
 		}
@@ -460,25 +464,10 @@ func (c *chaos) finish(ctx context.Context, prog *progress) error {
 	if err := prog.trained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
 		return err
 	}
-	if err := c.servedTrained(ctx); err != nil {
+	if err := c.othersTrained(ctx); err != nil {
 		return err
 	}
 	return c.endJob(ctx)
-}
-
-// servedTrained waits until the job that clients ask has trained all rows too.
-func (c *chaos) servedTrained(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
-	defer cancel()
-	for {
-		st, err := c.status(ctx, c.ask.model)
-		if err == nil && st.Examples == int64(c.rows) {
-			return nil
-		}
-		if err != nil || !retry.Sleep(ctx, 300*time.Millisecond) {
-			return fmt.Errorf("job %s is %s (%s) with %d examples of %d: %w", c.ask.model, st.State, st.Reason, st.Examples, c.rows, errors.Join(err, ctx.Err()))
-		}
-	}
 }
 
 // produceAll brings the network and all processes back, and lets the producer append the remaining rows.
@@ -600,7 +589,12 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 		return err
 	}
 	exact := true
-	l, err := readLedger(ctx, c.fleet.streamURL(), m, int64(c.rows))
+	l, err := readLedger(ctx, c.fleet.streamURL(), countsTopic, m, int64(c.rows))
+	if err == nil && len(c.companions) > 0 {
+		if _, err = readLedger(ctx, c.fleet.streamURL(), copiedTopic, m, int64(c.rows)); err != nil {
+			err = fmt.Errorf("the pipe's topic: %w", err)
+		}
+	}
 	if err != nil {
 		exact = false
 		c.problem("%v", err)

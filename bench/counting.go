@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -121,7 +122,7 @@ gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
 `, job, countsTopic, c.batch, c.batch, c.batch, c.staleness, c.every, cmp.Or(c.keep, 100_000))
 }
 
-// writeCounts writes rows of the counting job to a CSV file: ids 0 to rows−1, keys at random.
+// writeCounts writes rows of the counting job to a CSV file: ids 0 to rows−1, one a second, keys at random.
 // Nine in ten rows of the lower keys are liked, and one in ten of the others.
 func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	out, err := os.Create(name)
@@ -130,7 +131,7 @@ func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
 	w := bufio.NewWriter(out)
-	fmt.Fprintln(w, "id,key,y,big,big2,liked")
+	fmt.Fprintln(w, "id,key,y,big,big2,liked,ts")
 	for i := range rows {
 		label := int64(countsLabel)
 		if r.IntN(16) == 0 {
@@ -140,7 +141,8 @@ func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 		if (key < countsKeys/2) != (r.IntN(10) == 0) {
 			liked = 1
 		}
-		fmt.Fprintf(w, "%d,%d,%d,%d,%[4]d,%d\n", i, key, label, countsBig, liked)
+		ts := time.Date(2026, 1, 1, 0, 0, i, 0, time.UTC).Format(time.RFC3339)
+		fmt.Fprintf(w, "%d,%d,%d,%d,%[4]d,%d,%s\n", i, key, label, countsBig, liked, ts)
 	}
 	return w.Flush()
 }

@@ -25,9 +25,9 @@ type ledger struct {
 	rows int64
 }
 
-// readLedger reads a topic of the counting job. Every row from 0 to rows−1 has to be there
+// readLedger reads a topic with the rows of the counting job. Every row from 0 to rows−1 has to be there
 // exactly once; what is not is named in the error.
-func readLedger(ctx context.Context, streamURL string, m *model.Model, rows int64) (*ledger, error) {
+func readLedger(ctx context.Context, streamURL, name string, m *model.Model, rows int64) (*ledger, error) {
 	nc, err := broker.Dial(ctx, streamURL, broker.DialConfig{Name: "ledger"})
 	if err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func readLedger(ctx context.Context, streamURL string, m *model.Model, rows int6
 		return nil, err
 	}
 	defer stream.Close()
-	topic, err := stream.Open(ctx, m.Spec.Stream.Topic)
+	topic, err := stream.Open(ctx, name)
 	if err != nil {
 		return nil, err
 	}

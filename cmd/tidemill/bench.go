@@ -75,7 +75,8 @@ func newBenchChaos(a *app) *cobra.Command {
 		Short: "Inject faults into a cluster and check that each row is trained exactly once",
 		Long: `Start a cluster of processes on this machine: a stream, two trainers, parameter servers, workers and
 two serving replicas. A producer appends rows, a job counts them, and clients request predictions from
-a second job. The seed determines the counting job's staleness, batch size, lanes and order.
+a second job. The seed determines the counting job's staleness, batch size, lanes and order. A job of
+each other kind runs on the same rows: auto, windowed aggregates, a rival, a score column and a pipe.
 
 Meanwhile faults are injected in an order that the seed determines. Processes are killed, paused and
 stopped; their network is cut, slowed or made lossy; machines are lost with their disks. Afterwards
@@ -86,8 +87,8 @@ Four faults take longer, and are drawn only in runs of 60 seconds or more or whe
 them: block (a firewall between two nodes), copy (a second node starts on a copy of the stream),
 move (the stream gets another address) and restore (the stream is replaced by its backup).
 
-The exit code is 1 if a row is lost or counted twice, no replica answered a request, or a process
-exited unexpectedly. In that case the logs of all processes are kept.`,
+The exit code is 1 if a row is lost or counted twice, a job failed, no replica answered a request, or a
+process exited unexpectedly. In that case the logs of all processes are kept.`,
 		Example: `  tidemill bench chaos --seconds 60
   tidemill bench chaos --seconds 90 --runs 30 --json
   tidemill bench chaos --seconds 90 --seed 17`,
