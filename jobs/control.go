@@ -14,7 +14,7 @@ func (svc *Service) Pause(ctx context.Context, job, by string) (Status, error) {
 	return svc.control(ctx, job, wire.JobOrder{Pause: "paused by " + by}, tidemill.JobPaused)
 }
 
-// Resume goes on after a pause. Rows put aside so far are accepted; budget, such as 1000 or 1%, is a new one, "" leaves it.
+// Resume goes on after a pause, or after a failure from the last snapshot. Rows put aside so far are accepted; budget, such as 1000 or 1%, is a new one, "" leaves it.
 func (svc *Service) Resume(ctx context.Context, job, budget string) (Status, error) {
 	var o wire.ResumeJob
 	if budget != "" {
@@ -44,6 +44,9 @@ func (svc *Service) control(ctx context.Context, job string, o wire.JobOrder, wa
 	}
 	if err != nil {
 		return Status{}, err
+	}
+	if a.State == tidemill.JobFailed && o.Resume != nil {
+		return svc.resumeFailed(ctx, job, o.Resume.MaxBadRows)
 	}
 	if tidemill.JobOver(a.State) {
 		return Status{}, tidemill.Invalid("job %q is %s", "nothing runs that could be changed", job, a.State)

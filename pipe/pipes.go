@@ -332,11 +332,16 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	return st
 }
 
-// Set puts a pipe that is not over into another state: running, paused, finished or cancelled. The process that runs it learns of that by the record.
+// Set puts a pipe that is not over into another state: running, paused, finished or cancelled. A failed pipe can be set running.
+// The process that runs it learns of that by the record.
 func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 	was := ""
 	err := t.change(ctx, name, func(rec *Record) error {
-		if tidemill.JobOver(rec.State) {
+		if rec.State == tidemill.JobFailed && state == tidemill.JobRunning {
+			if err := t.prepareResume(ctx, rec); err != nil {
+				return fmt.Errorf("pipe %s cannot be resumed: %w", name, err)
+			}
+		} else if tidemill.JobOver(rec.State) {
 			return tidemill.Invalid("pipe %q is %s", "submit it again: it goes on where it ended", name, rec.State)
 		}
 		was = rec.State

@@ -173,10 +173,8 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	if err != nil {
 		return "", err
 	}
-	for _, t := range []struct{ name, was, is string }{{info.Name, r.rec.Reads.Identity, info.Identity}, {filled.Name, r.rec.Fills.Identity, filled.Identity}} {
-		if t.was != t.is {
-			return tidemill.JobFailed, tidemill.Invalid("topic %q was deleted and made again", "submit the pipe again", t.name)
-		}
+	if err := cmp.Or(checkIdentity(&info, r.rec.Reads.Identity), checkIdentity(&filled, r.rec.Fills.Identity)); err != nil {
+		return tidemill.JobFailed, err
 	}
 	var lanes sync.WaitGroup
 	defer lanes.Wait()
@@ -194,8 +192,8 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 		defer labels.Close()
 		if is, err := labels.Info(ctx); err != nil {
 			return "", err
-		} else if is.Identity != l.Identity {
-			return tidemill.JobFailed, tidemill.Invalid("topic %q was deleted and made again", "submit the pipe again", l.Topic)
+		} else if err := checkIdentity(&is, l.Identity); err != nil {
+			return tidemill.JobFailed, err
 		}
 		later = newSettler(r.rec, from, labels, r.log)
 		lanes.Go(func() {
@@ -250,7 +248,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 			return "", ctx.Err()
 		case err := <-left:
 			if errors.Is(err, tidemill.ErrNotFound) { // rows that are gone are passed over; topics are not
-				if _, terr := from.Info(ctx); terr == nil {
+				if _, terr := from.Info(ctx); !errors.Is(terr, tidemill.ErrNotFound) {
 					return "", err
 				}
 			}
@@ -287,9 +285,12 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	return tidemill.JobFinished, nil
 }
 
-// lost is the state of a pipe that cannot go on: for good where a topic is gone, else until a person has looked at it.
+// lost returns the state that an error puts a pipe in: failed if a topic is gone, paused if an operator has to act, and "" if the pipe
+// tries again.
 func lost(err error) string {
 	switch {
+	case wire.Transient(err):
+		return ""
 	case errors.Is(err, tidemill.ErrNotFound):
 		return tidemill.JobFailed
 	case retry.Lasts(err), errors.Is(err, tidemill.ErrDenied):

@@ -2,7 +2,6 @@ package ps
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -151,7 +150,7 @@ func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
 		log.Error("cannot restore shards", "snapshot", a.Snapshot, "err", err)
 		j.mu.Lock()
 		g, _ := j.core.Generation()
-		if g == a.Generation && !errors.Is(err, tidemill.ErrUnavailable) {
+		if g == a.Generation && !wire.Transient(err) {
 			// It would fail again: whoever asks is told why, and the job fails with it.
 			j.fault = fmt.Errorf("ps: restore snapshot %d: %w", a.Snapshot, err)
 			g = 0

@@ -160,7 +160,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 			if errors.Is(err, tidemill.ErrCorrupt) {
 				reason += "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)
 			}
-			if errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, tidemill.ErrCorrupt) { // it would be again
+			if !wire.Transient(err) { // the record is invalid, or the chain is damaged
 				r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: reason})
 				return
 			}

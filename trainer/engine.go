@@ -2,7 +2,6 @@ package trainer
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // need is what a job's spec asks of the members that train it.
@@ -61,8 +61,7 @@ func able(n need, workers map[string]int, ps []string, profiles map[string][]str
 func (r *run) compile(ctx context.Context) (*model.Model, error) {
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 5 * time.Second}); ; wait.Wait(ctx) {
 		m, err := model.CompileIn(ctx, r.t.cfg.Bucket, &r.spec, r.schema, engine.Options{})
-		if err == nil || len(r.spec.Stored()) == 0 || ctx.Err() != nil || errors.Is(err, tidemill.ErrInvalid) ||
-			errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrDenied) {
+		if !wire.Transient(err) || ctx.Err() != nil {
 			return m, err
 		}
 		r.log.Warn("cannot read a file of the job yet", "err", err)

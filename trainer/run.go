@@ -198,6 +198,7 @@ func (r *run) prepare(ctx context.Context) bool {
 		r.keep, err = newKeeper(r)
 	}
 	switch {
+	case err != nil && ctx.Err() != nil: // the next leader takes the job up
 	case errors.Is(err, tidemill.ErrInvalid): // whoever submitted it compiled the same
 		r.alien = true
 		r.t.leaveAlone(r.job, err)

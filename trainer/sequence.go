@@ -2,7 +2,6 @@ package trainer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -62,7 +62,7 @@ func (s *sequencer) run(ctx context.Context) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		if !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) {
+		if !wire.Transient(err) {
 			s.r.log.Error("training failed", "err", err)
 			s.r.post(ctx.Done(), core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			return

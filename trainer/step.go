@@ -118,79 +118,80 @@ func (r *run) queue(ctx context.Context, f func(context.Context)) {
 	}
 }
 
-// fence appends a fence record and reports where to go back to.
+// fence appends a fence record and reports where to go back to. An error that is not transient fails the job.
 func (r *run) fence(ctx context.Context, generation uint64) {
-	for {
-		var last int64
-		var m, top *snapshot.Manifest
-		err := retry.Do(ctx, r.log, "read the snapshot chain", func() (err error) {
-			if last, m, err = snapshot.Latest(ctx, r.chain); err != nil || last == 0 {
-				return err
-			}
-			top, err = snapshot.ReadManifest(ctx, r.chain, last)
-			return err
-		})
-		if errors.Is(err, tidemill.ErrInvalid) && ctx.Err() == nil { // of a newer program
-			r.t.leaveAlone(r.job, err)
-			r.reply(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
+	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: 2 * time.Second}); ; {
+		err := r.tryFence(ctx, generation)
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return
+		case errors.Is(err, tidemill.ErrExists): // another trainer took the number: read the chain again
+		case wire.Transient(err):
+			r.log.Warn("will try again", "what", "rewind the job", "err", err)
+			wait.Wait(ctx)
+		default:
+			r.log.Error("cannot rewind the job", "err", err)
+			r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)})
 			return
 		}
-		if err != nil {
-			if ctx.Err() == nil {
-				r.log.Error("the snapshot chain cannot be read", "err", err)
-				r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)})
-			}
-			return
-		}
-		since := snapshot.FencesAfter(m)
-		if m != nil && m.Lineage != r.line { // of an earlier job of this name
-			if m, err = r.own(ctx); err != nil {
-				if ctx.Err() == nil {
-					r.log.Error("the snapshot to start from cannot be read", "err", err)
-					r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)})
-				}
-				return
-			}
-		}
-		if top != nil {
-			generation = max(generation, top.Generation)
-			if top.Fence != nil {
-				generation = max(generation, top.Fence.Generation)
-			}
-		}
-		f := &snapshot.Manifest{
-			Format: snapshot.Format, Job: r.job, Number: last + 1, Generation: generation, Created: time.Now().UTC(),
-			Fence: &snapshot.Fence{Generation: generation + 1, Holder: r.t.cfg.Member.ID, Since: since},
-		}
-		err = retry.Do(ctx, r.log, "append a fence record", func() error { return snapshot.Commit(ctx, r.chain, f) })
-		if errors.Is(err, tidemill.ErrExists) {
-			continue // somebody was quicker: look again what the last manifest is
-		}
-		if err != nil {
-			if ctx.Err() == nil { // the store has lost what it had a moment ago
-				r.log.Error("cannot append a fence record", "err", err)
-				r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)})
-			}
-			return
-		}
-		from := tidemill.Assignment{Generation: generation, Cut: r.start()}
-		r.setParent(m)
-		if m != nil {
-			r.origin = m.Ancestor
-			from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
-			r.offer.committed(m)
-			r.dead.committed(m)
-		}
-		if f := r.t.cfg.Events.Rewound; f != nil {
-			f(r.job, generation+1)
-		}
-		ev := core.Event{Kind: core.Recovered, Number: last + 2, Assignment: from}
-		if m != nil {
-			ev.Bad, ev.Read = m.Bad(), m.Examples+m.Bad()
-		}
-		r.reply(ev)
-		return
 	}
+}
+
+// tryFence is one attempt of fence. It has replied to the core if it returns nil.
+func (r *run) tryFence(ctx context.Context, generation uint64) error {
+	var last int64
+	var m, top *snapshot.Manifest
+	err := retry.Do(ctx, r.log, "read the snapshot chain", func() (err error) {
+		if last, m, err = snapshot.Latest(ctx, r.chain); err != nil || last == 0 {
+			return err
+		}
+		top, err = snapshot.ReadManifest(ctx, r.chain, last)
+		return err
+	})
+	if errors.Is(err, tidemill.ErrInvalid) && ctx.Err() == nil { // of a newer program
+		r.t.leaveAlone(r.job, err)
+		r.reply(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	since := snapshot.FencesAfter(m)
+	if m != nil && m.Lineage != r.line { // of an earlier job of this name
+		if m, err = r.own(ctx); err != nil {
+			return err
+		}
+	}
+	if top != nil {
+		generation = max(generation, top.Generation)
+		if top.Fence != nil {
+			generation = max(generation, top.Fence.Generation)
+		}
+	}
+	f := &snapshot.Manifest{
+		Format: snapshot.Format, Job: r.job, Number: last + 1, Generation: generation, Created: time.Now().UTC(),
+		Fence: &snapshot.Fence{Generation: generation + 1, Holder: r.t.cfg.Member.ID, Since: since},
+	}
+	if err := retry.Do(ctx, r.log, "append a fence record", func() error { return snapshot.Commit(ctx, r.chain, f) }); err != nil {
+		return err
+	}
+	from := tidemill.Assignment{Generation: generation, Cut: r.start()}
+	r.setParent(m)
+	if m != nil {
+		r.origin = m.Ancestor
+		from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
+		r.offer.committed(m)
+		r.dead.committed(m)
+	}
+	if f := r.t.cfg.Events.Rewound; f != nil {
+		f(r.job, generation+1)
+	}
+	ev := core.Event{Kind: core.Recovered, Number: last + 2, Assignment: from}
+	if m != nil {
+		ev.Bad, ev.Read = m.Bad(), m.Examples+m.Bad()
+	}
+	r.reply(ev)
+	return nil
 }
 
 // logOf says where one of the job's partitions is read.

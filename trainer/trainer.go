@@ -34,6 +34,8 @@ type Config struct {
 	PS       func(ctx context.Context, m tidemill.Member) (wire.PS, error)
 	Logger   *slog.Logger
 	Events   Events
+	// LeaseTTL returns how long the leader's lease lasts after a renewal; nil: the TTL of Sessions.
+	LeaseTTL func() time.Duration
 	// Protocols that this process speaks; members that speak none of them own nothing. The zero
 	// value takes everybody.
 	Protocols tidemill.Protocols
@@ -143,7 +145,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 	}
 	failures := 0 // to lead, one after the other
 	for ctx.Err() == nil {
-		s, err := lease.NewSession(t.cfg.Sessions, wire.LeaderKey, me, lease.SessionConfig{Logger: t.log})
+		s, err := lease.NewSession(t.cfg.Sessions, wire.LeaderKey, me, lease.SessionConfig{TTL: t.cfg.LeaseTTL, Logger: t.log})
 		if err != nil {
 			return err
 		}
@@ -156,6 +158,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 			}
 			return nil
 		})
+		t.dropLease(ctx)
 		switch {
 		case errors.Is(err, errCannotLead): // somebody else may be able to
 			if failures++; time.Since(since) > time.Minute {
@@ -168,6 +171,21 @@ func (t *Trainer) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// dropLease deletes this trainer's leader lease if its release has failed. A long lease would otherwise leave the cluster without a leader.
+func (t *Trainer) dropLease(ctx context.Context) {
+	if ctx.Err() != nil {
+		return // the node deletes it before its next session
+	}
+	_ = retry.Read(ctx, t.log, "release the leader's lease", func() error {
+		e, err := t.cfg.Sessions.Get(ctx, wire.LeaderKey)
+		var holder tidemill.Member
+		if err != nil || json.Unmarshal(e.Value, &holder) != nil || holder.ID != t.cfg.Member.ID {
+			return err
+		}
+		return t.cfg.Sessions.Delete(ctx, e.Key, e.Revision)
+	})
 }
 
 // errCannotLead: this trainer holds the lease, and cannot follow the records or is cut off from nodes that the jobs need.

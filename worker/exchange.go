@@ -3,7 +3,6 @@ package worker
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -84,7 +83,7 @@ func (b *batcher) pullAgain(ctx context.Context) error {
 			if err == nil {
 				break
 			}
-			if !errors.Is(err, tidemill.ErrNotReady) && !errors.Is(err, tidemill.ErrUnavailable) || !retry.Sleep(ctx, retryFirst) {
+			if !core.Repeats(err) || !retry.Sleep(ctx, retryFirst) {
 				return err
 			}
 		}

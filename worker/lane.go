@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -185,7 +184,7 @@ func (l *lane) openRun(ctx context.Context) (err error) {
 		if l.view, err = l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.Of(l.log.lineage), run.span, run.share); err == nil {
 			break
 		}
-		if !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) || !wait.Wait(ctx) {
+		if !wire.Transient(err) || !wait.Wait(ctx) {
 			return err
 		}
 		l.log.w.cfg.Logger.Warn("will try again", "what", "read the rows of a lane", "topic", l.log.stream.Topic, "lane", l.number, "err", err)

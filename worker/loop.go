@@ -231,11 +231,11 @@ func checkTopic(info *source.Info, identity string, partition int) error {
 	return nil
 }
 
-// again repeats try until it succeeds, fails in a way that will not pass, or ctx ends.
+// again repeats try until it succeeds, fails with an error that is not transient, or ctx ends.
 func (o *loop) again(ctx context.Context, try func() error) error {
 	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); ; {
 		err := try()
-		if err == nil || !errors.Is(err, tidemill.ErrUnavailable) && !errors.Is(err, tidemill.ErrNotReady) {
+		if !wire.Transient(err) || ctx.Err() != nil {
 			return err
 		}
 		o.w.cfg.Logger.Warn("will try again", "what", "begin a partition", "job", o.job, "partition", o.partition, "err", err)
@@ -406,10 +406,15 @@ func (o *loop) send(r *wire.Report) {
 	o.link.Load().send(r)
 }
 
-// fault tells the trainer about a failure that will not pass.
+// fault reports an error that ends the loop. The trainer fails the job, or rewinds it if the error is transient.
 func (o *loop) fault(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
+	}
+	if wire.Transient(err) {
+		o.w.cfg.Logger.Warn("the job has to rewind", "job", o.job, "partition", o.partition, "err", err)
+		retry.Sleep(ctx, retryMost) // limits the rate of rewinds while the cause lasts
+		return o.last(ctx, &wire.Report{Torn: true})
 	}
 	return o.last(ctx, &wire.Report{Fault: err.Error()})
 }
@@ -445,6 +450,13 @@ func (o *loop) feed(ctx context.Context, ev *core.Event) error {
 		var evs []core.Event
 		switch e.Kind {
 		case core.SendFence, core.SendPull, core.SendPush:
+			if e.Kind == core.SendPull && !e.Again {
+				o.started = time.Now()
+				if err := o.batch.begin(ctx, e.Batch); err != nil {
+					o.todo = o.todo[:0]
+					return o.fault(ctx, fmt.Errorf("partition %d, offsets %v: %w", o.partition, e.Batch.Range, err))
+				}
+			}
 			// All requests to the parameter servers of one phase go out together.
 			n := i + 1
 			for n < len(o.todo) && o.todo[n].Kind == e.Kind {
@@ -543,15 +555,6 @@ func (o *loop) ask(ctx context.Context, es []core.Effect) []core.Event {
 	if es[0].Again && !retry.Sleep(ctx, retryFirst) {
 		return nil
 	}
-	if es[0].Kind == core.SendPull && !es[0].Again {
-		o.started = time.Now()
-		if err := o.batch.begin(ctx, es[0].Batch); err != nil {
-			if ctx.Err() != nil {
-				return nil
-			}
-			return []core.Event{{Kind: core.Pulled, PS: es[0].PS, Err: err}}
-		}
-	}
 	if !o.w.cfg.Alive() {
 		return []core.Event{o.answer(es[0], wire.Held{}, fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced))}
 	}
@@ -606,8 +609,8 @@ func (o *loop) answer(e core.Effect, held wire.Held, err error) core.Event {
 	case core.SendPull:
 		kind = core.Pulled
 	}
-	if err != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)) {
-		err = fmt.Errorf("%w: %w", tidemill.ErrUnavailable, err)
+	if errors.Is(err, tidemill.ErrFull) { // the request is repeated, and no other message names this cause
+		o.w.cfg.Logger.Warn("will try again", "what", "call a parameter server", "job", o.job, "err", err)
 	}
 	return core.Event{Kind: kind, PS: e.PS, Held: held, Err: err}
 }

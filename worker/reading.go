@@ -3,9 +3,12 @@ package worker
 import (
 	"context"
 	"fmt"
+	"log/slog"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // reading is a partition's log as a loop reads it. It outlives the loop when only the owners of
@@ -80,6 +83,31 @@ func (o *loop) begin(ctx context.Context) error {
 		return err
 	}
 	in.cancel = cancel
+	reader = &reopening{Reader: reader, topic: in.topic, partition: o.origin.Partition, log: o.w.cfg.Logger.With("job", o.job)}
 	in.rows = newReadAhead(rctx, reader, o.batch.early, o.partitions, o.step, from, end)
 	return nil
+}
+
+// reopening is a source.Reader that opens its partition again after a transient error, at the same position.
+type reopening struct {
+	source.Reader
+	topic     source.Topic
+	partition int
+	log       *slog.Logger
+}
+
+// Next implements source.Reader. ctx also bounds the life of a reader that it opens.
+func (r *reopening) Next(ctx context.Context, most int) (tidemill.Batch, error) {
+	at := r.Position()
+	b, err := r.Reader.Next(ctx, most)
+	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); err != nil && wire.Transient(err) && wait.Wait(ctx); {
+		r.log.Warn("will try again", "what", "read a partition", "partition", r.partition, "err", err)
+		var next source.Reader
+		if next, err = r.topic.Reader(ctx, r.partition, at); err == nil {
+			r.Close()
+			r.Reader = next
+			b, err = next.Next(ctx, most)
+		}
+	}
+	return b, err
 }

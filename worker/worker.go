@@ -220,7 +220,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		if err == nil {
 			j.model, err = j.w.compile(ctx, &a, schema)
 		}
-		if errors.Is(err, errLater) {
+		if errors.Is(err, errLater) || wire.Transient(err) {
 			if time.Since(j.said) > time.Minute {
 				j.said = time.Now()
 				log.Warn("the job waits for its graph file", "err", err)

@@ -61,6 +61,9 @@ or --insecure.`,
   tidemill start --listen 0.0.0.0 --tls-cert node.pem --tls-key node-key.pem --tls-ca ca.pem --gossip-key key.txt`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("lease") && f.cfg.Lease == 0 {
+				return tidemill.Invalid("--lease 0", "give whole seconds from 2s to 10m")
+			}
 			cfg, err := f.config(a.err)
 			if err != nil {
 				return err
@@ -113,6 +116,7 @@ or --insecure.`,
 	fl.StringVar(&f.maxStore, "max-store", "", "disk limit of the embedded stream, such as 20GiB (default 8GiB)")
 	fl.StringVar(&f.maxDisk, "max-disk", "", "disk limit of the node, such as 100GiB; near the limit old rows are deleted and new rows refused (default the whole disk)")
 	fl.StringVar(&f.scorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
+	fl.DurationVar(&c.Lease, "lease", 0, "time a node may be silent before others take over its work, 2s to 10m; the node with role stream stores it for the whole cluster (default: the cluster's, at first 3s)")
 	fl.DurationVar(&c.DrainTimeout, "drain-timeout", 20*time.Second, "time allowed after SIGTERM for handing over shards and partitions; 0 skips the handover")
 	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
 	fl.BoolVar(&c.KeepPlacement, "keep-placement", false, "do not move shards off an overloaded parameter server while this node's trainer leads")

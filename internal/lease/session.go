@@ -12,13 +12,16 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// SessionConfig says how a lease is held. The store's TTL is the lease's; 3 s is a good one.
+// SessionConfig says how a lease is held. The store's TTL is the lease's, unless TTL is set; 3 s is a good one.
 type SessionConfig struct {
 	// Renew is how often the entry is written again. Default: a third of the TTL.
 	Renew time.Duration
 	// Margin is how long before the entry can expire the holder stops believing in it; it
 	// covers the time a request needs to take effect. Default: a sixth of the TTL (500 ms of 3 s).
 	Margin time.Duration
+	// TTL returns how long the lease lasts after the next write, in whole seconds and longer than Renew plus Margin. Its answer may change
+	// between calls. The defaults of Renew and Margin still follow the store's TTL. Default: the store's TTL.
+	TTL func() time.Duration
 	// Logger receives acquisition, loss and failing renewals. Default: discard.
 	Logger *slog.Logger
 }
@@ -29,7 +32,6 @@ type Session struct {
 	store  Store
 	key    string
 	cfg    SessionConfig
-	ttl    time.Duration
 	logger *slog.Logger
 
 	acquired chan struct{} // closed by Run
@@ -39,6 +41,7 @@ type Session struct {
 	mu       sync.Mutex
 	value    []byte
 	epoch    uint64
+	written  time.Time     // when the last successful write began
 	deadline time.Time     // monotonic; zero when not held
 	asked    uint64        // renewals begun
 	granted  uint64        // the last of them that succeeded
@@ -64,12 +67,15 @@ func NewSession(store Store, key string, value []byte, cfg SessionConfig) (*Sess
 		return nil, tidemill.Invalid("the lease %s cannot be renewed every %v with a margin of %v before it expires after %v",
 			"make renewal and margin together shorter than the TTL", key, cfg.Renew, cfg.Margin, ttl)
 	}
+	if cfg.TTL == nil {
+		cfg.TTL = store.TTL
+	}
 	logger := cfg.Logger
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
 	return &Session{
-		store: store, key: key, cfg: cfg, ttl: ttl, logger: logger.With("lease", key),
+		store: store, key: key, cfg: cfg, logger: logger.With("lease", key),
 		value:    append([]byte(nil), value...),
 		acquired: make(chan struct{}), lost: make(chan struct{}), kick: make(chan struct{}, 1), renewed: make(chan struct{}),
 	}, nil
@@ -193,15 +199,16 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 		s.mu.Lock()
 		value := s.value
 		s.mu.Unlock()
-		actx, cancel := context.WithTimeout(ctx, s.ttl-s.cfg.Margin)
-		rev, err := s.store.Create(actx, s.key, value)
+		ttl := s.cfg.TTL()
+		actx, cancel := context.WithTimeout(ctx, ttl-s.cfg.Margin)
+		rev, err := s.lasting(ttl).Create(actx, s.key, value)
 		cancel()
 		var wait time.Duration
 		switch {
 		case err == nil:
 			s.mu.Lock()
 			s.epoch = rev
-			s.deadline = start.Add(s.ttl - s.cfg.Margin)
+			s.written, s.deadline = start, start.Add(ttl-s.cfg.Margin)
 			s.mu.Unlock()
 			return rev, nil
 		case errors.Is(err, tidemill.ErrInvalid), errors.Is(err, tidemill.ErrDenied):
@@ -242,14 +249,14 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 	failed := false
 	for {
 		s.mu.Lock()
-		deadline := s.deadline
+		written, deadline := s.written, s.deadline
 		s.mu.Unlock()
 		left := time.Until(deadline)
 		wait := s.cfg.Renew / 10
 		if !failed {
 			// Counted from when the last request left, as the deadline is: its answer may have
 			// taken most of the time that there is.
-			wait = max(0, left-(s.ttl-s.cfg.Margin-s.cfg.Renew))
+			wait = max(0, time.Until(written.Add(s.cfg.Renew)))
 		}
 		wait = min(wait, left)
 		timer := time.NewTimer(wait)
@@ -263,13 +270,19 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 		}
 		start := time.Now()
 		if !start.Before(deadline) {
-			return rev, fmt.Errorf("lease %s was not renewed within %v: %w", s.key, s.ttl-s.cfg.Margin, tidemill.ErrFenced)
+			return rev, fmt.Errorf("lease %s was not renewed within %v: %w", s.key, deadline.Sub(written), tidemill.ErrFenced)
+		}
+		ttl := s.cfg.TTL()
+		until := start.Add(ttl - s.cfg.Margin)
+		if until.Before(deadline) {
+			deadline = until // a write that shortens the lease may take effect although its answer is lost
 		}
 		s.mu.Lock()
+		s.deadline = deadline
 		s.asked++
 		value := s.value
 		s.mu.Unlock()
-		next, err := s.update(ctx, value, rev, deadline)
+		next, err := s.update(ctx, value, rev, ttl, deadline)
 		switch {
 		case err == nil:
 			rev, failed = next, false
@@ -279,7 +292,7 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 				s.mu.Unlock()
 				return rev, fmt.Errorf("lease %s was renewed, but its answer was read too late: %w", s.key, tidemill.ErrFenced)
 			}
-			s.deadline = start.Add(s.ttl - s.cfg.Margin)
+			s.written, s.deadline = start, until
 			s.granted = s.asked
 			close(s.renewed)
 			s.renewed = make(chan struct{})
@@ -299,7 +312,7 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 
 // update writes the entry by the deadline. When ctx ends meanwhile the write gets a moment to
 // finish, so that the release knows the revision.
-func (s *Session) update(ctx context.Context, value []byte, rev uint64, deadline time.Time) (uint64, error) {
+func (s *Session) update(ctx context.Context, value []byte, rev uint64, ttl time.Duration, deadline time.Time) (uint64, error) {
 	uctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() {
@@ -307,5 +320,13 @@ func (s *Session) update(ctx context.Context, value []byte, rev uint64, deadline
 		context.AfterFunc(uctx, func() { t.Stop() })
 	})
 	defer stop()
-	return s.store.Update(uctx, s.key, value, rev)
+	return s.lasting(ttl).Update(uctx, s.key, value, rev)
+}
+
+// lasting returns the store for a write with a TTL.
+func (s *Session) lasting(ttl time.Duration) Store {
+	if ttl == s.store.TTL() {
+		return s.store
+	}
+	return s.store.Lasting(ttl)
 }

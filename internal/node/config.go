@@ -122,6 +122,9 @@ type Config struct {
 	MaxDisk   int64         // bytes of its disk that the node uses; 0: all of it
 	ServePoll time.Duration // how often models are looked at; 0: when a champion is announced
 	serveIdle time.Duration
+	// Lease is how long a node may be silent before others take over its work. It is a setting of the cluster: a node that may not change
+	// it refuses to start with a different one. 0: the cluster's, which is 3 s unless it was set.
+	Lease time.Duration
 	// DrainTimeout is how long a node that is told to end hands over what it owns before it goes
 	// anyway; 0: it goes at once.
 	DrainTimeout time.Duration
@@ -191,6 +194,11 @@ func (c *Config) validate() error {
 	}
 	if c.StreamReplicas < 0 || c.StreamReplicas > 5 {
 		return tidemill.Invalid("%d replicas of the stream", "NATS keeps 1 to 5; 3 outlive the loss of a server", c.StreamReplicas)
+	}
+	if c.Lease != 0 {
+		if err := checkLease(c.Lease); err != nil {
+			return err
+		}
 	}
 	if err := c.Security.Validate(); err != nil {
 		return err

@@ -35,6 +35,7 @@ type deathWatch struct {
 	own      string                                            // member id of this process
 	dial     func(addr, role string) (*grpc.ClientConn, error) // a connection of its own, which deathWatch closes
 	log      *slog.Logger
+	alone    func(bool) // is told whether this process is the only member; may be nil
 }
 
 // run watches all members until ctx ends.
@@ -46,8 +47,17 @@ func (v *deathWatch) run(ctx context.Context) error {
 	watched := map[string]context.CancelFunc{}
 	var members sync.WaitGroup
 	defer members.Wait()
+	others, caughtUp := map[string]bool{}, false
 	for e := range entries {
 		id := strings.TrimPrefix(e.Key, wire.MemberPrefix)
+		if caughtUp = caughtUp || e.Key == ""; e.Deleted {
+			delete(others, id)
+		} else if e.Key != "" && id != v.own {
+			others[id] = true
+		}
+		if v.alone != nil {
+			v.alone(caughtUp && len(others) == 0)
+		}
 		if e.Key == "" || id == v.own {
 			continue
 		}
@@ -188,9 +198,17 @@ func (n *Node) succeed(ctx context.Context, member string) error {
 	name := filepath.Join(n.cfg.DataDir, memberName)
 	was, err := os.ReadFile(name)
 	if err == nil && len(was) > 0 && lease.Check(wire.MemberPrefix+string(was), nil) == nil {
-		v := &deathWatch{sessions: n.sessions, log: n.log}
-		v.dropLeader(ctx, string(was))
-		if _, err := dropLease(ctx, n.sessions, wire.MemberPrefix+string(was), func([]byte) bool { return true }); err != nil {
+		drop := func() error {
+			_, lerr := dropLease(ctx, n.sessions, wire.LeaderKey, heldBy(string(was)))
+			_, merr := dropLease(ctx, n.sessions, wire.MemberPrefix+string(was), func([]byte) bool { return true })
+			return errors.Join(lerr, merr)
+		}
+		if n.leaseTime.embedded { // its leases last too long to wait for their end
+			err = retry.Do(ctx, n.log, "end the leases of this node's last session", drop)
+		} else {
+			err = drop()
+		}
+		if err != nil {
 			n.log.Info("the lease of this node's last process could not be ended; it runs out by itself", "err", err)
 		}
 	}

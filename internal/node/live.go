@@ -46,7 +46,7 @@ func (n *Node) live(ctx context.Context) error {
 			// The next process then waits for this one's lease to run out.
 			n.log.Warn("the data directory does not say who uses it", "err", err)
 		}
-		s, err := lease.NewSession(n.sessions, wire.MemberPrefix+m.ID, value, lease.SessionConfig{Logger: n.log})
+		s, err := lease.NewSession(n.sessions, wire.MemberPrefix+m.ID, value, lease.SessionConfig{TTL: n.leaseTime.own, Logger: n.log})
 		if err != nil {
 			return err
 		}
@@ -173,7 +173,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf,
 			Logger: n.log, Events: n.metrics.trainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
-			Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Sequenced: sequenced,
+			LeaseTTL: n.leaseTime.own, Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Sequenced: sequenced,
 		})
 		n.local.jobs.Store(jobs.New(jobs.Config{
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf, Leader: t,
@@ -183,7 +183,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		n.local.trainer.Store(t)
 		defer n.local.trainer.Store(nil)
 		g.Go(func() error { return t.Run(gctx) })
-		v := &deathWatch{sessions: n.sessions, own: m.ID, dial: n.connect, log: n.log}
+		v := &deathWatch{sessions: n.sessions, own: m.ID, dial: n.connect, log: n.log, alone: n.leaseTime.alone.Store}
 		g.Go(func() error { return v.run(gctx) })
 	}
 	if n.cfg.has(RoleWorker) {

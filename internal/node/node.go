@@ -56,7 +56,8 @@ import (
 const (
 	RecordsBucket  = "TIDEMILL_RECORDS"
 	sessionsBucket = "TIDEMILL_SESSIONS"
-	leaseTTL       = 3 * time.Second
+	// leaseTTL is the default lease time. It is also the TTL of the sessions bucket, which all releases must agree on.
+	leaseTTL = 3 * time.Second
 )
 
 // Node is one process of a cluster.
@@ -77,6 +78,7 @@ type Node struct {
 	fresh     bool                                          // this process has begun the cluster
 	records   lease.Store
 	sessions  lease.Store
+	leaseTime leaseTime
 	cluster   *cluster.Cluster
 	metrics   *metrics
 	registry  *prometheus.Registry
@@ -113,6 +115,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, ready: make(chan struct{}), conns: map[peerKey]*grpc.ClientConn{}, registry: prometheus.NewRegistry(), disk: diskspace.NewQuota(cfg.DataDir, cfg.MaxDisk), devices: devices{failed: make(chan struct{}, 1)}}
+	n.leaseTime.embedded = cfg.embeds()
 	n.metrics = newMetrics(n.registry, n)
 	return n, nil
 }
@@ -195,6 +198,9 @@ func (n *Node) Run(ctx context.Context) error {
 	if err := n.joinIdentity(ctx); err != nil {
 		return err
 	}
+	if err := n.agreeOnLease(ctx); err != nil {
+		return err
+	}
 
 	n.isolate(&down)
 
@@ -211,6 +217,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err := errors.Join(broker.WriteAccess(n.cfg.DataDir, n.cfg.StreamAccess), writeInfo(n.cfg.DataDir, n.info)); err != nil {
 		return dirError(err)
 	}
+	g.Go(func() error { return n.followLease(gctx) })
 	g.Go(func() error { return n.live(gctx) })
 	g.Go(func() error { return n.claimed(gctx) })
 	if n.broker != nil {

@@ -27,7 +27,7 @@ type reach struct {
 }
 
 const (
-	// unreachedAfter is longer than a session lease lives on after its process has died.
+	// unreachedAfter is longer than a session lease of the default length lives on after its process has died.
 	unreachedAfter = leaseTTL + time.Second
 	// storeUnreachedAfter is longer than gossip goes on naming a node that has died.
 	storeUnreachedAfter = forgetsWithin
@@ -41,6 +41,7 @@ const (
 // reachCore decides who is unreached. It has no clock and no connections.
 type reachCore struct {
 	peers map[string]*peerState // by member id
+	lease time.Duration         // the cluster's lease time
 }
 
 type peerState struct {
@@ -72,7 +73,7 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 		if is := up(p.addr); is != p.up {
 			p.up, p.since = is, now
 		}
-		lasts, patience := now.Sub(p.since), unreachedAfter
+		lasts, patience := now.Sub(p.since), max(unreachedAfter, c.lease+time.Second)
 		if id == wire.StoreNode {
 			patience = storeUnreachedAfter
 		}
@@ -125,6 +126,7 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 	forJobs := map[string]string{}
 	look := func(wanted map[string]string) {
 		n.reach.mu.Lock()
+		n.reach.core.lease = n.leaseTime.cluster()
 		changed := n.reach.core.step(time.Now(), wanted, n.connected)
 		n.reach.mu.Unlock()
 		if changed {

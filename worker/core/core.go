@@ -74,7 +74,7 @@ const (
 	Pushed
 	// Granted: the trainer grants Run.
 	Granted
-	// Computed: the gradient of the current batch is there.
+	// Computed: the gradient of the current batch is there, or computing it failed with Err, which may come from a further pull.
 	Computed
 )
 
@@ -103,9 +103,9 @@ const (
 	Compute
 	// Acked: every ps has the current batch, everything below Next.
 	Acked
-	// Torn: the parameter servers disagree on what was applied; tell the trainer.
+	// Torn: the job has to rewind, as when the parameter servers disagree on what was applied; tell the trainer.
 	Torn
-	// Fault: Err will not pass; tell the trainer.
+	// Fault: Err is not transient; tell the trainer, which fails the job.
 	Fault
 	// Over: another owner or generation has taken over; stop.
 	Over
@@ -158,7 +158,7 @@ func (c *Core) Step(ev *Event) []Effect {
 		switch {
 		case c.phase != phaseComputing:
 		case ev.Err != nil:
-			c.fault(ev.Err)
+			c.abort(ev.Err)
 		default:
 			c.ask(phasePushing, SendPush)
 		}
@@ -210,24 +210,31 @@ func (c *Core) answered(p phase, again EffectKind, ev *Event) bool {
 		c.done[ev.PS] = true
 		c.wait--
 		return true
-	case errors.Is(err, tidemill.ErrFenced):
-		c.phase = phaseOver
-		c.emit(Effect{Kind: Over, Err: err})
-	case errors.Is(err, tidemill.ErrConflict):
-		// A ps stands after the round that this pull is for: it has applied what others lack.
-		c.phase = phaseOver
-		c.emit(Effect{Kind: Torn})
-	case errors.Is(err, tidemill.ErrNotReady), errors.Is(err, tidemill.ErrUnavailable):
+	case Repeats(err):
 		c.emit(Effect{Kind: again, PS: ev.PS, Again: true, Batch: c.cur})
 	default:
-		c.fault(err)
+		c.abort(err)
 	}
 	return false
 }
 
-func (c *Core) fault(err error) {
+// Repeats reports whether a request to a ps that failed with err is sent again unchanged.
+func Repeats(err error) bool {
+	return wire.Transient(err) && !errors.Is(err, tidemill.ErrFenced) && !errors.Is(err, tidemill.ErrConflict)
+}
+
+// abort ends the core after an error that repeating a request cannot cure. Only an error that is not transient fails the job.
+func (c *Core) abort(err error) {
 	c.phase = phaseOver
-	c.emit(Effect{Kind: Fault, Err: fmt.Errorf("partition %d, offsets %v: %w", c.cfg.Partition, c.cur.Range, err)})
+	switch {
+	case errors.Is(err, tidemill.ErrFenced):
+		c.emit(Effect{Kind: Over, Err: err})
+	case wire.Transient(err):
+		// After ErrConflict a ps has applied a round that others lack. After any other, the batch is half computed and cannot be read again.
+		c.emit(Effect{Kind: Torn})
+	default:
+		c.emit(Effect{Kind: Fault, Err: fmt.Errorf("partition %d, offsets %v: %w", c.cfg.Partition, c.cur.Range, err)})
+	}
 }
 
 // join finds out where the predecessor stopped. A ps that has applied a batch which another

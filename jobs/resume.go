@@ -1,0 +1,138 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// resumeFailed lets a failed job continue from its last snapshot, in the same lineage. If the cause is still there, the job fails again.
+func (svc *Service) resumeFailed(ctx context.Context, job string, budget tidemill.BadBudget) (Status, error) {
+	svc.awaitCleanup(ctx, job)
+	if err := svc.reopen(ctx, job, budget); err != nil {
+		return Status{}, err
+	}
+	err := svc.until(ctx, func() (bool, error) {
+		now, err := svc.record(ctx, job)
+		return now.State != tidemill.JobSubmitted, err
+	})
+	if err != nil && ctx.Err() != nil {
+		return Status{}, fmt.Errorf("job %q is resumed, and waits for nodes to train it: %w", job, tidemill.ErrUnavailable)
+	}
+	if err != nil {
+		return Status{}, err
+	}
+	return svc.Status(ctx, job)
+}
+
+// reopen puts the record of a failed job back into state submitted. Workers and parameter servers ignore that state, so they do not act on
+// the old owners and generation before the trainer has rewound the job.
+func (svc *Service) reopen(ctx context.Context, job string, budget tidemill.BadBudget) error {
+	svc.submits.Lock()
+	defer svc.submits.Unlock()
+	e, err := svc.cfg.Records.Get(ctx, wire.JobPrefix+job)
+	if err != nil {
+		return err
+	}
+	if err := jobrecord.Unknown(e.Value); err != nil {
+		return tidemill.Invalid("the program of the leading trainer does not know job %q: %v", "upgrade all nodes with role trainer", job, err)
+	}
+	var a tidemill.Assignment
+	if err := json.Unmarshal(e.Value, &a); err != nil {
+		return fmt.Errorf("the record of job %q: %w: %w", job, tidemill.ErrCorrupt, err)
+	}
+	if a.State != tidemill.JobFailed {
+		return nil // another command has resumed it
+	}
+	if !svc.cfg.Leader.Idle(ctx, job, 0) {
+		return fmt.Errorf("the last versions or bad rows of job %q are still being processed; resume it later: %w", job, tidemill.ErrNotReady)
+	}
+	if err := svc.mayCompeteAgain(ctx, &a); err != nil {
+		return err
+	}
+	if err := svc.holdAgain(ctx, &a); err != nil {
+		return err
+	}
+	reason := a.Reason
+	a.State, a.Reason = tidemill.JobSubmitted, ""
+	if a.Pardon.Resumed++; !budget.IsZero() {
+		a.Pardon.MaxBadRows = budget
+	}
+	value, err := json.Marshal(&a)
+	if err != nil {
+		return err
+	}
+	revision, err := svc.cfg.Records.Update(ctx, e.Key, value, e.Revision)
+	if err != nil {
+		return err
+	}
+	svc.happened(ctx, job, tidemill.JobSubmitted, "resumed after it failed: "+reason)
+	svc.cfg.Leader.TakeUp(ctx, job, revision)
+	return nil
+}
+
+// mayCompeteAgain refuses to resume a rival if the jobs that were submitted after its failure have taken its place.
+func (svc *Service) mayCompeteAgain(ctx context.Context, a *tidemill.Assignment) error {
+	if a.RivalOf == "" {
+		return nil
+	}
+	all, err := jobrecord.All(ctx, svc.cfg.Records)
+	if err != nil {
+		return err
+	}
+	rivals := 0
+	for i := range all {
+		switch b := &all[i]; {
+		case !b.Competes():
+		case b.Job == a.RivalOf || b.RivalOf == a.Job:
+			return tidemill.Invalid("job %s cannot be a rival of %s again while %s is a rival of %s", "cancel job "+b.Job+" first", a.Job, a.RivalOf, b.Job, b.RivalOf)
+		case b.RivalOf == a.RivalOf:
+			rivals++
+		}
+	}
+	if rivals >= mostRivals {
+		return tidemill.Invalid("model %q has %d other rivals by now", "cancel or delete one of them: tidemill rivals "+a.RivalOf, a.RivalOf, rivals)
+	}
+	return nil
+}
+
+// holdAgain keeps the stream from dropping the rows after a failed job's last snapshot. It refuses if they are gone.
+func (svc *Service) holdAgain(ctx context.Context, a *tidemill.Assignment) error {
+	chain, err := snapshot.Snapshots(svc.cfg.Bucket, a.Job)
+	if err != nil {
+		return err
+	}
+	_, last, err := snapshot.Latest(ctx, chain)
+	if err != nil {
+		return err
+	}
+	cut, remedy := a.Cut, "submit the job again"
+	if last != nil && last.Lineage == a.Lineage {
+		cut, remedy = last.Cut, fmt.Sprintf("continue without them: tidemill submit JOB.yaml --from %s/%d", a.Job, last.Number)
+	}
+	name := a.Spec.Stream.Topic
+	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &a.Spec.Stream)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if a.Identity != "" && info.Identity != a.Identity {
+		return tidemill.Invalid("job %s needs the rows of topic %q, which was deleted and made again", remedy, a.Job, name)
+	}
+	err = topic.Retain(ctx, a.Job, cut.OfTopic(name, name, a.Origins))
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return tidemill.Invalid("job %s needs rows that topic %q has dropped: %v", remedy, a.Job, name, err)
+	}
+	return err
+}
