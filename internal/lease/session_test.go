@@ -70,6 +70,12 @@ func (f *faulty) Update(ctx context.Context, key string, value []byte, at uint64
 	return rev, err
 }
 
+func (f *faulty) Lasting(ttl time.Duration) lease.Store {
+	other := &faulty{Store: f.Store.Lasting(ttl)}
+	other.mode.Store(f.mode.Load())
+	return other
+}
+
 func (f *faulty) Delete(ctx context.Context, key string, rev uint64) error {
 	return f.through(ctx, func() error { return f.Store.Delete(ctx, key, rev) })
 }
@@ -463,6 +469,43 @@ func TestSessionHold(t *testing.T) {
 		})
 		if err != nil {
 			t.Errorf("a lease that is lost: %v", err)
+		}
+	})
+}
+
+// A lease with a longer TTL outlasts a stall. When it is shortened, the holder stops trusting it before it can expire, even if the answer
+// to that write is lost.
+func TestSessionWithChangingTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := openMem(t, lease.Options{TTL: ttl})
+		way := &faulty{Store: store}
+		var lasts atomic.Int64
+		lasts.Store(int64(time.Minute))
+		a, err := lease.NewSession(way, "leader", nil, lease.SessionConfig{TTL: func() time.Duration { return time.Duration(lasts.Load()) }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan error, 1)
+		go func() { done <- a.Run(t.Context()) }()
+		<-a.Acquired()
+		b, _ := start(t, t.Context(), store, "b")
+		way.mode.Store(refuse)
+		if <-time.After(50 * time.Second); !a.Valid() || closed(b.Acquired()) {
+			t.Fatal("a lease of a minute did not outlast 50 s")
+		}
+		way.mode.Store(fine)
+		if err := a.Confirm(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		lasts.Store(int64(ttl))
+		way.mode.Store(mute)
+		shortened := time.Now()
+		if <-b.Acquired(); a.Valid() || time.Since(shortened) > 2*ttl {
+			t.Errorf("the lease changed hands after %v; the former holder trusts it: %v", time.Since(shortened), a.Valid())
+		}
+		if err := <-done; !errors.Is(err, tidemill.ErrFenced) {
+			t.Error(err)
 		}
 	})
 }

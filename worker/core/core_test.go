@@ -1,7 +1,10 @@
 package core
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -136,5 +139,38 @@ func TestTakeoverOfPages(t *testing.T) {
 			{Event{Kind: Fenced, PS: 0, Held: wire.Held{Applied: 40}}, ""},
 			{Event{Kind: Fenced, PS: 1, Held: wire.Held{Applied: 30}}, "torn"},
 		})
+	}
+}
+
+// Only an error that is not transient is a fault, at whichever step of a batch it occurs.
+func TestErrorsAtEveryStep(t *testing.T) {
+	steps := []step{
+		{Event{Kind: Begin}, "fence ps0"},
+		{Event{Kind: Fenced}, "joined 0"},
+		{Event{Kind: Granted, Run: run(1, 1, tidemill.PartRun{Step: 1})}, "pull ps0 r1[0,1)"},
+		{Event{Kind: Pulled}, "compute [0,1) of [0]"},
+		{Event{Kind: Computed}, "push ps0 r1[0,1)"},
+		{Event{Kind: Pushed}, "acked 1"},
+	}
+	for want, errs := range map[string][]error{
+		"over": {tidemill.ErrFenced},
+		"torn": {tidemill.ErrConflict},
+		"again": {
+			tidemill.ErrNotReady, tidemill.ErrUnavailable, tidemill.ErrFull, context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded,
+			errors.Join(tidemill.ErrCorrupt, tidemill.ErrUnavailable),
+		},
+		"fault": {tidemill.ErrInvalid, tidemill.ErrCorrupt, tidemill.ErrNotFound, tidemill.ErrDenied, errors.New("of the engine")},
+	} {
+		for _, err := range errs {
+			for _, at := range []int{1, 3, 4, 5} {
+				last := step{Event{Kind: steps[at].ev.Kind, Err: fmt.Errorf("step: %w", err)}, want}
+				if want == "again" {
+					if last.want = steps[at-1].want + " again"; last.ev.Kind == Computed {
+						last.want = "torn"
+					}
+				}
+				play(t, New(Config{PS: 1}), append(steps[:at:at], last))
+			}
+		}
 	}
 }

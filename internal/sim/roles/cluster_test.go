@@ -35,6 +35,7 @@ type cluster struct {
 	store    *store
 	bucket   *blob.Bucket // store as the roles see it
 	log      *slog.Logger
+	inject   *injector // nil: none
 
 	mu    sync.Mutex // guards what follows
 	rng   *rand.Rand
@@ -233,12 +234,12 @@ func (p *process) run(l *life, s *lease.Session) {
 	switch p.role {
 	case "ps":
 		in = make(chan tidemill.Assignment)
-		l.ps = ps.New(ps.Config{Member: l.member.ID, Bucket: c.bucket, Logger: c.log.With("of", l.member.ID), Peer: psOf, Alive: s.Valid})
+		l.ps = ps.New(ps.Config{Member: l.member.ID, Bucket: blob.NewBucket(psStore{c.store}), Logger: c.log.With("of", l.member.ID), Peer: psOf, Alive: s.Valid})
 		roles.Go(func() { _ = l.ps.Run(l.ctx, in) })
 	case "worker":
 		in = make(chan tidemill.Assignment)
 		w := worker.New(worker.Config{
-			Member: l.member.ID, Slots: 1, Source: c.stream, PS: psOf, Alive: s.Valid, Logger: c.log.With("of", l.member.ID),
+			Member: l.member.ID, Slots: 1, Source: c.source(), PS: psOf, Alive: s.Valid, Logger: c.log.With("of", l.member.ID),
 			Trainer: func(_ context.Context, m tidemill.Member) (wire.Coordinator, error) {
 				to := c.life(m.ID)
 				if to == nil || to.trainer == nil {
@@ -256,7 +257,7 @@ func (p *process) run(l *life, s *lease.Session) {
 		})
 		l.trainer = trainer.New(trainer.Config{
 			Judge:  j,
-			Member: l.member, Records: p.records, Sessions: p.sessions, Bucket: c.bucket, Source: c.stream, PS: psOf, Logger: c.log.With("of", l.member.ID),
+			Member: l.member, Records: p.records, Sessions: p.sessions, Bucket: c.bucket, Source: c.source(), PS: psOf, Logger: c.log.With("of", l.member.ID),
 		})
 		l.jobs = jobs.New(jobs.Config{
 			Member: l.member.ID, Records: p.records, Sessions: p.sessions, Bucket: c.bucket, Source: c.stream, PS: psOf, Leader: l.trainer, Logger: c.log.With("of", l.member.ID),

@@ -50,10 +50,16 @@ type psWay struct {
 var _ wire.PS = psWay{}
 
 func (w psWay) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
+	if err := w.c.inject.pull(req.Header); err != nil {
+		return err
+	}
 	return w.c.call(ctx, w.from, w.to, func(ctx context.Context) error { return w.to.ps.Pull(ctx, req, into) })
 }
 
 func (w psWay) Push(ctx context.Context, req *wire.PushRequest) error {
+	if err := w.c.inject.next("push"); err != nil {
+		return err
+	}
 	return w.c.call(ctx, w.from, w.to, func(ctx context.Context) error { return w.to.ps.Push(ctx, req) })
 }
 
