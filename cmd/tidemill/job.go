@@ -28,7 +28,7 @@ var jobVerbs = []struct{ name, what string }{
 	{"watch", "follow the job until it ends"},
 	{"wait", "wait until the job reaches --state (default finished), --examples or --champion"},
 	{"pause", "stop training and keep the state"},
-	{"resume", "continue after a pause; bad rows so far are accepted, and --max-bad-rows sets a new limit"},
+	{"resume", "continue after a pause or a failure; bad rows so far are accepted, and --max-bad-rows sets a new limit"},
 	{"finish", "take a last snapshot, then end the job"},
 	{"savepoint", "take a snapshot now and keep it as LABEL (default snapshot-N) until it is deleted"},
 	{"savepoints", "list the savepoints"},
@@ -427,6 +427,9 @@ func showJob(w io.Writer, st jobs.Status) {
 		fmt.Fprintf(w, ": %s", st.Reason)
 	}
 	fmt.Fprintln(w)
+	if st.State == tidemill.JobFailed {
+		fmt.Fprintf(w, "  Remove the cause, then continue with: tidemill job %s resume\n", st.Job)
+	}
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %-11s %s\n", name, fmt.Sprintf(format, args...))
 	}

@@ -160,7 +160,7 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 	}
 	switch j.State {
 	case tidemill.JobFailed:
-		e.note(check, Fail, "failed: %s", "submit it again under another model name once the reason is gone", j.Reason)
+		e.note(check, Fail, "failed: %s", fmt.Sprintf("remove the cause, then continue from the last snapshot with: tidemill job %s resume", j.Job), j.Reason)
 		return
 	case tidemill.JobPaused:
 		e.note(check, Warn, "paused: %s", fmt.Sprintf("go on with: tidemill job %s resume", j.Job), j.Reason)

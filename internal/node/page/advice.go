@@ -34,7 +34,7 @@ func troubles(j *jobs.Status, m *Model) []Trouble {
 		case j.State == tidemill.JobPaused:
 			add(false, "Resume it with: tidemill job "+j.Job+" resume", "The pipe is paused: %s", orElse(j.Reason, "a user paused it"))
 		case j.State == tidemill.JobFailed:
-			add(false, "Fix the cause, then submit the pipe again: it continues where it stopped.", "The pipe has failed: %s", orElse(j.Reason, "see its log"))
+			add(false, "Fix the cause, then resume it with: tidemill job "+j.Job+" resume", "The pipe has failed: %s", orElse(j.Reason, "see its log"))
 		case j.Trouble != "":
 			add(false, "The pipe retries automatically.", "The pipe is stalled: %s", j.Trouble)
 		}
@@ -51,7 +51,7 @@ func troubles(j *jobs.Status, m *Model) []Trouble {
 		}
 		add(false, do, "Training is paused: %s", orElse(j.Reason, "a user paused it"))
 	case tidemill.JobFailed:
-		add(false, "Fix the cause, then submit the job again.", "Training has failed: %s", orElse(j.Reason, "see its log"))
+		add(false, "Fix the cause, then resume it with: tidemill job "+j.Job+" resume", "Training has failed: %s", orElse(j.Reason, "see its log"))
 	}
 	switch {
 	case len(j.Constant) > 0:
