@@ -125,5 +125,9 @@ func wrap(err error, format string, args ...any) error {
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrPermissionViolation):
 		return fmt.Errorf("%s: %w: %w", op, tidemill.ErrDenied, err)
 	}
+	// A server answers 503 while JetStream starts or stops.
+	if api, ok := errors.AsType[*jetstream.APIError](err); ok && api.Code == 503 && api.ErrorCode != codeStoreFailed {
+		return fmt.Errorf("%s: %w: %w", op, tidemill.ErrUnavailable, err)
+	}
 	return fmt.Errorf("%s: %w", op, err)
 }
