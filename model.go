@@ -608,7 +608,7 @@ const (
 	JobCancelled  = "cancelled"
 )
 
-// JobOver reports whether a job in this state never changes any more.
+// JobOver reports whether a job in this state has ended. Only a failed job can run again, when it is resumed.
 func JobOver(state string) bool {
 	return state == JobFinished || state == JobFailed || state == JobCancelled
 }
