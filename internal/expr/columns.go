@@ -26,6 +26,7 @@ type Problem struct {
 type Columns struct {
 	where *Program // nil: all rows do
 	made  []made
+	index map[string]int // of the first column of each name in made
 	// shared has the rows that somebody computed last, where that takes long; nil: each Maker computes its own.
 	shared *shared
 }
@@ -35,23 +36,38 @@ type made struct {
 	*Program
 }
 
+// add appends a column.
+func (c *Columns) add(m made) {
+	if c.index == nil {
+		c.index = map[string]int{}
+	}
+	if _, twice := c.index[m.name]; !twice {
+		c.index[m.name] = len(c.made)
+	}
+	c.made = append(c.made, m)
+}
+
+// MaxProblems is the number of problems after which a check of a job stops. Describing one can cost as much as reading the whole job.
+const MaxProblems = 100
+
 const maxName = 128 // bytes of a column's name
 
-// Problems returns everything wrong with the expressions of s. Without a schema (nil) that is what the texts say by themselves.
+// Problems returns what is wrong with the expressions of s, up to about MaxProblems. Without a schema (nil) that is what the texts say
+// by themselves.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
-	_, problems := compile(s, schema)
+	_, problems := compile(s, schema, true)
 	return problems
 }
 
 // Sound compiles the expressions of s that have no problem. It is nil where there are none.
 func Sound(s *tidemill.Spec, schema *arrow.Schema) *Columns {
-	c, _ := compile(s, schema)
+	c, _ := compile(s, schema, false)
 	return c
 }
 
 // Of compiles the expressions of s for a topic's rows. It is nil where s has none.
 func Of(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
-	c, problems := compile(s, schema)
+	c, problems := compile(s, schema, true)
 	if len(problems) == 0 {
 		return c, nil
 	}
@@ -62,7 +78,9 @@ func Of(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
 	return nil, errors.Join(errs...)
 }
 
-func compile(s *tidemill.Spec, schema *arrow.Schema) (*Columns, []Problem) {
+// compile compiles the expressions of s. With report it describes their problems and stops after MaxProblems; without, it passes
+// over all that have one.
+func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []Problem) {
 	var (
 		c        Columns
 		problems []Problem
@@ -71,16 +89,24 @@ func compile(s *tidemill.Spec, schema *arrow.Schema) (*Columns, []Problem) {
 		problems = append(problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 	}
 	schema = given(s, schema)
+	named := make(map[string]int, len(s.Columns)) // the first column of each name
+	for i := range slices.Backward(s.Columns) {
+		named[s.Columns[i].Name] = i
+	}
+	scored := filesOf(s)
 	program := func(path, name, text string, f *files) *Program {
 		n, err := Parse(text, s.Stream.Topic)
 		var p *Program
 		if err == nil && schema != nil {
-			p, err = compileFor(n, schema, f)
+			p, err = compileFor(n, schema, f, report)
 		}
-		if e := (*Error)(nil); errors.As(err, &e) {
+		if e := (*Error)(nil); report && errors.As(err, &e) {
 			remedy := e.Remedy
-			if at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return n != nil && reads(n, m.Name) }); at >= 0 && strings.HasPrefix(e.What, "there is no column") {
-				remedy = fmt.Sprintf("%s is made by this job: an expression reads the topic's own columns", s.Columns[at].Name)
+			if n != nil && strings.HasPrefix(e.What, "there is no column") {
+				names := n.Columns()
+				if at := slices.IndexFunc(names, func(name string) bool { _, own := named[name]; return own }); at >= 0 {
+					remedy = fmt.Sprintf("%s is made by this job: an expression reads the topic's own columns", names[at])
+				}
 			}
 			line, column := Position(text, e.At)
 			problems = append(problems, Problem{path, line, column, e.What, remedy, name})
@@ -92,21 +118,23 @@ func compile(s *tidemill.Spec, schema *arrow.Schema) (*Columns, []Problem) {
 		if m.Expr == "" {
 			continue
 		}
-		path := fmt.Sprintf("columns[%d]", i)
-		first := slices.IndexFunc(s.Columns[:i], func(o tidemill.MemorySpec) bool { return o.Name == m.Name })
+		if report && len(problems) >= MaxProblems {
+			break
+		}
+		path, first := fmt.Sprintf("columns[%d]", i), named[m.Name]
 		switch {
 		case m.Name == "":
 			add(path, "add name: amount_log or the like", "the column has no name")
 		case len(m.Name) > maxName || !utf8.ValidString(m.Name) || strings.ContainsFunc(m.Name, func(r rune) bool { return r < ' ' }):
 			add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid column name %q", m.Name)
-		case first >= 0:
+		case first < i:
 			add(path+".name", "give one of them another name", "column %q is there already, as columns[%d]", m.Name, first)
 		}
 		if len(m.Measures()) > 0 || len(m.By) > 0 || m.Within != 0 || m.Tile != 0 {
 			add(path+".expr", "keep one of them, and give the other a column of its own", "an expression knows its own row alone, and has no count, sum, mean, by, within or tile")
 		}
-		if p := program(path+".expr", m.Name, m.Expr, filesOf(s)); p != nil {
-			c.made = append(c.made, made{m.Name, p})
+		if p := program(path+".expr", m.Name, m.Expr, scored); p != nil {
+			c.add(made{m.Name, p})
 			if p.slow && c.shared == nil {
 				c.shared = &shared{}
 			}
@@ -123,18 +151,21 @@ func compile(s *tidemill.Spec, schema *arrow.Schema) (*Columns, []Problem) {
 	return &c, problems
 }
 
-// reads reports whether an expression names a column.
-func reads(n *Node, column string) bool { return slices.Contains(n.Columns(), column) }
-
 // given returns the topic's own columns: schema without what the job remembers.
 func given(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
-	remembered := func(f arrow.Field) bool {
-		return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Name == f.Name })
+	if schema == nil {
+		return nil
 	}
-	if schema == nil || !slices.ContainsFunc(schema.Fields(), remembered) {
+	remembered := map[string]bool{}
+	for i := range s.Columns {
+		if m := &s.Columns[i]; m.Expr == "" && schema.HasField(m.Name) {
+			remembered[m.Name] = true
+		}
+	}
+	if len(remembered) == 0 {
 		return schema
 	}
-	return arrow.NewSchema(slices.DeleteFunc(schema.Fields(), remembered), nil)
+	return arrow.NewSchema(slices.DeleteFunc(schema.Fields(), func(f arrow.Field) bool { return remembered[f.Name] }), nil)
 }
 
 // Schema returns that of rows with the columns: one that has the name of a topic's stands in its place.
@@ -142,27 +173,21 @@ func (c *Columns) Schema(schema *arrow.Schema) *arrow.Schema {
 	if c == nil || len(c.made) == 0 {
 		return schema
 	}
-	fields := schema.Fields()
+	fields, added := schema.Fields(), map[string]int{}
 	for _, m := range c.made {
 		f := arrow.Field{Name: m.name, Type: m.Type.Arrow(), Nullable: true}
 		if m.Type == Timestamp && m.kept != shown {
 			f = zone.Moments(f)
 		}
-		if at := place(fields, m.name); at < len(fields) {
+		if at := schema.FieldIndices(m.name); len(at) > 0 {
+			fields[at[0]] = f
+		} else if at, twice := added[m.name]; twice {
 			fields[at] = f
 		} else {
-			fields = append(fields, f)
+			added[m.name], fields = len(fields), append(fields, f)
 		}
 	}
 	return arrow.NewSchema(fields, nil)
-}
-
-// place is where a column goes among fields.
-func place(fields []arrow.Field, name string) int {
-	if at := slices.IndexFunc(fields, func(f arrow.Field) bool { return f.Name == name }); at >= 0 {
-		return at
-	}
-	return len(fields)
 }
 
 // Names returns the names of the columns.
@@ -182,10 +207,8 @@ func (c *Columns) Reads(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
 	}
-	for _, m := range c.made {
-		if m.name == name {
-			return m.columns, true
-		}
+	if at, ok := c.index[name]; ok {
+		return c.made[at].columns, true
 	}
 	return nil, false
 }
@@ -221,8 +244,12 @@ type Maker struct {
 func (c *Columns) NewMaker() *Maker {
 	m := &Maker{c: c}
 	if c != nil {
+		registers := 0 // the columns share one allowance of memory
 		for _, col := range c.made {
-			m.evals = append(m.evals, col.NewEvaluator())
+			registers += col.registers()
+		}
+		for _, col := range c.made {
+			m.evals = append(m.evals, col.evaluator(blockRows(registers)))
 		}
 		if c.where != nil {
 			m.where = c.where.NewEvaluator()
@@ -257,7 +284,7 @@ func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int,
 
 // One computes the column of a name that the job makes.
 func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
-	col, _, err := m.evals[slices.Index(m.c.Names(), name)].Column(rows)
+	col, _, err := m.evals[m.c.index[name]].Column(rows)
 	if err != nil {
 		return nil, fmt.Errorf("column %q: %w", name, err)
 	}
@@ -278,7 +305,7 @@ func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.Reco
 func (c *Columns) join(schema *arrow.Schema, rows arrow.RecordBatch, columns []arrow.Array) []arrow.Array {
 	all := append(make([]arrow.Array, 0, schema.NumFields()), rows.Columns()...)[:schema.NumFields()]
 	for i, m := range c.made {
-		all[place(schema.Fields(), m.name)] = columns[i]
+		all[schema.FieldIndices(m.name)[0]] = columns[i]
 	}
 	return all
 }
@@ -301,7 +328,8 @@ func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 		m.from, m.part, m.places = s, &Columns{}, nil
 		for i, c := range m.c.made {
 			if !slices.ContainsFunc(c.columns, func(name string) bool { return !s.HasField(name) }) {
-				m.part.made, m.places = append(m.part.made, c), append(m.places, i)
+				m.part.add(c)
+				m.places = append(m.places, i)
 			}
 		}
 		m.to = m.part.Schema(s)

@@ -12,39 +12,98 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// Bounds on the working memory of an Evaluator. It computes a batch in blocks of rows, so that this memory does not grow with the
+// product of the program's size and the batch's.
+const (
+	blockValues  = 1 << 18  // values in all registers
+	minBlockRows = 16       // rows of a block, however many registers there are
+	blockText    = 64 << 20 // bytes of text that the steps make for a block. A single row that needs more has no value
+)
+
 // Evaluator runs a Program for one goroutine, reusing its memory.
 type Evaluator struct {
-	p     *Program
-	regs  []vector
-	n     int  // rows of the batch
-	fixed int  // rows that registers of one value have
-	grown bool // p is for wider columns than it was compiled for
+	p      *Program
+	inputs []vector // of the whole batch, by Program.inputs
+	result vector   // of the whole batch, if that has several blocks
+	regs   []vector // of the current block
+	block  int      // most rows of a block
+	n      int      // rows of the current block
+	text   int      // bytes of text that were made for the current block
+	fixed  int      // rows that registers of one value have
+	grown  bool     // p is for wider columns than it was compiled for
 }
 
 // NewEvaluator returns one with memory of its own.
-func (p *Program) NewEvaluator() *Evaluator {
-	return &Evaluator{p: p, regs: make([]vector, len(p.fixed)), fixed: -1}
+func (p *Program) NewEvaluator() *Evaluator { return p.evaluator(blockRows(p.registers())) }
+
+func (p *Program) evaluator(block int) *Evaluator {
+	return &Evaluator{p: p, inputs: make([]vector, len(p.inputs)), regs: make([]vector, len(p.fixed)), block: block, fixed: -1}
 }
 
-// run computes all registers for rows.
+// registers returns the number of registers that need memory of their own.
+func (p *Program) registers() int { return len(p.fixed) - len(p.inputs) }
+
+// blockRows returns the rows of a block for programs that have so many registers together.
+func blockRows(registers int) int { return max(minBlockRows, blockValues/max(1, registers)) }
+
+// reserve accounts for text that a step is about to make. If it returns false, the step must return: the block is abandoned.
+func (e *Evaluator) reserve(bytes int) bool {
+	e.text += bytes
+	return e.text <= blockText
+}
+
+// run computes the expression for rows. The result may be longer than rows, and is valid until the next call.
 func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
-	e.n = int(rows.NumRows())
-	for _, in := range e.p.inputs {
+	for i, in := range e.p.inputs {
 		at := rows.Schema().FieldIndices(in.name)
 		if len(at) == 0 {
 			return nil, tidemill.Invalid("column %q is missing", "send every column that the model needs", in.name)
 		}
-		if col := rows.Column(at[0]); !e.regs[in.reg].load(col, in.typ) {
+		if col := rows.Column(at[0]); !e.inputs[i].load(col, in.typ) {
 			if wider := e.p.wider(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
-				*e = *wider.NewEvaluator()
+				*e = *wider.evaluator(e.block)
 				e.grown = true
 				return e.run(rows)
 			}
 			return nil, tidemill.Invalid("column %q has type %s where %s is needed", "send the stream's own column types", in.name, col.DataType(), in.typ.words())
 		}
 	}
+	n, block, text := int(rows.NumRows()), e.block, 0
+	if n <= block {
+		if e.runBlock(0, n) {
+			return &e.regs[e.p.result], nil
+		}
+		block = max(1, n/8)
+	}
+	e.result.resize(e.p.Type, n)
+	for from := 0; from < n; {
+		to := min(n, from+block)
+		out := e.result.slice(e.p.Type, from, to)
+		switch {
+		case e.runBlock(from, to):
+			out.copyFrom(&e.regs[e.p.result])
+		case to-from > 1:
+			block = max(1, (to-from)/8)
+			continue
+		default:
+			out.null[0] = isNone
+		}
+		if text += out.textBytes(len(out.texts)); text > math.MaxInt32 {
+			return nil, tooMuchText(text)
+		}
+		from = to
+	}
+	return &e.result, nil
+}
+
+// runBlock computes all registers for rows [from, to) of the inputs. It returns false if these need more than blockText.
+func (e *Evaluator) runBlock(from, to int) bool {
+	e.n, e.text = to-from, 0
+	for i, in := range e.p.inputs {
+		e.regs[in.reg] = e.inputs[i].slice(in.typ, from, to)
+	}
 	if e.n > e.fixed {
-		e.fixed = e.n + e.n/4
+		e.fixed = min(e.block, e.n+e.n/4)
 		for r, fill := range e.p.fixed {
 			if fill != nil {
 				fill(&e.regs[r], e.fixed)
@@ -52,9 +111,15 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 		}
 	}
 	for _, s := range e.p.steps {
-		s(e)
+		if s(e); e.text > blockText {
+			return false
+		}
 	}
-	return &e.regs[e.p.result], nil
+	return true
+}
+
+func tooMuchText(bytes int) error {
+	return tidemill.Invalid("%d bytes of text in one batch", "use smaller batches", bytes)
 }
 
 // Column computes the expression for rows. none is how many values are missing because they are not numbers, or cannot be read.
@@ -63,9 +128,9 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 	if err != nil {
 		return nil, 0, err
 	}
-	nulls := 0
-	valid := make([]byte, bitutil.BytesForBits(int64(e.n)))
-	for i, null := range v.null[:e.n] {
+	n, nulls := int(rows.NumRows()), 0
+	valid := make([]byte, bitutil.BytesForBits(int64(n)))
+	for i, null := range v.null[:n] {
 		if null == 0 {
 			valid[i>>3] |= 1 << (i & 7)
 			continue
@@ -81,25 +146,20 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 	}
 	switch e.p.Type {
 	case Double:
-		buffers = append(buffers, memory.NewBufferBytes(arrow.Float64Traits.CastToBytes(slices.Clone(v.nums[:e.n]))))
+		buffers = append(buffers, memory.NewBufferBytes(arrow.Float64Traits.CastToBytes(slices.Clone(v.nums[:n]))))
 	case Boolean:
 		bits := make([]byte, len(valid))
-		for i, b := range v.bits[:e.n] {
+		for i, b := range v.bits[:n] {
 			bits[i>>3] |= b & 1 << (i & 7)
 		}
 		buffers = append(buffers, memory.NewBufferBytes(bits))
 	case VarChar:
-		total := 0
-		for i, s := range v.texts[:e.n] {
-			if v.null[i] == 0 {
-				total += len(s)
-			}
-		}
+		total := v.textBytes(n)
 		if total > math.MaxInt32 {
-			return nil, 0, tidemill.Invalid("%d bytes of text in one batch", "use smaller batches", total)
+			return nil, 0, tooMuchText(total)
 		}
-		offsets, data := make([]int32, 1, e.n+1), make([]byte, 0, total)
-		for i, s := range v.texts[:e.n] {
+		offsets, data := make([]int32, 1, n+1), make([]byte, 0, total)
+		for i, s := range v.texts[:n] {
 			if v.null[i] == 0 {
 				data = append(data, s...)
 			}
@@ -107,9 +167,9 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 		}
 		buffers = append(buffers, memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets)), memory.NewBufferBytes(data))
 	default:
-		buffers = append(buffers, memory.NewBufferBytes(arrow.Int64Traits.CastToBytes(slices.Clone(v.ints[:e.n]))))
+		buffers = append(buffers, memory.NewBufferBytes(arrow.Int64Traits.CastToBytes(slices.Clone(v.ints[:n]))))
 	}
-	data := array.NewData(e.p.Type.Arrow(), e.n, buffers, nil, nulls, 0)
+	data := array.NewData(e.p.Type.Arrow(), n, buffers, nil, nulls, 0)
 	defer data.Release()
 	return array.MakeFromData(data), none, nil
 }
@@ -120,7 +180,7 @@ func (e *Evaluator) untrue(dst []int, rows arrow.RecordBatch) ([]int, error) {
 	if err != nil {
 		return dst, err
 	}
-	for i, b := range v.bits[:e.n] {
+	for i, b := range v.bits[:rows.NumRows()] {
 		if b == 0 || v.null[i] != 0 {
 			dst = append(dst, i)
 		}

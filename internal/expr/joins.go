@@ -31,7 +31,7 @@ func Joins(s *tidemill.Spec, schema *arrow.Schema, score string) (out []Join, er
 		}
 	}
 	if len(out) == 0 {
-		b := builder{schema: schema, files: f, p: &Program{node: n, schema: schema, files: f}}
+		b := builder{schema: schema, files: f, suggest: true, p: &Program{node: n, schema: schema, files: f}}
 		for _, v := range b.joined(n, m) {
 			out = append(out, Join{Column: v.n.Name})
 		}

@@ -26,8 +26,10 @@ const (
 	OpIn      Op = "IN"      // the first argument in the others
 	OpBetween Op = "BETWEEN" // three arguments
 	OpLike    Op = "LIKE"
-	OpCase    Op = "CASE" // condition, value, …, and the value of ELSE
-	OpCast    Op = "CAST" // Name is the type
+	OpCase    Op = "CASE"    // condition, value, …, and the value of ELSE
+	OpCaseOf  Op = "CASE OF" // an operand, and then as OpCase with an OpWhen in place of each condition
+	OpWhen    Op = "WHEN"    // the value that the operand of an OpCaseOf is compared with
+	OpCast    Op = "CAST"    // Name is the type
 	OpExtract Op = "EXTRACT"
 	OpZone    Op = "AT TIME ZONE" // Name is the zone
 	OpCall    Op = "call"         // Name is the function
@@ -65,15 +67,42 @@ var binding = map[Op]int{
 	OpZone: bindZone, OpIn: bindIn, OpBetween: bindIn, OpLike: bindIn, "||": bindConcat, "+": bindAdd, "-": bindAdd, "*": bindMul, "/": bindMul, "%": bindMul, OpNeg: bindNeg,
 }
 
-// String writes the expression so that it is read as the same.
+// maxExpansion is the factor by which an expression may grow when the operand of each CASE is repeated in its conditions.
+const maxExpansion = 32
+
+// String writes the expression so that it is read as the same. Fingerprints of stored state depend on this spelling.
+//
+// CASE x WHEN 1 … is written as CASE WHEN x = 1 …, unless that makes the expression more than maxExpansion times as large: the
+// repetitions multiply at each level of nesting.
 func (n *Node) String() string {
-	var b strings.Builder
+	written, expanded := n.size()
+	b := printer{short: expanded > maxExpansion*written}
 	n.write(&b, 0)
 	return b.String()
 }
 
+// printer collects the text of an expression.
+type printer struct {
+	strings.Builder
+	short bool // the operand of a CASE is written once
+}
+
+// size estimates the bytes of the expression's text, with the operand of each CASE once and with it repeated in each condition.
+func (n *Node) size() (written, expanded float64) {
+	written = float64(4 + len(n.Name))
+	expanded = written
+	for i, a := range n.Args {
+		w, e := a.size()
+		if i == 0 && n.Op == OpCaseOf {
+			e *= float64(len(n.Args)/2 - 1)
+		}
+		written, expanded = written+w, expanded+e
+	}
+	return written, expanded
+}
+
 // write writes n where an operator around it binds as tightly as outer.
-func (n *Node) write(b *strings.Builder, outer int) {
+func (n *Node) write(b *printer, outer int) {
 	bind, operator := binding[n.Op]
 	if operator && bind <= outer {
 		b.WriteByte('(')
@@ -122,11 +151,25 @@ func (n *Node) write(b *strings.Builder, outer int) {
 		arg(1, bind)
 		b.WriteString(" AND ")
 		arg(2, bind)
-	case OpCase:
+	case OpCase, OpCaseOf:
 		b.WriteString("CASE")
-		for i := 0; i+1 < len(n.Args); i += 2 {
+		first := 0
+		if n.Op == OpCaseOf {
+			if first = 1; b.short {
+				b.WriteByte(' ')
+				arg(0, 0)
+			}
+		}
+		for i := first; i+1 < len(n.Args); i += 2 {
 			b.WriteString(" WHEN ")
-			arg(i, 0)
+			switch when := n.Args[i]; {
+			case n.Op == OpCase:
+				when.write(b, 0)
+			case b.short:
+				when.Args[0].write(b, 0)
+			default:
+				(&Node{Op: "=", Args: []*Node{n.Args[0], when.Args[0]}}).write(b, 0)
+			}
 			b.WriteString(" THEN ")
 			arg(i+1, 0)
 		}

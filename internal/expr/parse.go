@@ -193,7 +193,10 @@ func (p *Parser) expr(outer int) *Node {
 	left := p.prefix()
 	for {
 		t := p.Peek()
-		op := strings.ToUpper(t.Text)
+		op := ""
+		if len(t.Text) <= 16 { // no operator is longer, and each level of nesting looks at the same token
+			op = strings.ToUpper(t.Text)
+		}
 		negated := false
 		if t.Kind == Word && op == "NOT" {
 			next := strings.ToUpper(p.PeekAt(1).Text)
@@ -383,7 +386,8 @@ func (p *Parser) number(t Token) *Node {
 
 // column reads the rest of a column's name. Members of JSON objects are columns a.b.
 func (p *Parser) column(t Token) *Node {
-	name := t.Text
+	name := []string{t.Text}
+	table := slices.ContainsFunc(p.Tables, func(s string) bool { return strings.EqualFold(s, t.Text) })
 	for p.Is(".") {
 		next := p.PeekAt(1)
 		if next.Kind != Word && next.Kind != Name {
@@ -391,13 +395,13 @@ func (p *Parser) column(t Token) *Node {
 		}
 		p.Accept(".")
 		p.Next()
-		if name == t.Text && slices.ContainsFunc(p.Tables, func(s string) bool { return strings.EqualFold(s, t.Text) }) {
-			name = next.Text
+		if table {
+			name[0], table = next.Text, next.Text == t.Text
 		} else {
-			name += "." + next.Text
+			name = append(name, next.Text)
 		}
 	}
-	n := p.node(OpColumn, t.At, name)
+	n := p.node(OpColumn, t.At, strings.Join(name, "."))
 	n.quoted = t.Kind == Name
 	return n
 }
@@ -486,25 +490,24 @@ func (p *Parser) substring() []*Node {
 	return args
 }
 
-// cases reads CASE. CASE x WHEN 1 THEN … is CASE WHEN x = 1 THEN ….
+// cases reads both forms of CASE.
 func (p *Parser) cases(t Token) *Node {
 	const form = "write CASE WHEN amount > 100 THEN 'high' ELSE 'low' END"
 	n := p.node(OpCase, t.At, "")
-	var of *Node
 	if !p.Is("WHEN") {
-		of = p.expr(0)
+		n.Op, n.Args = OpCaseOf, []*Node{p.expr(0)}
+	}
+	if !p.Is("WHEN") {
+		fail(p.Peek().At, form, "CASE has no WHEN")
 	}
 	for p.Is("WHEN") {
 		when := p.Next()
 		cond := p.expr(0)
-		if of != nil {
-			cond = p.node("=", when.At, "", of, cond)
+		if n.Op == OpCaseOf {
+			cond = p.node(OpWhen, when.At, "", cond)
 		}
 		p.Expect("THEN", form)
 		n.Args = append(n.Args, cond, p.expr(0))
-	}
-	if len(n.Args) == 0 {
-		fail(p.Peek().At, form, "CASE has no WHEN")
 	}
 	if p.Accept("ELSE") {
 		n.Args = append(n.Args, p.expr(0))

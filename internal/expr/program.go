@@ -99,18 +99,20 @@ type Program struct {
 // wider returns the program for rows some of whose columns are of wider types by now: whole numbers that take decimals. nil: they are of others.
 func (p *Program) wider(rows *arrow.Schema) *Program {
 	fields := p.schema.Fields()
-	for i, f := range fields {
-		at := rows.FieldIndices(f.Name)
-		if len(at) == 0 || !slices.Contains(p.columns, f.Name) {
+	for _, name := range p.columns {
+		at := rows.FieldIndices(name)
+		if len(at) == 0 {
 			continue
 		}
+		i := p.schema.FieldIndices(name)[0]
+		f := fields[i]
 		was, _ := TypeOf(f.Type)
 		if is, _ := TypeOf(rows.Field(at[0]).Type); was != is && !(was == BigInt && is == Double) {
 			return nil
 		}
 		fields[i].Type = rows.Field(at[0]).Type
 	}
-	again, err := compileFor(p.node, arrow.NewSchema(fields, nil), p.files)
+	again, err := compileFor(p.node, arrow.NewSchema(fields, nil), p.files, false)
 	if err != nil {
 		return nil
 	}
@@ -133,13 +135,14 @@ func (p *Program) Columns() []string { return p.columns }
 // Compile checks an expression against the columns of a topic. The error is an *Error. Names of columns in n become those that
 // the topic has, where only the case of letters differs.
 func Compile(n *Node, schema *arrow.Schema) (p *Program, err error) {
-	return compileFor(n, schema, nil)
+	return compileFor(n, schema, nil, true)
 }
 
-// compileFor is Compile for an expression that may use files; nil: it may not.
-func compileFor(n *Node, schema *arrow.Schema, f *files) (p *Program, err error) {
+// compileFor is Compile for an expression that may use files; nil: it may not. Without suggest, the error for an unknown column
+// has no remedy, which saves a search of the whole schema.
+func compileFor(n *Node, schema *arrow.Schema, f *files, suggest bool) (p *Program, err error) {
 	defer Catch(&err)
-	b := builder{schema: schema, files: f, p: &Program{node: n, schema: schema, files: f}}
+	b := builder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f}}
 	v := b.compile(n)
 	if v.typ == Null {
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", clip(n.String()))
@@ -151,11 +154,14 @@ func compileFor(n *Node, schema *arrow.Schema, f *files) (p *Program, err error)
 	return b.p, nil
 }
 
-// builder makes a Program of nodes.
+// builder makes a Program of nodes. It must compile each node once: a node that is compiled twice doubles the cost at every level
+// of nesting. For the same reason it prints a node only when it fails.
 type builder struct {
-	schema *arrow.Schema
-	files  *files
-	p      *Program
+	schema  *arrow.Schema
+	files   *files
+	suggest bool
+	p       *Program
+	read    map[string]value // the columns that were found so far, by their names as written and as in the topic
 }
 
 // value is a register with what is known of it.
@@ -251,7 +257,7 @@ func (b *builder) compile(n *Node) value {
 	case OpLike:
 		x, y := b.text(n.Args[0], "LIKE"), b.text(n.Args[1], "LIKE")
 		return b.step(n, Boolean, func(to int) step { return likeStep(x.reg, y.reg, to) })
-	case OpCase:
+	case OpCase, OpCaseOf:
 		return b.cases(n)
 	case OpCast:
 		return b.cast(n, b.compile(n.Args[0]), castTypes[n.Name])
@@ -262,20 +268,48 @@ func (b *builder) compile(n *Node) value {
 	case OpCall:
 		return b.call(n)
 	case "||":
-		x, y := b.text(n.Args[0], "||"), b.text(n.Args[1], "||")
-		return b.step(n, VarChar, func(to int) step { return joinTexts(x.reg, y.reg, to) })
+		parts := b.joinedTexts(nil, n)
+		return b.step(n, VarChar, func(to int) step { return joinTexts(parts, to) })
 	case "+", "-", "*", "/", "%":
 		return b.arithmetic(n)
 	}
 	return b.compare(n, b.compile(n.Args[0]), b.compile(n.Args[1]), string(n.Op))
 }
 
-// column finds a column of the topic, in other letters if need be.
+// joinedTexts appends the registers of all operands of a chain of ||. One step joins them, so that no prefix is copied repeatedly.
+func (b *builder) joinedTexts(regs []int, n *Node) []int {
+	if n.Op != "||" {
+		return append(regs, b.text(n, "||").reg)
+	}
+	return b.joinedTexts(b.joinedTexts(regs, n.Args[0]), n.Args[1])
+}
+
+// column returns the register of a column of the topic, and gives n the name that the topic has for it.
 func (b *builder) column(n *Node) value {
+	v, known := b.read[n.Name]
+	if !known {
+		if b.read == nil {
+			b.read = map[string]value{}
+		}
+		written, f := n.Name, b.field(n)
+		if v, known = b.read[f.Name]; !known {
+			v = b.newInput(n, f)
+		}
+		b.read[written], b.read[f.Name] = v, v
+	}
+	if n.Name != v.n.Name {
+		n.Name = v.n.Name
+	}
+	v.n = n
+	return v
+}
+
+// field finds a column of the topic. If no name is equal, one name may differ in case.
+func (b *builder) field(n *Node) arrow.Field {
 	at := b.schema.FieldIndices(n.Name)
 	if len(at) == 0 {
-		for i, f := range b.schema.Fields() {
-			if strings.EqualFold(f.Name, n.Name) {
+		for i := range b.schema.NumFields() {
+			if strings.EqualFold(b.schema.Field(i).Name, n.Name) {
 				at = append(at, i)
 			}
 		}
@@ -283,8 +317,14 @@ func (b *builder) column(n *Node) value {
 			b.noColumn(n)
 		}
 	}
-	f := b.schema.Field(at[0])
-	n.Name = f.Name
+	return b.schema.Field(at[0])
+}
+
+// newInput adds a column to those that the program reads.
+func (b *builder) newInput(n *Node, f arrow.Field) value {
+	if n.Name != f.Name {
+		n.Name = f.Name
+	}
 	typ, ok := TypeOf(f.Type)
 	if !ok {
 		fail(n.At, "use a column of numbers, texts or times", "column %q has type %s", f.Name, f.Type)
@@ -298,17 +338,15 @@ func (b *builder) column(n *Node) value {
 	case f.Type.ID() == arrow.FLOAT32 || f.Type.ID() == arrow.FLOAT16:
 		part = float
 	}
-	for _, in := range b.p.inputs {
-		if in.name == f.Name {
-			return value{in.reg, typ, n, is, part, 0}
-		}
-	}
 	in := input{f.Name, typ, b.register(nil)}
 	b.p.inputs = append(b.p.inputs, in)
 	return value{in.reg, typ, n, is, part, 0}
 }
 
 func (b *builder) noColumn(n *Node) {
+	if !b.suggest {
+		fail(n.At, "", "there is no column %q", clip(n.Name))
+	}
 	var names []string
 	for _, f := range b.schema.Fields() {
 		names = append(names, f.Name)
@@ -332,8 +370,10 @@ func (b *builder) moment(n *Node) value {
 	return constant(b, n, Timestamp, t.UnixMicro(), intsOf)
 }
 
-func (b *builder) number(n *Node, what string) value {
-	v := b.compile(n)
+func (b *builder) number(n *Node, what string) value { return b.asNumber(n, b.compile(n), what) }
+
+// asNumber checks that v, the value of n, is a number.
+func (b *builder) asNumber(n *Node, v value, what string) value {
 	switch {
 	case v.typ == Null:
 		return b.null(n, Double)
@@ -390,10 +430,12 @@ func (b *builder) double(v value) value {
 }
 
 func (b *builder) arithmetic(n *Node) value {
+	x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
 	if n.Op == "+" || n.Op == "-" {
-		b.noTimes(n)
+		noTimes(n, x, y)
 	}
-	x, y := b.number(n.Args[0], string(n.Op)+" takes numbers"), b.number(n.Args[1], string(n.Op)+" takes numbers")
+	what := string(n.Op) + " takes numbers"
+	x, y = b.asNumber(n.Args[0], x, what), b.asNumber(n.Args[1], y, what)
 	if x.typ == BigInt && y.typ == BigInt && n.Op != "/" {
 		f := map[Op]func(x, y int64) (int64, bool){"+": addInts, "-": subInts, "*": mulInts, "%": modInts}[n.Op]
 		return b.step(n, BigInt, func(to int) step { return mapInts2(x.reg, y.reg, to, f) })
@@ -407,8 +449,7 @@ func (b *builder) arithmetic(n *Node) value {
 }
 
 // noTimes says what to write in place of sums and differences of times and texts.
-func (b *builder) noTimes(n *Node) {
-	x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
+func noTimes(n *Node, x, y value) {
 	switch {
 	case x.typ == Timestamp && y.typ == Timestamp:
 		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()), clip(y.n.String())), "a difference of times")
@@ -530,13 +571,18 @@ func (b *builder) in(n *Node) value {
 
 // cases makes a value of several conditions, from the last to the first.
 func (b *builder) cases(n *Node) value {
-	last := len(n.Args) - 1
+	args, condition := n.Args, b.condition
+	if n.Op == OpCaseOf {
+		operand := b.compile(args[0])
+		args, condition = args[1:], func(when *Node) value { return b.compare(when, operand, b.compile(when.Args[0]), "=") }
+	}
+	last := len(args) - 1
 	conds := make([]value, 0, last/2)
 	results := make([]value, 0, last/2+1)
 	for i := 0; i < last; i += 2 {
-		conds, results = append(conds, b.condition(n.Args[i])), append(results, b.compile(n.Args[i+1]))
+		conds, results = append(conds, condition(args[i])), append(results, b.compile(args[i+1]))
 	}
-	results = b.together(n, append(results, b.compile(n.Args[last])))
+	results = b.together(n, append(results, b.compile(args[last])))
 	out := results[len(results)-1]
 	for i := len(conds) - 1; i >= 0; i-- {
 		cond, then, otherwise := conds[i], results[i], out
@@ -557,9 +603,14 @@ func (b *builder) together(n *Node, vs []value) []value {
 	return vs
 }
 
+// clipped prints the beginning of a node when a message is formatted.
+type clipped struct{ n *Node }
+
+func (c clipped) String() string { return clip(c.n.String()) }
+
 func (b *builder) extract(n *Node) value {
 	v := b.compile(n.Args[0])
-	arg := clip(n.Args[0].String())
+	arg := clipped{n.Args[0]}
 	switch {
 	case v.typ == Null:
 		v = b.null(n, Timestamp)
@@ -579,7 +630,7 @@ func (b *builder) extract(n *Node) value {
 // zone turns moments into what clocks show in a zone, and back.
 func (b *builder) zone(n *Node) value {
 	v := b.compile(n.Args[0])
-	arg := clip(n.Args[0].String())
+	arg := clipped{n.Args[0]}
 	switch {
 	case v.typ == Null:
 		return b.null(n, Timestamp)

@@ -29,6 +29,7 @@ func filesOf(s *tidemill.Spec) *files {
 // Scored returns the names of the files that the expressions of s compute with.
 func Scored(s *tidemill.Spec) []string {
 	var names []string
+	seen := map[string]bool{}
 	for i := range s.Columns {
 		if s.Columns[i].Expr == "" {
 			continue
@@ -38,7 +39,8 @@ func Scored(s *tidemill.Spec) []string {
 			continue // whoever checks the spec reports it
 		}
 		n.Walk(func(n *Node) {
-			if n.Op == OpCall && n.Name == "SCORE" && n.Args[0].Op == OpText && !slices.Contains(names, n.Args[0].Name) {
+			if n.Op == OpCall && n.Name == "SCORE" && n.Args[0].Op == OpText && !seen[n.Args[0].Name] {
+				seen[n.Args[0].Name] = true
 				names = append(names, n.Args[0].Name)
 			}
 		})
@@ -221,13 +223,15 @@ func (b *builder) has(name string) bool { return b.named(name) != "" }
 
 // named returns the topic's column that a library calls name, "" for none: LightGBM writes spaces as underscores, and letters may differ in case.
 func (b *builder) named(name string) string {
+	if b.schema.HasField(name) {
+		return name
+	}
 	for _, same := range []func(string) bool{
-		func(s string) bool { return s == name },
 		func(s string) bool { return strings.ReplaceAll(s, " ", "_") == name },
 		func(s string) bool { return strings.EqualFold(strings.ReplaceAll(s, " ", "_"), name) },
 	} {
-		for _, f := range b.schema.Fields() {
-			if same(f.Name) {
+		for i := range b.schema.NumFields() {
+			if f := b.schema.Field(i); same(f.Name) {
 				return f.Name
 			}
 		}

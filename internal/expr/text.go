@@ -22,18 +22,47 @@ func mapTexts(x, to int, f func(string) string) step {
 	return func(e *Evaluator) {
 		v, z, _ := unary(e, x, to, textsOf, textsOf)
 		for i := range z {
+			if !e.reserve(len(v[i])) {
+				return
+			}
 			z[i] = f(v[i])
 		}
 	}
 }
 
-func joinTexts(x, y, to int) step {
+// joinTexts concatenates the texts of several registers.
+func joinTexts(parts []int, to int) step {
 	return func(e *Evaluator) {
-		a, b, z, _ := binary(e, x, y, to, textsOf, textsOf)
-		for i := range z {
-			z[i] = a[i] + b[i]
+		z := e.nullWhereAny(parts, to)
+		for i := range resize(&z.texts, e.n) {
+			size := 0
+			for _, p := range parts {
+				size += len(e.regs[p].texts[i])
+			}
+			if !e.reserve(size) {
+				return
+			}
+			var b strings.Builder
+			b.Grow(size)
+			for _, p := range parts {
+				b.WriteString(e.regs[p].texts[i])
+			}
+			z.texts[i] = b.String()
 		}
 	}
+}
+
+// nullWhereAny marks the rows of register to as missing in which any of args is, and returns that register.
+func (e *Evaluator) nullWhereAny(args []int, to int) *vector {
+	z := &e.regs[to]
+	null := resize(&z.null, e.n)
+	clear(null)
+	for _, a := range args {
+		for i, n := range e.regs[a].null[:e.n] {
+			null[i] |= n
+		}
+	}
+	return z
 }
 
 func length(x, to int) step {
@@ -47,21 +76,44 @@ func length(x, to int) step {
 
 func likeStep(x, y, to int) step {
 	return func(e *Evaluator) {
-		a, b, z, _ := binary(e, x, y, to, textsOf, bitsOf)
+		a, b, z, null := binary(e, x, y, to, textsOf, bitsOf)
 		for i := range z {
-			z[i] = bit(like(a[i], b[i]))
+			matches, ok := like(a[i], b[i])
+			if z[i] = bit(matches); !ok && null[i] == 0 {
+				null[i] = isNone
+			}
 		}
 	}
 }
 
-// like reports whether s is what a pattern describes: % stands for any letters, _ for one.
-func like(s, pattern string) bool {
+// likeSteps is how many comparisons like may make for each byte of its arguments.
+const likeSteps = 256
+
+// like reports whether s is what a pattern describes: % stands for any letters, _ for one. ok is false if it gave up, which can
+// happen only if a part of the pattern after a % contains _ and has about likeSteps bytes or more.
+func like(s, pattern string) (matches, ok bool) {
 	star, from := -1, 0 // of the pattern after the last %, and where in s it was tried
 	i, k := 0, 0
-	for i < len(s) {
+	for steps := likeSteps * (len(s) + len(pattern)); i < len(s); steps-- {
+		if steps < 0 {
+			return false, false
+		}
 		if k < len(pattern) && pattern[k] == '%' {
 			k++
 			star, from = k, i
+			// A part without _ is searched for in linear time. Its first match leaves the most for the other parts.
+			part, _, more := strings.Cut(pattern[k:], "%")
+			if part == "" || !utf8.RuneStart(part[0]) || strings.Contains(part, "_") {
+				continue
+			}
+			if !more {
+				return strings.HasSuffix(s[i:], part), true
+			}
+			at := strings.Index(s[i:], part)
+			if at < 0 {
+				return false, true
+			}
+			i, k = i+at+len(part), k+len(part)
 			continue
 		}
 		if k < len(pattern) && (pattern[k] == '_' || pattern[k] == s[i]) {
@@ -74,32 +126,29 @@ func like(s, pattern string) bool {
 			continue
 		}
 		if star < 0 {
-			return false
+			return false, true
 		}
 		_, size := utf8.DecodeRuneInString(s[from:])
 		from += size
 		i, k = from, star
 	}
-	return strings.Trim(pattern[k:], "%") == ""
+	return strings.Trim(pattern[k:], "%") == "", true
 }
 
 func substringStep(args []int, to int) step {
 	return func(e *Evaluator) {
-		z := &e.regs[to]
-		null := resize(&z.null, e.n)
-		clear(null)
-		for _, a := range args {
-			for i, n := range e.regs[a].null[:e.n] {
-				null[i] |= n
-			}
-		}
+		z := e.nullWhereAny(args, to)
 		out := resize(&z.texts, e.n)
 		for i := range out {
 			count := int64(math.MaxInt32)
 			if len(args) > 2 {
 				count = e.regs[args[2]].ints[i]
 			}
-			out[i] = substring(e.regs[args[0]].texts[i], e.regs[args[1]].ints[i], count)
+			s := e.regs[args[0]].texts[i]
+			if !e.reserve(len(s)) {
+				return
+			}
+			out[i] = substring(s, e.regs[args[1]].ints[i], count)
 		}
 	}
 }
@@ -124,8 +173,7 @@ func substring(s string, from, count int64) string {
 	if int64(len(s)) == n {
 		return s[begin:end]
 	}
-	runes := []rune(s)
-	return string(runes[begin:end])
+	return string([]rune(s)[begin:end])
 }
 
 const (

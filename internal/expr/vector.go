@@ -51,6 +51,41 @@ func (v *vector) resize(t Type, n int) {
 	}
 }
 
+// slice returns rows [from, to) of v, whose type is t. They share its memory.
+func (v *vector) slice(t Type, from, to int) vector {
+	out := vector{null: v.null[from:to]}
+	switch t {
+	case Double:
+		out.nums = v.nums[from:to]
+	case Boolean:
+		out.bits = v.bits[from:to]
+	case VarChar:
+		out.texts = v.texts[from:to]
+	default:
+		out.ints = v.ints[from:to]
+	}
+	return out
+}
+
+// copyFrom fills v with the first rows of src.
+func (v *vector) copyFrom(src *vector) {
+	copy(v.null, src.null)
+	copy(v.ints, src.ints)
+	copy(v.nums, src.nums)
+	copy(v.bits, src.bits)
+	copy(v.texts, src.texts)
+}
+
+// textBytes returns the total length of the texts in the first n rows.
+func (v *vector) textBytes(n int) (total int) {
+	for i, s := range v.texts[:n] {
+		if v.null[i] == 0 {
+			total += len(s)
+		}
+	}
+	return total
+}
+
 // unary returns the values of x and room for those of to, whose nulls are those of x.
 func unary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
 	v, z := &e.regs[x], &e.regs[to]
