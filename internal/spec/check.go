@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -92,6 +93,9 @@ type checker struct {
 }
 
 func (c *checker) add(path, remedy, what string, args ...any) {
+	if len(c.problems) >= expr.MaxProblems {
+		return
+	}
 	c.problems = append(c.problems, problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 

@@ -5,7 +5,6 @@ import (
 	"math"
 	"reflect"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -23,8 +23,8 @@ type decoder struct {
 	errs    []*tidemill.InputError
 	failed  []string // paths whose value could not be read
 	anchors map[string]ast.Node
-	nodes   int
-	raw     []string // paths of standardize: false
+	left    allowance
+	raw     map[string]bool // paths of standardize: false
 }
 
 var (
@@ -51,6 +51,23 @@ func (d *decoder) spec(root ast.Node) {
 func (d *decoder) fail(path string, at tidemill.Place, what, remedy string) {
 	d.errs = append(d.errs, &tidemill.InputError{Place: at, What: what, Remedy: remedy})
 	d.failed = append(d.failed, path)
+}
+
+// stopped reports whether reading has ended early, because of too many problems or aliases.
+func (d *decoder) stopped() bool { return d.left.spent() || len(d.errs) >= expr.MaxProblems }
+
+// charge counts the value n against the file's allowance, and reports whether reading goes on.
+func (d *decoder) charge(path string, n ast.Node) bool {
+	s, _ := scalarOf(n)
+	d.left.nodes--
+	d.left.text -= len(s.text)
+	if strings.HasPrefix(path, "columns[") {
+		d.left.columns -= len(s.text)
+	}
+	if d.left.spent() {
+		d.fail("", d.doc.Place(path), "aliases expand without end", "use fewer aliases of long lists and texts")
+	}
+	return !d.stopped()
 }
 
 // failedAt reports whether path, a part of it or something around it could not be read, so
@@ -117,14 +134,11 @@ func (d *decoder) resolve(path string, n ast.Node) (out ast.Node, ok bool) {
 
 // value reads n into v. The caller has noted the place of path.
 func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
-	if d.nodes++; d.nodes > maxNodes || strings.Count(path, ".")+strings.Count(path, "[") > maxDepth {
-		if d.nodes == maxNodes+1 {
-			d.fail("", d.doc.Place(path), "aliases expand without end", "")
-		}
+	if d.stopped() {
 		return
 	}
 	n, ok := d.resolve(path, n)
-	if !ok {
+	if !ok || !d.charge(path, n) {
 		return
 	}
 	if v.Type() == typeStandardize {
@@ -133,7 +147,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 			if d.scalar(path, n, on); on.Bool() {
 				v.Set(reflect.ValueOf(&tidemill.Standardize{}))
 			} else {
-				d.raw = append(d.raw, path)
+				d.raw[path] = true
 			}
 			return
 		}
@@ -166,7 +180,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		if v.Type() == typeGate {
 			onOff(v.Addr().Interface().(*tidemill.GateSpec))
 		}
-		if f, ok := v.Addr().Interface().(*tidemill.FeatureSpec); ok && slices.Contains(d.raw, path+".standardize") {
+		if f, ok := v.Addr().Interface().(*tidemill.FeatureSpec); ok && d.raw[path+".standardize"] {
 			f.Raw = true
 		}
 	case v.Kind() == reflect.Slice:
@@ -225,6 +239,9 @@ func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []strin
 // the others. A key that occurs twice was refused by the parser.
 func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []string, read func(k, path string, n ast.Node)) {
 	for _, pair := range pairs {
+		if d.stopped() {
+			return
+		}
 		s, ok := scalarOf(pair.Key)
 		if !ok {
 			what := "a key must be a plain word"
@@ -298,7 +315,7 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 		e := reflect.New(elem).Elem()
 		d.value(at, item, e)
 		v.Set(reflect.Append(v, e))
-		if d.nodes > maxNodes {
+		if d.stopped() {
 			return
 		}
 	}

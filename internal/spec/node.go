@@ -17,14 +17,6 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Limits on the shape of a file, far above any spec, so that a hostile one cannot exhaust
-// the stack (the parser is recursive) or expand aliases without end.
-const (
-	maxDepth   = 64
-	maxPerLine = 1000 // nesting marks and tags on one line
-	maxNodes   = 500_000
-)
-
 var bareStar = regexp.MustCompile(`\bcount:\s*\*`)
 
 // parseYAML returns the root node of the only document; nil when it is empty.
@@ -38,13 +30,16 @@ func parseYAML(data []byte, file string) (root ast.Node, err error) {
 	}()
 	text := string(Plain(data))
 	tokens := lexer.Tokenize(text)
-	if at := tooDeep(tokens); at != nil {
-		return nil, &tidemill.InputError{Place: placeOf(at, file), What: "the file nests too deeply"}
+	if at, what := checkShape(tokens); at != nil {
+		return nil, &tidemill.InputError{Place: placeOf(at, file), What: what}
 	}
 	f, err := parser.Parse(tokens, 0)
 	if err != nil && strings.Contains(text, "\u00a0") { // spaces that web pages have in code
-		if g, gerr := parser.Parse(lexer.Tokenize(strings.ReplaceAll(text, "\u00a0", " ")), 0); gerr == nil {
-			f, err = g, nil
+		tokens = lexer.Tokenize(strings.ReplaceAll(text, "\u00a0", " "))
+		if at, _ := checkShape(tokens); at == nil {
+			if g, gerr := parser.Parse(tokens, 0); gerr == nil {
+				f, err = g, nil
+			}
 		}
 	}
 	if err != nil {
@@ -87,28 +82,6 @@ func Plain(data []byte) []byte {
 		data = append([]byte("#"), body[:len(body)-3]...)
 	}
 	return data
-}
-
-// tooDeep returns the token at which nesting passes its limit, or nil.
-func tooDeep(tokens token.Tokens) *token.Token {
-	depth, line, marks := 0, 0, 0
-	for _, t := range tokens {
-		if t.Position.Line != line {
-			line, marks = t.Position.Line, 0
-		}
-		switch t.Type {
-		case token.SequenceStartType, token.MappingStartType:
-			depth++
-		case token.SequenceEndType, token.MappingEndType:
-			depth--
-		case token.SequenceEntryType, token.MappingKeyType, token.AnchorType, token.TagType:
-			marks++
-		}
-		if depth > maxDepth || marks > maxPerLine {
-			return t
-		}
-	}
-	return nil
 }
 
 func placeOf(t *token.Token, file string) tidemill.Place {

@@ -108,13 +108,10 @@ func left(s *tidemill.Spec, p problem) bool {
 	return slices.Contains([]string{"features", "architecture.kind", "label", "label.classes"}, p.Path)
 }
 
-// maxBytes bounds a spec file; a vocabulary of ten thousand words stays far below.
-const maxBytes = 1 << 20
-
 // Parse reads one YAML document. The error joins one *tidemill.InputError per problem, in the
 // order of the file; each wraps tidemill.ErrInvalid. file only names the place of problems.
 func Parse(data []byte, file string) (*Document, error) {
-	if len(data) > maxBytes {
+	if len(data) > MaxBytes {
 		return nil, &tidemill.InputError{Place: tidemill.Place{File: file}, What: "the spec is larger than 1 MiB", Remedy: "learn long vocabularies with learn_rows"}
 	}
 	root, err := parseYAML(data, file)
@@ -122,9 +119,14 @@ func Parse(data []byte, file string) (*Document, error) {
 		return nil, err
 	}
 	doc := &Document{Spec: &tidemill.Spec{}, File: file, places: map[string]tidemill.Place{"": {File: file, Line: 1, Column: 1}}}
-	d := decoder{doc: doc}
-	d.spec(root)
+	d := decoder{doc: doc, left: allowanceOf(len(data)), raw: map[string]bool{}}
+	if d.spec(root); d.stopped() {
+		return nil, joined(d.errs)
+	}
 	problems := append(zeros(doc), scores(doc)...)
+	if p := tooCostly(doc.Spec, len(data)); p != nil {
+		return nil, joined(append(d.errs, doc.locate(*p)))
+	}
 	if !doc.Says("rules") {
 		doc.Spec.Rules = tidemill.RulesNow
 	}
@@ -135,7 +137,7 @@ func Parse(data []byte, file string) (*Document, error) {
 	complete(doc.Spec)
 	problems = append(problems, check(doc.Spec, nil)...)
 	for _, p := range problems {
-		if !d.failedAt(p.Path) && !(doc.Open() && left(doc.Spec, p)) {
+		if !d.stopped() && !d.failedAt(p.Path) && !(doc.Open() && left(doc.Spec, p)) {
 			d.errs = append(d.errs, doc.locate(p))
 		}
 	}
@@ -229,7 +231,7 @@ func Check(s *tidemill.Spec, schema *arrow.Schema) error {
 	return joined(errs)
 }
 
-// joined returns errs in the order of their places as one error, or nil.
+// joined returns errs in the order of their places as one error, or nil. Beyond expr.MaxProblems it says that there may be more.
 func joined(errs []*tidemill.InputError) error {
 	slices.SortStableFunc(errs, func(a, b *tidemill.InputError) int {
 		if a.Place.Line != b.Place.Line {
@@ -237,9 +239,12 @@ func joined(errs []*tidemill.InputError) error {
 		}
 		return a.Place.Column - b.Place.Column
 	})
-	list := make([]error, len(errs))
-	for i, e := range errs {
-		list[i] = e
+	var list []error
+	for _, e := range errs[:min(len(errs), expr.MaxProblems)] {
+		list = append(list, e)
+	}
+	if len(list) == expr.MaxProblems {
+		list = append(list, tidemill.Invalid("the check stopped after %d problems", "correct these and try again", len(list)))
 	}
 	return errors.Join(list...)
 }
