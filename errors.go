@@ -93,12 +93,16 @@ func Invalid(what, remedy string, args ...any) error {
 }
 
 // Nearest returns the candidate closest to name by edit distance, or "" when none is close
-// enough to be a likely misspelling.
+// enough to be a likely misspelling. Its time is bounded: among very many or very long candidates it tries only the first.
 func Nearest(name string, candidates []string) string {
 	best, bestD := "", len(name)/2+1
+	steps := 1 << 20 // of editDistance
 	for _, c := range candidates {
 		if max(len(name)-len(c), len(c)-len(name)) >= bestD {
 			continue // the distance is no less than that, and names come from strangers: one can have megabytes
+		}
+		if steps -= len(name) * len(c); steps < 0 {
+			break
 		}
 		if d := editDistance(strings.ToLower(name), strings.ToLower(c)); d < bestD {
 			best, bestD = c, d

@@ -43,12 +43,8 @@ func (c *checker) answers(column string) bool {
 	if !made {
 		return false
 	}
-	for _, name := range reads {
-		if _, too := c.made.Reads(name); name == c.s.Label.Column && !too {
-			return true
-		}
-	}
-	return false
+	_, too := c.made.Reads(c.s.Label.Column)
+	return !too && slices.Contains(reads, c.s.Label.Column)
 }
 
 // excluded appends the rows that the job's condition leaves out.
@@ -63,17 +59,18 @@ func (w *Workspace) excluded(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	return bad
 }
 
-// Expression is what a column is computed from, "" for one of the topic.
-func Expression(s *tidemill.Spec, column string) string {
+// Expressions returns what each column that s computes is made of, by the column's name.
+func Expressions(s *tidemill.Spec) map[string]string {
+	out := map[string]string{}
 	for i := range s.Columns {
-		if m := &s.Columns[i]; m.Name == column && m.Expr != "" {
+		if m := &s.Columns[i]; m.Expr != "" && out[m.Name] == "" {
+			out[m.Name] = m.Expr
 			if n, err := expr.Parse(m.Expr, s.Stream.Topic); err == nil {
-				return n.Meaning()
+				out[m.Name] = n.Meaning()
 			}
-			return m.Expr
 		}
 	}
-	return ""
+	return out
 }
 
 // sources returns the topic's columns that the plan needs for one of its own.
@@ -101,7 +98,7 @@ func (p *Plan) Sources(name string) []string {
 func (p *Plan) Computed() []Column {
 	var out []Column
 	for _, name := range p.made.Names() {
-		if at := slices.IndexFunc(p.columns, func(c planColumn) bool { return c.feature && c.Name == name }); at >= 0 {
+		if at, ok := p.used[name]; ok && p.columns[at].feature {
 			out = append(out, p.columns[at].Column)
 		}
 	}

@@ -26,8 +26,9 @@ type Column struct {
 // concurrent use.
 type Plan struct {
 	topic   *arrow.Schema
-	made    *expr.Columns // that the job computes of each row; nil: none
-	columns []planColumn  // of rows with those
+	made    *expr.Columns  // that the job computes of each row; nil: none
+	columns []planColumn   // of rows with those
+	used    map[string]int // index in columns, by name
 	dense   []number
 	fields  []field
 
@@ -158,11 +159,13 @@ func clone[T any](p *T) *T {
 
 // use returns the index of the named column in p.columns, adding it if need be.
 func (p *Plan) use(schema *arrow.Schema, name string) int {
-	for i := range p.columns {
-		if p.columns[i].Name == name {
-			return i
-		}
+	if i, ok := p.used[name]; ok {
+		return i
 	}
+	if p.used == nil {
+		p.used = map[string]int{}
+	}
+	p.used[name] = len(p.columns)
 	hint := findColumn(schema, name, 0)
 	t := schema.Field(hint).Type
 	c := planColumn{Column: Column{Name: name, Type: t}, hint: hint, class: classOf(t), utf8: isUTF8(t)}
@@ -245,7 +248,7 @@ func (p *Plan) standardize(n *number, name string) {
 
 // learnedFingerprint hashes everything that decides what learned state means.
 func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
-	h := xxh3.New()
+	h, madeOf := xxh3.New(), Expressions(s)
 	_, _ = fmt.Fprintf(h, "tidemill transforms %d %d %d\n", len(p.standardized), len(p.quantiles), len(p.vocabs))
 	if p.starts {
 		_, _ = fmt.Fprintf(h, "labels %s %d %v\n", p.label.kind, p.classes(), p.weighs)
@@ -270,7 +273,7 @@ func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
 		if f.Subtract != 0 {
 			_, _ = fmt.Fprintf(h, " subtract %v", f.Subtract)
 		}
-		if e := Expression(s, d.Column); e != "" {
+		if e := madeOf[d.Column]; e != "" {
 			_, _ = fmt.Fprintf(h, " made of %s", e)
 		}
 		for _, s := range numberSteps() {
@@ -373,6 +376,13 @@ func findColumn(schema *arrow.Schema, name string, hint int) int {
 	n := schema.NumFields()
 	if hint >= n {
 		hint = 0
+	}
+	if n > 256 && schema.Field(hint).Name != name { // the index allocates, and is slower than a scan of a narrow schema
+		at := schema.FieldIndices(name)
+		if len(at) == 0 {
+			return -1
+		}
+		return at[max(0, slices.IndexFunc(at, func(i int) bool { return i >= hint }))]
 	}
 	for i := hint; i < n; i++ {
 		if schema.Field(i).Name == name {

@@ -150,13 +150,19 @@ type checker struct {
 	problems []Problem
 }
 
+// full reports whether enough problems were found.
+func (c *checker) full() bool { return len(c.problems) >= expr.MaxProblems }
+
 func (c *checker) add(path, remedy, what string, args ...any) {
+	if c.full() {
+		return
+	}
 	c.problems = append(c.problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 
 // column returns the class of the named column; ok is false where it does not exist.
 func (c *checker) column(path, name string) (cl class, ok bool) {
-	if c.schema == nil || c.broken[name] {
+	if c.schema == nil || c.broken[name] || c.full() {
 		return classUnknown, true
 	}
 	i := findColumn(c.schema, name, 0)
@@ -220,6 +226,8 @@ func (c *checker) features() {
 			at := fmt.Sprintf("features[%d].cross[%d]", i, k)
 			r, ok := roles[part]
 			switch {
+			case c.full():
+				return
 			case !ok:
 				c.add(at, nearest(part, names), "cross of unknown feature %q", part)
 			case r == roleCross:

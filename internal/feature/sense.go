@@ -78,6 +78,15 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 		return nil, err
 	}
 	schema = p.made.Schema(schema)
+	madeOf, dense, windows := Expressions(s), map[string]bool{}, map[string]*tidemill.MemorySpec{}
+	for _, name := range p.denseNames {
+		dense[name] = true
+	}
+	for i := range slices.Backward(s.Columns) {
+		if m := &s.Columns[i]; m.Expr == "" {
+			windows[m.Name] = m
+		}
+	}
 	var out []Sense
 	for i := range s.Features {
 		f := s.Features[i]
@@ -91,12 +100,12 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 			continue
 		}
 		c := classOf(schema.Field(findColumn(schema, f.Column, 0)).Type)
-		sense := senseOf(&f, c, p.denseName(f.Name))
-		if e := Expression(s, f.Column); e != "" {
+		sense := senseOf(&f, c, dense[f.Name])
+		if e := madeOf[f.Column]; e != "" {
 			sense.Means = append(sense.Means, "made of "+e)
 		}
-		if i := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == f.Column && m.Expr == "" }); i >= 0 {
-			sense.Window = memorySense(&s.Columns[i])
+		if m := windows[f.Column]; m != nil {
+			sense.Window = memorySense(m)
 		}
 		out = append(out, sense)
 	}
@@ -114,8 +123,6 @@ func memorySense(m *tidemill.MemorySpec) string {
 
 // DenseNames returns the names of the dense numbers, in the order of Inputs.Dense.
 func (p *Plan) DenseNames() []string { return slices.Clone(p.denseNames) }
-
-func (p *Plan) denseName(name string) bool { return slices.Contains(p.denseNames, name) }
 
 // classNames are what is written of a column's type. Whole and other numbers of equal value
 // have equal ids.

@@ -95,11 +95,12 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	p := &Plan{schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder}
 	if s.Remembers() {
 		p.time = feature.NewClock(s, schema)
-		p.counts = fmt.Sprintf("%q %q %q %q", s.Time.Column, feature.Expression(s, s.Time.Column), s.Time.Zone, s.Where)
+		p.counts = fmt.Sprintf("%q %q %q %q", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where)
 	}
+	found := places{}
 	for i := range s.Columns {
 		if m := &s.Columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
-			if err := p.add(&s.Columns[i], s.Stream.Topic, schema); err != nil {
+			if err := p.add(&s.Columns[i], s.Stream.Topic, schema, found); err != nil {
 				return nil, err
 			}
 		}
@@ -112,15 +113,25 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		g := &p.groups[c.group]
 		g.columns = append(g.columns, i)
 		g.tiles = max(g.tiles, c.tiles)
-		c.window = slices.IndexFunc(g.windows, func(w window) bool { return w.measure == c.measure && w.tiles == c.tiles })
-		if c.window < 0 {
-			c.window = len(g.windows)
+		if c.window = found.of(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
 			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles})
 		}
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
 	}
 	p.share()
 	return p, nil
+}
+
+// places holds the index of each group, measure and window of a plan that is being made, by a description of it.
+type places map[string]int
+
+// of returns the index of what the format describes. If that is new, it gets the index next.
+func (p places) of(next int, format string, args ...any) int {
+	key := fmt.Sprintf(format, args...)
+	if _, ok := p[key]; !ok {
+		p[key] = next
+	}
+	return p[key]
 }
 
 // share gives each group its table: those whose pages are as long have one.
@@ -143,7 +154,7 @@ func (p *Plan) share() {
 func (p *Plan) Tables() []Table { return p.tables }
 
 // add finds the pages that a column is read from.
-func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) error {
+func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found places) error {
 	tile := m.Tile
 	if tile == 0 {
 		tile, _ = Tile(m.Within)
@@ -170,15 +181,11 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) e
 	} else {
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
-	c.group = slices.IndexFunc(p.groups, func(g group) bool { return g.tile == tile.Milliseconds() && slices.Equal(g.by, m.By) })
-	if c.group < 0 {
-		c.group = len(p.groups)
+	if c.group = found.of(len(p.groups), "group %d %q", tile.Milliseconds(), m.By); c.group == len(p.groups) {
 		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds()})
 	}
 	g := &p.groups[c.group]
-	c.measure = slices.IndexFunc(g.measures, func(m measure) bool { return m.column == of && m.keep == keeps && m.nulls == !x.Known })
-	if c.measure < 0 {
-		c.measure = len(g.measures)
+	if c.measure = found.of(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
 		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, nulls: !x.Known})
 	}
 	g.measures[c.measure].summed = g.measures[c.measure].summed || c.kind == kindSum || c.kind == kindMean
@@ -188,7 +195,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) e
 
 // lay gives the group's measures their words. The seed names all that decides what a page means.
 func (g *group) lay() {
-	what := fmt.Sprintf("%q %d", g.by, g.tile)
+	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
 	for i := range g.measures {
 		m := &g.measures[i]
 		m.at = g.words
@@ -197,12 +204,12 @@ func (g *group) lay() {
 			g.words += 2 * pageTiles
 		}
 		g.words += pageTiles * m.keep.words()
-		what += fmt.Sprintf(" %q %v %v", m.column, m.summed, m.whole)
+		what = fmt.Appendf(what, " %q %v %v", m.column, m.summed, m.whole)
 		if m.keep != keepNone {
-			what += fmt.Sprintf(" %d %v", m.keep, m.nulls)
+			what = fmt.Appendf(what, " %d %v", m.keep, m.nulls)
 		}
 	}
-	g.seed = xxh3.HashString(what)
+	g.seed = xxh3.Hash(what)
 }
 
 // Schema returns that of rows with the columns.

@@ -10,12 +10,13 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
 const (
 	maxName = 128 // bytes of a column's name
-	maxBy   = 8   // columns of a key
+	MaxBy   = 8   // columns of a key
 )
 
 // AllRows is what count says for rows, in place of a column whose values are counted.
@@ -32,6 +33,9 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 		c.add("columns", "add time: {column: NAME}, the column with the event's time", "a window needs the rows' time, and the job names no time column")
 	}
 	for i := range s.Columns {
+		if len(c.problems) >= expr.MaxProblems {
+			break
+		}
 		c.column(i)
 	}
 	return c.problems
@@ -79,10 +83,10 @@ func (c *checker) column(i int) {
 	}
 	c.first[m.Name] = i
 	c.measure(path, m)
-	if len(m.By) > maxBy {
-		c.add(path+".by", fmt.Sprintf("name %d columns or fewer", maxBy), "a key of %d columns", len(m.By))
+	if len(m.By) > MaxBy {
+		c.add(path+".by", fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns", len(m.By))
 	}
-	for k, name := range m.By {
+	for k, name := range m.By[:min(len(m.By), MaxBy)] {
 		at := fmt.Sprintf("%s.by[%d]", path, k)
 		if slices.Contains(m.By[:k], name) {
 			c.add(at, "name it once", "column %q is in the key twice", name)
