@@ -68,7 +68,7 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 		r.Fail(0, intoForm, "the statement fills no topic")
 	}
 	p = &Pipe{Translation: &Translation{file: file, text: text}, Name: s.model.text, Into: s.model.text, at: map[string]int{AtName: s.model.at, AtInto: s.model.at}}
-	p.write(r.pipe(s, p))
+	p.write(r, r.pipe(s, p))
 	return p, nil
 }
 

@@ -17,6 +17,7 @@ type statement struct {
 	model   name
 	options []option
 	items   []item
+	names   map[string]bool // of the items
 	topic   name
 	source  [2]int // where FROM begins and ends
 	where   *part
@@ -66,6 +67,7 @@ type window struct {
 	by     []name
 	order  name
 	within time.Duration
+	key    string // by as YAML, once an item has needed it
 }
 
 // example is a whole window.
@@ -85,7 +87,7 @@ type reference struct {
 }
 
 func (r *reader) statement() *statement {
-	s := &statement{windows: map[string]*window{}}
+	s := &statement{names: map[string]bool{}, windows: map[string]*window{}}
 	r.head(s)
 	if r.Accept("WITH") {
 		r.options(s)
@@ -239,15 +241,15 @@ func (r *reader) name(what, remedy string) name {
 	if t.Kind != expr.Word && t.Kind != expr.Name || t.Kind == expr.Word && clause(t.Text) {
 		r.Fail(t.At, remedy, "the name of %s is missing before %s", what, t)
 	}
-	n := name{t.Text, t.At}
+	at, parts := t.At, []string{t.Text}
 	for t.Kind == expr.Word && r.Peek().At == t.Next && (r.Is(".") || r.Is("-")) {
 		sep := r.Next()
 		if t = r.Next(); t.At != sep.Next || t.Kind != expr.Word && t.Kind != expr.Number {
 			r.Fail(sep.At, `a name with other letters than a-z, 0-9 and _ stands in double quotes: "click-log"`, "%s ends a name", sep)
 		}
-		n.text += sep.Text + t.Text
+		parts = append(parts, sep.Text, t.Text)
 	}
-	return n
+	return name{strings.Join(parts, ""), at}
 }
 
 // clause reports whether a word begins a part of the statement.
@@ -257,12 +259,18 @@ func clause(word string) bool {
 
 // tables finds the names that may stand before columns, which are read before FROM is.
 func (r *reader) tables() []string {
+	open := 0 // brackets; FROM also stands in EXTRACT(HOUR FROM ts)
 	for i := 0; ; i++ {
 		t := r.PeekAt(i)
-		if t.Kind == expr.End {
+		switch {
+		case t.Kind == expr.End:
 			return nil
+		case t.Kind == expr.Symbol && t.Text == "(":
+			open++
+		case t.Kind == expr.Symbol && t.Text == ")":
+			open--
 		}
-		if t.Kind != expr.Word || !strings.EqualFold(t.Text, "FROM") || r.inside(i) {
+		if t.Kind != expr.Word || !strings.EqualFold(t.Text, "FROM") || open > 0 {
 			continue
 		}
 		names := []string{r.PeekAt(i + 1).Text}
@@ -284,19 +292,8 @@ func follows(t expr.Token) bool {
 	return t.Kind == expr.Word && (clause(up) || joins[up] || elsewhere[up] != "")
 }
 
-// inside reports whether token i stands in brackets, as FROM does in EXTRACT(HOUR FROM ts).
-func (r *reader) inside(i int) bool {
-	open := 0
-	for k := range i {
-		switch t := r.PeekAt(k); {
-		case t.Kind == expr.Symbol && t.Text == "(":
-			open++
-		case t.Kind == expr.Symbol && t.Text == ")":
-			open--
-		}
-	}
-	return open > 0
-}
+// maxPath bounds the parts of an option's key, far above those of any key of a job.
+const maxPath = 16
 
 // options reads ( path = value, … ).
 func (r *reader) options(s *statement) {
@@ -312,7 +309,9 @@ func (r *reader) options(s *statement) {
 			if t.Kind != expr.Word && t.Kind != expr.Name {
 				r.Fail(t.At, form, "a key of the job is missing before %s", t)
 			}
-			o.path = append(o.path, t.Text)
+			if o.path = append(o.path, t.Text); len(o.path) > maxPath {
+				r.Fail(o.at, form, "a key of more than %d parts", maxPath)
+			}
 			if !r.Accept(".") {
 				break
 			}
@@ -416,11 +415,10 @@ func (r *reader) item(s *statement) {
 		return
 	}
 	it.name = r.as(&it, t)
-	for _, other := range s.items {
-		if !other.all && other.name.text == it.name.text {
-			r.Fail(it.name.at, "give one of them another name", "column %s is there already", expr.Quote(it.name.text))
-		}
+	if s.names[it.name.text] {
+		r.Fail(it.name.at, "give one of them another name", "column %s is there already", expr.Quote(it.name.text))
 	}
+	s.names[it.name.text] = true
 	s.items = append(s.items, it)
 }
 

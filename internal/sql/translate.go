@@ -1,6 +1,8 @@
 package sql
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -8,10 +10,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Is reports whether a file holds a statement: by its name, or by its first word.
@@ -32,8 +36,14 @@ type Translation struct {
 	YAML  []byte
 	file  string
 	text  string
-	lines []origin // of YAML
+	lines []line // of YAML
 	rows  *Rows
+}
+
+// line is a line of the YAML.
+type line struct {
+	origin
+	begin int // byte offset in the YAML
 }
 
 // origin is which part of the statement a line of YAML comes from.
@@ -59,7 +69,7 @@ func Translate(data []byte, file string) (t *Translation, err error) {
 		r.Fail(s.model.at, "write CREATE MODEL fraud AS SELECT …, fraud AS label FROM payments", "the statement fills a topic, and a model is needed here")
 	}
 	t = &Translation{file: file, text: text, rows: r.rowsOf(s)}
-	t.write(r.tree(s))
+	t.write(r, r.tree(s))
 	return t, nil
 }
 
@@ -74,6 +84,9 @@ type node struct {
 	value  string // as YAML; "" with parts
 	parts  []*node
 	origin origin
+	// index holds the first part of each key, or in a list of each name. It covers parts[:indexed].
+	index   map[string]*node
+	indexed int
 }
 
 // add adds a part with a value, which comes from a place.
@@ -83,7 +96,11 @@ func (n *node) add(key, value string, at int) *node {
 	return p
 }
 
+// find returns the part with a key, or nil.
 func (n *node) find(key string) *node {
+	if len(n.parts) > 16 {
+		return n.lookUp(key, func(p *node) string { return p.key })
+	}
 	for _, p := range n.parts {
 		if p.key == key {
 			return p
@@ -92,18 +109,28 @@ func (n *node) find(key string) *node {
 	return nil
 }
 
-// named returns the item of a list that has a name.
+// named returns the item of a list that has a name, or nil.
 func (n *node) named(name string) *node {
-	for _, p := range n.parts {
-		own := p.find("name")
-		if own == nil {
-			own = p.find("column")
+	return n.lookUp(spec.Quote(name), func(p *node) string {
+		if own := cmp.Or(p.find("name"), p.find("column")); own != nil {
+			return own.value
 		}
-		if own != nil && own.value == spec.Quote(name) {
-			return p
+		return ""
+	})
+}
+
+// lookUp returns the first part for which keyOf returns key. It first indexes the parts that were added since the last call.
+func (n *node) lookUp(key string, keyOf func(*node) string) *node {
+	if n.index == nil {
+		n.index = map[string]*node{}
+	}
+	for _, p := range n.parts[n.indexed:] {
+		if k := keyOf(p); n.index[k] == nil {
+			n.index[k] = p
 		}
 	}
-	return nil
+	n.indexed = len(n.parts)
+	return n.index[key]
 }
 
 // tree is the job's file.
@@ -181,11 +208,10 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 			r.measured(c, measures[it.fn], it)
 			w := it.over
 			if len(w.by) > 0 {
-				var by []string
-				for _, b := range w.by {
-					by = append(by, spec.Quote(b.text))
+				if len(w.by) > windowed.MaxBy {
+					r.Fail(w.by[0].at, fmt.Sprintf("name %d columns or fewer", windowed.MaxBy), "a key of %d columns", len(w.by))
 				}
-				c.add("by", "["+strings.Join(by, ", ")+"]", w.by[0].at)
+				c.add("by", w.keyAsYAML(), w.by[0].at)
 			}
 			within := w.within
 			if w.open > 0 {
@@ -207,6 +233,18 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 	if it.name.text != it.node.Name {
 		f.add("name", spec.Quote(it.name.text), it.name.at)
 	}
+}
+
+// keyAsYAML returns the columns of PARTITION BY as a list. The items that name one window share the text.
+func (w *window) keyAsYAML() string {
+	if w.key == "" {
+		var by []string
+		for _, b := range w.by {
+			by = append(by, spec.Quote(b.text))
+		}
+		w.key = "[" + strings.Join(by, ", ") + "]"
+	}
+	return w.key
 }
 
 // expression writes one as it stands in the statement, so that places in it are known; where that has comments or names of the topic
@@ -345,11 +383,14 @@ func (r *reader) unused(root, features *node, listed bool) {
 }
 
 // write writes a tree, a line for each value, and notes where each comes from.
-func (t *Translation) write(root *node) {
+func (t *Translation) write(r *reader, root *node) {
 	var b strings.Builder
+	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // each item repeats the key of its window
 	line := func(o origin, format string, args ...any) {
-		fmt.Fprintf(&b, format+"\n", args...)
-		t.lines = append(t.lines, o)
+		t.lines = append(t.lines, line{o, b.Len()})
+		if fmt.Fprintf(&b, format+"\n", args...); b.Len() > most {
+			r.Fail(o.at, "use fewer columns, or shorter names in PARTITION BY", "the job is larger than %d KiB when its windows are written out", most>>10)
+		}
 	}
 	var parts func(n *node, indent string)
 	parts = func(n *node, indent string) {
@@ -405,16 +446,20 @@ func (t *Translation) place(line, column int) tidemill.Place {
 	o := t.lines[line-1]
 	at := o.at
 	if o.column > 0 && column >= o.column {
-		yaml := []rune(strings.Split(string(t.YAML), "\n")[line-1])
-		n := 0
-		for i := o.column - 1; i < min(column-1, len(yaml)); i++ {
-			if yaml[i] == '\\' { // one letter is written as two
-				i++
+		yaml, _, _ := bytes.Cut(t.YAML[o.begin:], []byte("\n"))
+		at = o.copied
+		escaped := false // one letter is written as two
+		for i := 0; i < column-1 && len(yaml) > 0; i++ {
+			r, size := utf8.DecodeRune(yaml)
+			if yaml = yaml[size:]; i < o.column-1 {
+				continue
 			}
-			n++
+			if !escaped {
+				_, size = utf8.DecodeRuneInString(t.text[at:])
+				at += size
+			}
+			escaped = !escaped && r == '\\'
 		}
-		letters := []rune(t.text[o.copied:])
-		at = o.copied + len(string(letters[:min(n, len(letters))]))
 	}
 	return placeOf(t.file, t.text, at)
 }

@@ -15,7 +15,10 @@ import (
 // Write returns s as a statement that is read as the same job: it says what is no default. The order of its features is that in which
 // the statement needs them.
 func Write(s *tidemill.Spec) (string, error) {
-	w := writer{s: s, made: map[string]bool{}}
+	w := writer{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
+	for i := range slices.Backward(s.Columns) {
+		w.columns[s.Columns[i].Name] = &s.Columns[i]
+	}
 	features := w.items()
 	for _, p := range spec.Pairs(s) {
 		switch path := strings.Join(p.Path, "."); {
@@ -39,7 +42,7 @@ func Write(s *tidemill.Spec) (string, error) {
 	if !same() {
 		return "", tidemill.Invalid("the job has no spelling in SQL", "print it by `tidemill job "+s.Model+" --yaml`")
 	}
-	for i := len(w.options) - 1; i >= 0; i-- { // the first are what others follow from
+	for i := min(len(w.options), maxTried) - 1; i >= 0; i-- { // the first are what others follow from
 		all := w.options
 		w.options = slices.Delete(slices.Clone(all), i, i+1)
 		if !same() {
@@ -48,6 +51,10 @@ func Write(s *tidemill.Spec) (string, error) {
 	}
 	return w.text(), nil
 }
+
+// maxTried is how many options Write tries to leave out. Each try reads the whole statement again, so the options of further
+// features are written even if they state a default.
+const maxTried = 100
 
 // normal identifies what a job means: how expressions are written, and in which order columns and features stand, says nothing.
 func normal(s *tidemill.Spec) string {
@@ -110,20 +117,14 @@ func value(p spec.Pair) string {
 // writer collects the parts of a statement.
 type writer struct {
 	s       *tidemill.Spec
-	made    map[string]bool // columns that stand in the list
-	list    []string        // the SELECT list
+	made    map[string]bool                 // columns that stand in the list
+	list    []string                        // the SELECT list
+	columns map[string]*tidemill.MemorySpec // that the job makes, by name
 	windows []string
-	order   string // column of times, where there are windows
-	label   bool   // one of the list is AS label
+	numbers map[string]int // index of each of windows
+	order   string         // column of times, where there are windows
+	label   bool           // one of the list is AS label
 	options []setting
-}
-
-// column returns the column that the job makes under a name, or nil.
-func (w *writer) column(name string) *tidemill.MemorySpec {
-	if at := slices.IndexFunc(w.s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name }); at >= 0 {
-		return &w.s.Columns[at]
-	}
-	return nil
 }
 
 // items writes the SELECT list: features, columns that something else needs, and the label. It returns what is said of features.
@@ -132,7 +133,7 @@ func (w *writer) items() (options []setting) {
 	for i := range w.s.Features {
 		f := &w.s.Features[i]
 		own := f.Name
-		switch m := w.column(f.Column); {
+		switch m := w.columns[f.Column]; {
 		case len(f.Cross) > 0:
 		case m != nil && !w.made[m.Name]:
 			w.add(m)
@@ -182,9 +183,10 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 	if by != nil {
 		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
 	}
-	at := slices.Index(w.windows, over)
-	if at < 0 {
+	at, known := w.numbers[over]
+	if !known {
 		at, w.windows = len(w.windows), append(w.windows, over)
+		w.numbers[over] = at
 	}
 	of := func(text string) string {
 		if n := windowed.Expression(text, w.s.Stream.Topic, nil); n != nil {
