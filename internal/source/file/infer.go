@@ -3,6 +3,7 @@ package file
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -65,10 +66,11 @@ type evidence struct {
 	first bool           // the first value was such a text
 }
 
+// newInference returns one with a column for each of names, in their order. Several may be "": fields that are left out.
 func newInference(names []string, given map[string]arrow.DataType) *inference {
-	in := &inference{at: make(map[string]int), given: given}
-	for _, n := range names {
-		in.column(n)
+	in := &inference{at: make(map[string]int), given: given, names: slices.Clone(names), cols: make([]evidence, len(names))}
+	for i, n := range names {
+		in.at[n] = i
 	}
 	return in
 }
