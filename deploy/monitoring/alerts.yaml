@@ -27,6 +27,24 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Less than a twentieth of a node's disk is free."}
+      - alert: TidemillTableGrows
+        expr: max by (job, exported_job) (tidemill_trainer_notices{kind="memory"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The tables of job {{ or $labels.exported_job $labels.job }} are large and grow without a limit: set train.max_rows."}
+      - alert: TidemillMemoryNearLimit
+        # The limit is GOMEMLIMIT; without it this never fires. The last line selects Tidemill's processes.
+        expr: >-
+          process_resident_memory_bytes > 0.9 * go_gc_gomemlimit_bytes
+          and on (instance) tidemill_nodes_unreached
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.instance }} uses more than nine tenths of GOMEMLIMIT."}
+      - alert: TidemillDescriptorsNearLimit
+        expr: process_open_fds > 0.8 * process_max_fds and on (instance) tidemill_nodes_unreached
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.instance }} has used four fifths of its file descriptors."}
       - alert: TidemillJobBehind
         expr: max by (job, exported_job) (tidemill_trainer_lag_seconds) > 300
         for: 10m

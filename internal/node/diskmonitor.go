@@ -46,7 +46,7 @@ func (s *diskMonitor) run(ctx context.Context) error {
 		if s.n.broker != nil {
 			wait = s.look(ctx)
 		}
-		if time.Since(s.expired) > expireEvery && s.duty() {
+		if time.Since(s.expired) > expireEvery && s.n.tendsTopics() {
 			s.expired = time.Now()
 			s.tell(ctx, s.n.topics.Expire(ctx, time.Now()))
 		}
@@ -55,11 +55,11 @@ func (s *diskMonitor) run(ctx context.Context) error {
 	return nil
 }
 
-// duty reports whether this node drops what topics are not to keep: the one that carries the stream, and
-// for an outside stream the leader.
-func (s *diskMonitor) duty() bool {
-	t := s.n.local.trainer.Load()
-	return s.n.broker != nil || t != nil && t.Leads()
+// tendsTopics reports whether this node applies the retention of topics and reports their sizes. That is the node that carries the
+// stream, and for an external stream the leading trainer.
+func (n *Node) tendsTopics() bool {
+	t := n.local.trainer.Load()
+	return n.broker != nil || t != nil && t.Leads()
 }
 
 // tell logs trouble once.
@@ -243,10 +243,10 @@ func (n *Node) clear(ctx context.Context, cfg broker.Config) error {
 type roomCollector struct{ n *Node }
 
 var (
-	streamStored  = prometheus.NewDesc("tidemill_stream_stored_bytes", "Bytes that the embedded stream holds.", nil, nil)
-	streamBound   = prometheus.NewDesc("tidemill_stream_bound_bytes", "Bytes that it may hold: --max-store, or less where the disk has less.", nil, nil)
+	streamStored  = prometheus.NewDesc("tidemill_stream_stored_bytes", "Bytes that the stream holds; with external NATS, those of the account, summed over replicas.", nil, nil)
+	streamBound   = prometheus.NewDesc("tidemill_stream_bound_bytes", "Bytes that it may hold: --max-store, or less where the disk has less. With external NATS, the limit of the account, or else --max-store for each replica; absent if there is neither.", nil, nil)
 	topicStays    = prometheus.NewDesc("tidemill_topic_stay_bytes", "Bytes of a topic that stay when room is needed, about: a job has yet to train them or to judge by them, or without a job, none has read them. Topics that take less than a hundredth of the stream are left out.", []string{"topic", "job"}, nil)
-	topicStored   = prometheus.NewDesc("tidemill_topic_stored_bytes", "Bytes that the embedded stream holds of a topic.", []string{"topic"}, nil)
+	topicStored   = prometheus.NewDesc("tidemill_topic_stored_bytes", "Bytes that the stream holds of a topic.", []string{"topic"}, nil)
 	diskFreeDesc  = prometheus.NewDesc("tidemill_disk_free_bytes", "Bytes free on the disk of the data directory.", nil, nil)
 	diskTotalDesc = prometheus.NewDesc("tidemill_disk_total_bytes", "Size of that disk.", nil, nil)
 )
@@ -275,19 +275,33 @@ func (r roomCollector) Collect(c chan<- prometheus.Metric) {
 		disk(diskspace.Disk(r.n.cfg.DataDir))
 		return // what follows is being made
 	}
-	if r.n.broker == nil {
-		disk(r.n.disk.Disk(0))
-		return
-	}
-	st, err := r.n.roomState()
-	if err != nil {
-		return
-	}
-	disk(st.Free, st.Total, st.Total > 0)
-	gauge(streamStored, st.Stored)
-	gauge(streamBound, diskspace.Decide(st).Bound)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
+	var stored, bound int64
+	if r.n.broker != nil {
+		st, err := r.n.roomState()
+		if err != nil {
+			return
+		}
+		disk(st.Free, st.Total, st.Total > 0)
+		stored, bound = st.Stored, diskspace.Decide(st).Bound
+	} else {
+		disk(r.n.disk.Disk(0))
+		if r.n.cfg.StreamURL == "" {
+			return // the node that carries the stream reports it
+		}
+		var err error
+		if stored, bound, err = r.n.topics.Fill(ctx, r.n.cfg.MaxStore); err != nil {
+			return
+		}
+	}
+	gauge(streamStored, stored)
+	if r.n.broker != nil || bound > 0 {
+		gauge(streamBound, bound)
+	}
+	if !r.n.tendsTopics() {
+		return
+	}
 	parts, err := r.n.topics.Parts(ctx)
 	if err != nil {
 		return
@@ -299,7 +313,7 @@ func (r roomCollector) Collect(c chan<- prometheus.Metric) {
 	for name, bytes := range topics {
 		gauge(topicStored, bytes, name)
 	}
-	large, err := r.n.topics.Use(ctx, max(1, st.Stored/100))
+	large, err := r.n.topics.Use(ctx, max(1, stored/100))
 	if err != nil {
 		return
 	}

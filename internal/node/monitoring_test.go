@@ -7,7 +7,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/prometheus/client_golang/prometheus"
 	"gocloud.dev/blob/memblob"
 
@@ -17,7 +19,7 @@ import (
 // named collects the names of metrics, whether or not they have a value yet.
 type named map[string]bool
 
-var descName = regexp.MustCompile(`fqName: "([a-z_]+)"`)
+var descName = regexp.MustCompile(`fqName: "([a-z0-9_]+)"`)
 
 func (n named) Register(c prometheus.Collector) error {
 	all := make(chan *prometheus.Desc)
@@ -45,7 +47,7 @@ func TestMonitoringNamesRealMetrics(t *testing.T) {
 	if _, err := serving.New(serving.Config{Store: store, Metrics: real}); err != nil {
 		t.Fatal(err)
 	}
-	asked := regexp.MustCompile(`tidemill_[a-z_]+`)
+	asked := regexp.MustCompile(`\b(tidemill|go|process)_[a-z_]+`)
 	for _, file := range []string{"dashboard.json", "alerts.yaml"} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "deploy", "monitoring", file))
 		if err != nil {
@@ -67,5 +69,49 @@ func TestMonitoringNamesRealMetrics(t *testing.T) {
 				t.Errorf("%s asks for %s, and no node has that", file, name)
 			}
 		}
+	}
+}
+
+// A node reports its process, and the fill level of an external stream: against the account's limit, or else against --max-store.
+func TestMetricsWithExternalStream(t *testing.T) {
+	nats, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, JetStream: true, StoreDir: t.TempDir(), NoSigs: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	nats.Start()
+	t.Cleanup(func() { nats.Shutdown(); nats.WaitForShutdown() })
+	if !nats.ReadyForConnections(time.Minute) {
+		t.Fatal("the NATS server does not start")
+	}
+	cfg := localConfig(t, RoleStream)
+	cfg.StreamURL, cfg.MaxStore = nats.ClientURL(), 3<<30
+	n, _ := start(t, cfg)
+	gauge := func(name string) (value float64) {
+		until(t, name+" is reported", func() bool { // a busy server may not answer in time
+			all, err := n.registry.Gather()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range all {
+				if m.GetName() == name {
+					value = m.GetMetric()[0].GetGauge().GetValue()
+				}
+			}
+			return value > 0
+		})
+		return value
+	}
+	for _, name := range []string{"go_goroutines", "go_memstats_heap_alloc_bytes", "process_open_fds", "tidemill_stream_stored_bytes"} {
+		gauge(name)
+	}
+	if got := gauge("tidemill_stream_bound_bytes"); got != 3<<30 {
+		t.Errorf("without a limit of the account the bound is %v", got)
+	}
+	limits := server.JetStreamAccountLimits{MaxMemory: -1, MaxStore: 1 << 30, MaxStreams: -1, MaxConsumers: -1}
+	if err := nats.GlobalAccount().UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": limits}); err != nil {
+		t.Fatal(err)
+	}
+	if got := gauge("tidemill_stream_bound_bytes"); got != 1<<30 {
+		t.Errorf("with a limit of the account the bound is %v", got)
 	}
 }

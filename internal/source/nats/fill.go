@@ -1,0 +1,28 @@
+package nats
+
+import (
+	"context"
+	"fmt"
+)
+
+// Fill returns the bytes that the connection's account stores and its limit, both summed over replicas. If the account has no limit,
+// bound is perServer for each replica: a server does not tell its own limit to clients.
+func (s *Stream) Fill(ctx context.Context, perServer int64) (stored, bound int64, err error) {
+	info, err := s.js.AccountInfo(ctx)
+	if err != nil {
+		return 0, 0, wrap(err, "ask how much the stream holds")
+	}
+	n, err := s.Replicas(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	replicas := int64(n)
+	stored, bound = int64(info.Store), info.Limits.MaxStore
+	if tier, ok := info.Tiers[fmt.Sprintf("R%d", replicas)]; ok { // its limit is for one replica
+		stored, bound = int64(tier.Store), tier.Limits.MaxStore*replicas
+	}
+	if bound <= 0 {
+		bound = perServer * replicas
+	}
+	return stored, bound, nil
+}
