@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -123,7 +124,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	live.Blocked = t.members.blocked(links)
 	live.DeadWaiting, live.DeadTrouble = r.dead.waiting()
 	if load != nil {
-		live.ShardsOf = load.generation
+		live.ShardsOf, live.Notices = load.generation, slices.Concat(live.Notices, load.notices)
 		for _, s := range load.shards {
 			if s.Owner != "" {
 				live.Shards = append(live.Shards, s.ShardRate)

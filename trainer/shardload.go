@@ -17,7 +17,8 @@ const loadEvery = 2 * time.Second
 // sample is what one look at all ps found. It is not changed after it is made.
 type sample struct {
 	generation, routes uint64
-	shards             []measured // by shard; with owner "": unknown
+	shards             []measured    // by shard; with owner "": unknown
+	notices            []wire.Notice // of tables that grow without a limit
 }
 
 type measured struct {
@@ -28,6 +29,8 @@ type measured struct {
 // measure asks every ps what its shards are asked for, again and again until ctx ends, and
 // tells the core.
 func (r *run) measure(ctx context.Context) {
+	var tables growth
+	defer r.countGrowth(0)
 	for ctx.Err() == nil {
 		seen, idle := r.activity.count(), loadEvery
 		r.t.mu.Lock()
@@ -36,6 +39,7 @@ func (r *run) measure(ctx context.Context) {
 		if a.State == tidemill.JobRunning && len(a.Shards) > 0 {
 			now := r.look(ctx, &a)
 			known := now.rates(last)
+			r.noticeGrowth(&tables, now)
 			if now.still() {
 				idle = idleEvery
 			}

@@ -132,6 +132,7 @@ type Notice struct {
 const (
 	NoticeNumber = "number" // what the job computes is no number for some rows; that may be as it should
 	NoticeLoss   = "loss"   // the model diverges, or a constant does better
+	NoticeMemory = "memory" // the job's tables are large and grow without a limit
 	NoticeDrift  = "drift"  // a column's newest values are unlike those before; without a column: predictions have become worse
 )
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -62,7 +63,11 @@ func troubles(j *jobs.Status, m *Model) []Trouble {
 		add(false, "Add more rows, or serve a version anyway: tidemill promote "+j.Model+"@N", "No version serves, and no more will be created: the job is %s.", j.State)
 	}
 	for _, n := range j.Notices {
-		add(true, "Check whether the topic's producer has changed.", "%s", n.What)
+		remedy := "Check whether the topic's producer has changed."
+		if n.Kind == wire.NoticeMemory {
+			remedy = "Add the limit to the job's file, and submit it with --from to keep the learned state."
+		}
+		add(true, remedy, "%s", n.What)
 	}
 	if j.Bad.Trouble != "" {
 		add(true, "The rows are kept until they can be written.", "Bad rows cannot be written to the dead-letter topic: %s", j.Bad.Trouble)

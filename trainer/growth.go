@@ -1,0 +1,83 @@
+package trainer
+
+import (
+	"fmt"
+	"runtime/debug"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/ram"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// A job's tables are large when they take largeTables bytes on one parameter server, or one part in largeShare of the available
+// memory. That leaves time to act, although snapshots, the judge and serving each hold further copies.
+const (
+	largeTables = 256 << 20
+	largeShare  = 32
+	rowOverhead = 24        // bytes of a row's id and of its entry in the index
+	stillAfter  = time.Hour // without a new row, after which tables no longer count as growing
+)
+
+// growth watches the size of a job's tables.
+type growth struct {
+	most  int64     // rows that the job has had so far
+	grown time.Time // when it reached them
+	told  bool      // the last step returned a notice
+}
+
+// step takes a measurement, and returns a notice if the tables have no limit, are large and have grown lately; otherwise "".
+// available is the memory that a parameter server is taken to have, in bytes.
+func (g *growth) step(tables []snapshot.TableLayout, shards []measured, available int64, now time.Time) string {
+	var rows, fullest, rowBytes int64
+	byServer := map[string]int64{}
+	for _, s := range shards {
+		rows += s.Rows
+		byServer[s.Owner] += s.Rows
+		fullest = max(fullest, byServer[s.Owner])
+	}
+	if rows > g.most {
+		g.most, g.grown = rows, now
+	}
+	for i := range tables {
+		if tables[i].MaxRows > 0 { // train.max_rows applies to all tables
+			return ""
+		}
+		rowBytes += 4*int64(tables[i].Width()) + rowOverhead
+	}
+	bytes := fullest * rowBytes / int64(max(1, len(tables))) // servers report one count for all tables
+	if bytes == 0 || bytes < min(largeTables, available/largeShare) || now.Sub(g.grown) > stillAfter {
+		return ""
+	}
+	return fmt.Sprintf("the job's tables grow without a limit: they hold %d rows, about %d MiB on one parameter server, and each version is a further copy. "+
+		"Set train.max_rows, or limit the ids with hash.buckets or tables.NAME.expire", rows, max(1, bytes>>20))
+}
+
+// availableMemory returns the bytes that this process can still get, at most GOMEMLIMIT. It stands for the memory of the parameter
+// servers, which do not report theirs.
+func availableMemory() int64 {
+	limit := debug.SetMemoryLimit(-1)
+	if free, known := ram.Free(); known {
+		return min(limit, free)
+	}
+	return limit
+}
+
+// noticeGrowth adds to a new sample the notice of g, if there is one, and reports it to the log and the metrics.
+func (r *run) noticeGrowth(g *growth, s *sample) {
+	what := g.step(r.model.Layout.Tables, s.shards, availableMemory(), time.Now())
+	if what != "" {
+		s.notices = []wire.Notice{{Kind: wire.NoticeMemory, What: what}}
+		if !g.told {
+			r.log.Warn("a table grows without a limit", "why", what)
+		}
+	}
+	g.told = what != ""
+	r.countGrowth(len(s.notices))
+}
+
+func (r *run) countGrowth(notices int) {
+	if f := r.t.cfg.Events.Noticed; f != nil {
+		f(r.job, wire.NoticeMemory, notices)
+	}
+}
