@@ -83,7 +83,7 @@ func showCerts(w io.Writer, made []rpc.Certificate) {
 		if roles == "" {
 			roles = "the authority"
 		}
-		fmt.Fprintf(tw, "%s\t%s\tuntil %s\t%s\n", c.Cert, c.Key, c.Expires.Format("2006-01-02"), roles)
+		fmt.Fprintf(tw, "%s\t%s\tuntil %s\t%s\n", c.Cert, c.Key, stamp(c.Expires), roles)
 	}
 	_ = tw.Flush()
 }

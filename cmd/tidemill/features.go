@@ -322,5 +322,5 @@ func orTime(t *time.Time) string {
 	if t == nil {
 		return ""
 	}
-	return t.Format(time.RFC3339)
+	return stamp(*t)
 }

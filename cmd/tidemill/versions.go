@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/timetext"
 	"github.com/tidemill/tidemill/judge"
 )
 
@@ -116,7 +117,7 @@ func (a *app) watchModel(ctx context.Context, c *cluster, model string) error {
 		}
 		say := func(about, what string) {
 			if what != told[about] {
-				fmt.Fprintf(a.text(), "%s  %s\n", time.Now().Format("15:04:05"), what)
+				fmt.Fprintf(a.text(), "%s  %s\n", stamp(time.Now()), what)
 			}
 			told[about] = what
 		}
@@ -199,12 +200,12 @@ func constant(values []float32) string {
 	return "the constant " + strings.Join(words, " ")
 }
 
-// stamp writes a moment for people.
+// stamp formats a time so that flags accept it, or returns a dash for the zero time.
 func stamp(t time.Time) string {
 	if t.IsZero() {
 		return "–"
 	}
-	return t.Local().Format("2006-01-02 15:04:05")
+	return timetext.Format(t)
 }
 
 // completeModel completes the first argument with the models that are being trained.

@@ -27,6 +27,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/rights"
+	"github.com/tidemill/tidemill/internal/timetext"
 )
 
 // Roles of people and programs that are no nodes.
@@ -337,4 +338,4 @@ func taken(name string) error {
 	return fmt.Errorf("%s is already there and is not overwritten; use another directory or name: %w", name, tidemill.ErrExists)
 }
 
-func day(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+func day(t time.Time) string { return timetext.Format(t) }

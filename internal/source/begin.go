@@ -2,10 +2,11 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/timetext"
 )
 
 // Begin resolves where a spec begins to read a topic, by from and offsets, to one offset per partition. place says where a path of the
@@ -33,9 +34,12 @@ func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, 
 	case "latest":
 		return info.Next.Clone(), nil
 	}
-	at, err := time.Parse(time.RFC3339, s.From)
+	at, err := timetext.Parse(s.From)
+	if bad := (*tidemill.InputError)(nil); errors.As(err, &bad) {
+		bad.Place, bad.Remedy = place("stream.from"), bad.Remedy+"; earliest and latest are accepted too"
+	}
 	if err != nil {
-		return nil, &tidemill.InputError{Place: place("stream.from"), What: fmt.Sprintf("%q is no time", s.From), Remedy: "write earliest, latest or a time such as 2026-01-31T12:00:00Z"}
+		return nil, err
 	}
 	out := make(tidemill.Cut, info.Partitions)
 	for p := range out {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/timetext"
 )
 
 // certificate checks the certificate that was given, as another node would.
@@ -27,9 +28,9 @@ func (e *exam) certificate() {
 	case len(own.Roles) == 0:
 		e.note(check, Warn, "it is for no role, so nothing is allowed to its holder", "use one of tidemill certs, or with URIs tidemill://role/ROLE")
 	case own.Expires.Sub(now) < rpc.Soon:
-		e.note(check, Warn, "for %s; it expires on %s", "replace its files; running nodes take the new ones", strings.Join(own.Roles, ", "), own.Expires.Format("2006-01-02"))
+		e.note(check, Warn, "for %s; it expires on %s", "replace its files; running nodes take the new ones", strings.Join(own.Roles, ", "), timetext.Format(own.Expires))
 	default:
-		e.note(check, OK, "for %s, until %s", "", strings.Join(own.Roles, ", "), own.Expires.Format("2006-01-02"))
+		e.note(check, OK, "for %s, until %s", "", strings.Join(own.Roles, ", "), timetext.Format(own.Expires))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/timetext"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/jobs/api"
@@ -197,18 +198,18 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 func (e *exam) clock(ctx context.Context) {
 	now := e.cfg.Now()
 	if now.Before(builtIn) {
-		e.note("clock", Fail, "it says %s", "set it, and keep it right with NTP", now.Format(time.RFC3339))
+		e.note("clock", Fail, "it says %s", "set it, and keep it right with NTP", timetext.Format(now))
 		return
 	}
 	if !e.running || e.info.HTTP == "" {
-		e.note("clock", OK, "%s", "", now.Format(time.RFC3339))
+		e.note("clock", OK, "%s", "", timetext.Format(now))
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	resp, err := e.ask(ctx, http.MethodHead)
 	if err != nil {
-		e.note("clock", OK, "%s; the node's could not be compared", "", now.Format(time.RFC3339))
+		e.note("clock", OK, "%s; the node's could not be compared", "", timetext.Format(now))
 		return
 	}
 	resp.Body.Close()
@@ -217,5 +218,5 @@ func (e *exam) clock(ctx context.Context) {
 		e.note("clock", Warn, "%v away from the node's", "keep clocks right with NTP", now.Sub(at).Round(time.Second))
 		return
 	}
-	e.note("clock", OK, "%s, as the node's", "", now.Format(time.RFC3339))
+	e.note("clock", OK, "%s, as the node's", "", timetext.Format(now))
 }

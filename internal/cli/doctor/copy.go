@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/node"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/timetext"
 )
 
 // compareTimeout bounds how long the copies of a stream are compared.
@@ -38,7 +39,7 @@ func (e *exam) copies(ctx context.Context) {
 		}
 		e.note(check, Warn, "topic %s, partition %d: %d rows that node %s at %s lacks (offsets %v here, appended %s to %s%s)",
 			"add them there, each once, with: "+bring+"; or produce the same inputs again",
-			a.Topic, a.Partition, a.Rows, rival.Node, rival.Stream, a.Offsets, a.From.Format(time.RFC3339), a.To.Format(time.RFC3339), inputs)
+			a.Topic, a.Partition, a.Rows, rival.Node, rival.Stream, a.Offsets, timetext.Format(a.From), timetext.Format(a.To), inputs)
 	}
 }
 
