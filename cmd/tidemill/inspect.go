@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/cli/inspect"
 	"github.com/tidemill/tidemill/internal/node"
 )
@@ -18,12 +20,13 @@ func newInspect(a *app) *cobra.Command {
 	var verify bool
 	cmd := &cobra.Command{
 		Use:   "inspect PATH",
-		Short: "List and verify the contents of a store, data directory or model file",
+		Short: "List and verify the contents of a store, data directory, backup or model file",
 		Long: `List the jobs, snapshots, models and versions in a local store. PATH is a node's data directory or a
 store's directory. It may be in use; the command changes nothing.
 
 With --verify every file is read and compared with its checksum. Files that no record refers to have
-no checksum and are only counted. Damaged files are listed, and the exit code is then 1.
+no checksum and are reported as not checked, and so are the rows in a data directory. Damaged files
+are listed, and the exit code is then 1. If PATH holds backups, the command acts as tidemill backups.
 
 Job states come from the node that uses the data directory. If no node is running, a job is shown as
 finished if its last snapshot reaches the job's end offsets, and as "offline" otherwise.
@@ -45,6 +48,11 @@ UBJSON), it lists the input columns and the type of prediction.`,
 				return err
 			}
 			defer b.Close()
+			if isBackup, err := backup.Holds(cmd.Context(), b); err != nil {
+				return err
+			} else if isBackup {
+				return a.listBackups(cmd.Context(), b, backup.ListOptions{Verify: verify})
+			}
 			bar := newBar(a.err)
 			r, err := inspect.Look(cmd.Context(), b, inspect.Options{
 				Verify: verify, Progress: func(what string) { bar.show(-1, "verifying "+what) },
@@ -54,6 +62,9 @@ UBJSON), it lists the input columns and the type of prediction.`,
 				return err
 			}
 			askStates(cmd.Context(), given[0], r)
+			if _, err := os.Stat(filepath.Join(given[0], "stream")); err == nil && verify {
+				r.Unchecked = append(r.Unchecked, "the rows in the folder stream; a node checks them when it reads them")
+			}
 			if err := a.result(r, func(w io.Writer) { showStore(w, r) }); err != nil {
 				return err
 			}
@@ -107,7 +118,7 @@ func askStates(ctx context.Context, dir string, r *inspect.Report) {
 
 func showStore(w io.Writer, r *inspect.Report) {
 	if len(r.Jobs)+len(r.Models) == 0 {
-		fmt.Fprintln(w, "the store is empty")
+		fmt.Fprintln(w, "the store has no jobs and no models")
 	}
 	for _, j := range r.Jobs {
 		fmt.Fprintf(w, "job %s (%s): %s examples, digest %s\n", j.Job, j.State, count(j.Examples), j.Digest)
@@ -139,10 +150,13 @@ func showStore(w io.Writer, r *inspect.Report) {
 		table(w, "  RECORD VERSION KIND BY AT WHY", rows)
 	}
 	if r.Verified && len(r.Damage) == 0 {
-		fmt.Fprintln(w, "every checksum is right")
+		fmt.Fprintf(w, "store files checked: %s; every checksum is right\n", count(int64(r.Checked)))
 	}
 	if n := len(r.LeftOver); n > 0 {
-		fmt.Fprintf(w, "files that no record names, left over from attempts that failed or being written: %d\n", n)
+		fmt.Fprintf(w, "not checked: files that no record names, such as %s: %d (they are being written, left from failed attempts, or not Tidemill's)\n", cell(r.LeftOver[0]), n)
+	}
+	for _, part := range r.Unchecked {
+		fmt.Fprintf(w, "not checked: %s\n", part)
 	}
 }
 

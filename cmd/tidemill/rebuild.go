@@ -134,10 +134,10 @@ role stream.`,
 	return cmd
 }
 
-// store opens the object store at a URL, or the node's, for cfg, and returns how to close it.
+// store opens the object store at a URL, or the node's, for reading into cfg, and returns how to close it.
 func (p *peer) store(ctx context.Context, url string, cfg *rebuild.Config) (func(), error) {
 	if url != "" {
-		b, err := snapshot.OpenBucket(ctx, url)
+		b, err := snapshot.OpenBucketFor(ctx, url, snapshot.ReadAccess)
 		cfg.Store = b
 		return func() { _ = b.Close() }, err
 	}

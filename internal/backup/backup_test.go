@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/lease/natskv"
 	"github.com/tidemill/tidemill/internal/retry"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/timetext"
 )
 
 const records = "RECORDS"
@@ -276,7 +277,7 @@ func TestDamagedBackups(t *testing.T) {
 				t.Fatalf("%s in %s: %v", what, file.Key, err)
 			}
 			if strings.HasPrefix(prefix, "cut/") {
-				if _, earlier := restore(to, first.At); earlier != nil || !strings.Contains(err.Error(), first.At.Format(time.RFC3339Nano)) {
+				if _, earlier := restore(to, first.At); earlier != nil || !strings.Contains(err.Error(), timetext.Format(first.At)) {
 					t.Errorf("%s in %s: %v; the cut before it: %v", what, file.Key, err, earlier)
 				}
 			} else {

@@ -1,20 +1,25 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"iter"
 	"maps"
+	"math/rand/v2"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
-	"github.com/zeebo/xxh3"
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/timetext"
 )
 
 // format is the newest that this program writes and reads.
@@ -29,7 +34,7 @@ type Cut struct {
 	// Epoch is above every revision of the records.
 	Epoch   uint64            `json:"epoch"`
 	Records map[string][]byte `json:"records"`
-	Topics  map[string][]byte `json:"topics"`
+	Topics  natsource.Entries `json:"topics"`
 	Streams []Stream          `json:"streams"`
 	Store   map[string]Blob   `json:"store"`
 }
@@ -49,9 +54,13 @@ type Segment struct {
 	Next uint64 `json:"next"` // sequence after its last message
 	// Stored is when the server stored that message, in Unix nanoseconds.
 	Stored int64 `json:"stored"`
+	// Size is the file's size in bytes; 0 if an earlier release wrote it.
+	Size int64 `json:"size,omitempty"`
+	// Lost counts the messages in its range that the stream itself had lost, such as to a damaged disk.
+	Lost uint64 `json:"lost,omitempty"`
 }
 
-// Blob is one of the store's, as it was copied for cut In.
+// Blob is one of the store's, as it was copied into folder In (see newFolder).
 type Blob struct {
 	Size int64 `json:"size"`
 	Time int64 `json:"time"` // Unix nanoseconds
@@ -62,15 +71,84 @@ type Blob struct {
 
 func (b Blob) name(of string) string { return fmt.Sprintf("store/%09d/%s", b.In, of) }
 
-// upload writes a file, and returns its Blob.Sum.
-func upload(ctx context.Context, to *blob.Bucket, name, contentType string, in io.Reader) (sum string, err error) {
-	h := xxh3.New()
-	err = to.Upload(ctx, name, io.TeeReader(in, h), &blob.WriterOptions{ContentType: contentType})
-	return fmt.Sprintf("%016x", h.Sum64()), err
+// cutPrefix begins the names of the cuts' records, and dataPrefixes those of the files that they name.
+const cutPrefix = "cut/"
+
+var dataPrefixes = []string{"store/", "stream/"}
+
+// folderBase separates the cut's number from the random digits in the number of a folder.
+const folderBase = 1_000_000_000
+
+// newFolder returns the number of the folder for the files of one backup run: the cut's number followed by nine random digits.
+// Two runs for the same cut thus never overwrite each other's files. Earlier releases used the cut's number alone.
+func newFolder(cut int64) int64 { return cut*folderBase + rand.Int64N(folderBase) }
+
+// cutOfFile returns the number of the cut that a file was copied for. ok is false if no backup wrote the file.
+func cutOfFile(name string) (cut int64, ok bool) {
+	parts := strings.Split(name, "/")
+	var folder string
+	switch {
+	case parts[0] == "store" && len(parts) > 2:
+		folder = parts[1]
+	case parts[0] == "stream" && len(parts) == 4:
+		folder = parts[2]
+	}
+	cut, err := strconv.ParseInt(folder, 10, 64)
+	if cut >= folderBase {
+		cut /= folderBase
+	}
+	return cut, err == nil && len(folder) >= 9 && cut > 0
+}
+
+// unknownSize stands for the size of a segment that an earlier release wrote.
+const unknownSize = -1
+
+func sizeMatches(size, want int64) bool { return size == want || want == unknownSize && size > 0 }
+
+// files returns the name and size of each file that c needs.
+func (c *Cut) files() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for name, f := range c.Store {
+			if !yield(f.name(name), f.Size) {
+				return
+			}
+		}
+		for _, s := range c.Streams {
+			for _, g := range s.Segments {
+				if !yield(g.Name, cmp.Or(g.Size, unknownSize)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// fileSizes lists the files in a backup, without the cuts' records.
+func fileSizes(ctx context.Context, b *blob.Bucket) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	for _, prefix := range dataPrefixes {
+		objects, listErr := b.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
+		for o := range objects {
+			sizes[o.Key] = o.Size
+		}
+		if err := listErr(); err != nil {
+			return nil, snapshot.StoreError("list", prefix, err)
+		}
+	}
+	return sizes, nil
 }
 
 // cuts opens the chain of cuts in a bucket.
-func cuts(b *blob.Bucket) *snapshot.Chain { return snapshot.NewChain(b, "cut/", ".json") }
+func cuts(b *blob.Bucket) *snapshot.Chain { return snapshot.NewChain(b, cutPrefix, ".json") }
+
+// cutNumbers returns the numbers of the cuts in ascending order. If there are none, the error wraps tidemill.ErrNotFound.
+func cutNumbers(ctx context.Context, b *blob.Bucket) ([]int64, error) {
+	numbers, err := cuts(b).List(ctx, 0)
+	if err == nil && len(numbers) == 0 {
+		err = fmt.Errorf("there is no backup here: %w", tidemill.ErrNotFound)
+	}
+	return numbers, err
+}
 
 func readCut(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
 	data, err := cuts(b).Read(ctx, n)
@@ -90,7 +168,7 @@ func readCut(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
 // At returns the newest cut that is not later than at; the zero time: the newest. If that may be a damaged one, the error wraps
 // tidemill.ErrCorrupt and names the time of the intact cut before it, which can then be asked for.
 func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
-	numbers, err := cuts(b).List(ctx, 0)
+	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +185,7 @@ func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 		case !at.IsZero() && c.At.After(at):
 			first, damage = c.At, nil
 		case damage != nil && !c.At.Equal(at):
-			return nil, fmt.Errorf("%w; the backup before it is restored with --at %s", damage, c.At.Format(time.RFC3339Nano))
+			return nil, fmt.Errorf("%w; the backup before it is restored with --at %s", damage, timetext.Format(c.At))
 		default:
 			return c, nil
 		}
@@ -115,10 +193,7 @@ func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 	if damage != nil {
 		return nil, damage
 	}
-	if len(numbers) == 0 {
-		return nil, fmt.Errorf("there is no backup here: %w", tidemill.ErrNotFound)
-	}
-	return nil, tidemill.Invalid("the backup begins at %s, after %s", "ask for a later time", first.Format(time.RFC3339Nano), at.Format(time.RFC3339Nano))
+	return nil, tidemill.Invalid("the backup begins at %s, after %s", "ask for a later time", timetext.Format(first), timetext.Format(at))
 }
 
 // base returns the number of the next cut, and the cut that it may share files with: the newest intact one, without the files that are
@@ -141,22 +216,16 @@ func base(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error)
 
 // dropMissing removes from c the store's files that b lacks, and the partitions of which b lacks a segment.
 func (c *Cut) dropMissing(ctx context.Context, b *blob.Bucket) error {
-	sizes := map[string]int64{}
-	for _, prefix := range []string{"store/", "stream/"} {
-		objects, listErr := b.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
-		for o := range objects {
-			sizes[o.Key] = o.Size
-		}
-		if err := listErr(); err != nil {
-			return snapshot.StoreError("list", prefix, err)
-		}
+	sizes, err := fileSizes(ctx, b)
+	if err != nil {
+		return err
 	}
 	maps.DeleteFunc(c.Store, func(name string, f Blob) bool {
 		size, ok := sizes[f.name(name)]
 		return !ok || size != f.Size
 	})
 	c.Streams = slices.DeleteFunc(c.Streams, func(s Stream) bool {
-		return slices.ContainsFunc(s.Segments, func(g Segment) bool { return sizes[g.Name] == 0 })
+		return slices.ContainsFunc(s.Segments, func(g Segment) bool { return !sizeMatches(sizes[g.Name], cmp.Or(g.Size, unknownSize)) })
 	})
 	return nil
 }

@@ -1,10 +1,13 @@
 // Package backup copies the stream, records and store of a running cluster to a bucket, and
-// restores such a copy into a data directory.
+// restores such a copy into a data directory or an external NATS cluster. It also lists, verifies
+// and prunes backups.
 //
 // A backup consists of one or more cuts. Each cut can be restored by itself, and shares unchanged
 // data with earlier cuts. The format is in docs/format/backup.md.
 //
 // Invariant: data that is copied later is at least as recent as data copied earlier. The order is
 // records, versions, the versions' snapshots, then rows. So the backup has every row that a
-// snapshot has yet to train on, and a restored job trains on it.
+// snapshot has yet to train on, and a restored job trains on it. Retention is suspended while
+// rows are copied (hold.go), and both directions check the result (rows.go). Nodes refuse the
+// target of a restore until it is complete (target.go).
 package backup

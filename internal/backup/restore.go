@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -26,12 +27,16 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Target is where a cut is restored to. All of it is empty before.
+// Target is where a cut is restored to. Stream and store are empty, or were left by an incomplete restore.
 type Target struct {
-	Stream  string // directory of the embedded stream
-	Store   *blob.Bucket
-	Records string // name of the bucket with the records
-	Epoch   uint64 // revisions of the records go on above it
+	Stream   string     // directory of the embedded stream, if Server is nil
+	Server   *nats.Conn // an external NATS cluster
+	Replicas int        // with Server: how many servers keep each partition; 0 chooses as a node does
+	Store    *blob.Bucket
+	Records  string // name of the bucket with the records
+	Epoch    uint64 // revisions of the records go on above it
+	// AllowMissingRows completes the restore even if a job or pipe cannot resume.
+	AllowMissingRows bool
 }
 
 // Restored says what was written.
@@ -39,170 +44,319 @@ type Restored struct {
 	Blobs    int   `json:"blobs"`
 	Messages int64 `json:"messages"`
 	Bytes    int64 `json:"bytes"`
+	// MissingRows has a sentence for each job and pipe that cannot resume; see Target.AllowMissingRows.
+	MissingRows []string `json:"missing_rows,omitempty"`
 }
 
-// inFlight is how many messages may wait for their acknowledgement.
-const inFlight = 256
+const (
+	// inFlight is how many messages may wait for their acknowledgement, for at most ackWithin.
+	inFlight  = 256
+	ackWithin = 2 * time.Minute
+	// headerBytes is more than the header with the time of its append adds to a stored message.
+	headerBytes = 96
+)
 
-// Restore writes cut c of the backup in from.
+// Restore writes cut c of the backup in from, which it only reads. If it fails or is killed, nodes refuse the target, and it can be
+// run again.
 func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Restored, err error) {
-	it := to.Store.List(nil)
-	if _, err := it.Next(ctx); err == nil {
-		return r, tidemill.Invalid("the store is not empty", "restore into one of its own, such as another prefix of the bucket")
-	} else if err != io.EOF { // a wrapped EOF is a broken connection
-		return r, snapshot.StoreError("list", "", err)
-	}
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(filesAtOnce)
-	for name, b := range c.Store {
-		g.Go(func() error { return copyBlob(gctx, from, b, to.Store, name) })
-		r.Blobs, r.Bytes = r.Blobs+1, r.Bytes+b.Size
-	}
-	if err := g.Wait(); err != nil {
+	if err := checkStore(ctx, to.Store); err != nil {
 		return r, err
+	}
+	w := &restorer{from: from, c: c, to: to, r: &r}
+	if to.Server != nil {
+		return r, w.restore(ctx, to.Server)
 	}
 	b, err := broker.Start(broker.Config{Dir: to.Stream, MaxStore: 1 << 50, Unsynced: true})
 	if err != nil {
 		return r, err
 	}
-	err = stream(ctx, b, from, c, to, &r)
+	nc, err := b.Conn(ctx)
+	if err == nil {
+		err = w.restore(ctx, nc)
+		nc.Close()
+	}
 	return r, errors.Join(err, b.Close(), syncTree(to.Stream))
 }
 
-func copyBlob(ctx context.Context, from *blob.Bucket, b Blob, to *blob.Bucket, name string) error {
-	file := b.name(name)
-	in, err := from.NewReader(ctx, file, nil)
-	if err != nil {
-		return snapshot.StoreError("read", file, err)
+// restorer restores one cut.
+type restorer struct {
+	from *blob.Bucket
+	c    *Cut
+	to   Target
+	r    *Restored
+
+	js       jetstream.JetStream
+	records  *natskv.Store
+	replicas int // of each partition
+}
+
+func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
+	if w.js, err = jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(inFlight), jetstream.WithPublishAsyncTimeout(ackWithin), jetstream.WithDefaultTimeout(requestWithin)); err != nil {
+		return err
 	}
-	defer in.Close()
+	if err := checkServer(ctx, w.js, w.to.Records); err != nil {
+		return err
+	}
+	if w.records, err = natskv.Open(ctx, nc, w.to.Records, natskv.Options{After: max(w.c.Epoch, w.to.Epoch), Replicas: w.to.Replicas}); err != nil {
+		return err
+	}
+	defer w.records.Close()
+	if err := w.begin(ctx); err != nil {
+		return err
+	}
+	if err := w.store(ctx); err != nil {
+		return err
+	}
+	if err := w.buckets(ctx, nc); err != nil {
+		return err
+	}
+	spans := map[string]span{}
+	for i := range w.c.Streams {
+		s := &w.c.Streams[i]
+		if spans[s.Config.Name], err = w.log(ctx, s); err != nil {
+			return fmt.Errorf("restore %s: %w", s.Config.Name, err)
+		}
+	}
+	if w.r.MissingRows, err = missingRows(ctx, w.from, w.c, spans); err != nil {
+		return err
+	}
+	if len(w.r.MissingRows) > 0 && !w.to.AllowMissingRows {
+		return fmt.Errorf("the backup is %w: %s: restore another time with --at, or everything else with --allow-missing-rows", tidemill.ErrCorrupt, strings.Join(w.r.MissingRows, "; "))
+	}
+	return w.commit(ctx)
+}
+
+// begin marks stream and store, and deletes the remains of an earlier attempt.
+func (w *restorer) begin(ctx context.Context) error {
+	mark, err := Marker()
+	if err != nil {
+		return err
+	}
+	if err := w.setRecord(ctx, ClusterKey, mark); err != nil {
+		return err
+	}
+	old, _, err := entries(ctx, w.js, w.to.Records)
+	if err != nil {
+		return err
+	}
+	for key := range old {
+		if key != ClusterKey && !isBucketKey(key) {
+			if err := w.setRecord(ctx, key, nil); err != nil {
+				return err
+			}
+		}
+	}
+	if err := clearServer(ctx, w.js); err != nil {
+		return err
+	}
+	return clearStore(ctx, w.to.Store, mark)
+}
+
+// commit replaces the markers with the cluster's name.
+func (w *restorer) commit(ctx context.Context) (err error) {
+	if f, ok := w.c.Store[ClusterFile]; ok {
+		err = w.blob(ctx, ClusterFile, f)
+	} else {
+		err = remove(ctx, w.to.Store, ClusterFile)
+	}
+	if err != nil {
+		return err
+	}
+	return w.setRecord(ctx, ClusterKey, w.c.Records[ClusterKey])
+}
+
+// setRecord writes a record, or deletes it if value is nil.
+func (w *restorer) setRecord(ctx context.Context, key string, value []byte) error {
+	e, err := w.records.Get(ctx, key)
+	switch {
+	case errors.Is(err, tidemill.ErrNotFound):
+		_, err = w.records.Create(ctx, key, value)
+	case err == nil && value == nil:
+		err = w.records.Delete(ctx, key, e.Revision)
+	case err == nil:
+		_, err = w.records.Update(ctx, key, value, e.Revision)
+	}
+	return err
+}
+
+// store writes the store's files, except the cluster's name.
+func (w *restorer) store(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(filesAtOnce)
+	for name, f := range w.c.Store {
+		if name != ClusterFile {
+			g.Go(func() error { return w.blob(ctx, name, f) })
+		}
+		w.r.Blobs, w.r.Bytes = w.r.Blobs+1, w.r.Bytes+f.Size
+	}
+	return g.Wait()
+}
+
+// blob writes one file of the store. A damaged file is not stored.
+func (w *restorer) blob(ctx context.Context, name string, f Blob) error {
 	kind := "application/octet-stream"
 	if strings.HasSuffix(name, ".json") {
 		kind = "application/json"
 	}
-	sum, err := upload(ctx, to, name, kind, in)
+	wctx, cancel := context.WithCancel(ctx) // a writer whose context ends stores nothing
+	defer cancel()
+	out, err := w.to.Store.NewWriter(wctx, name, &blob.WriterOptions{ContentType: kind})
 	if err != nil {
 		return snapshot.StoreError("write", name, err)
 	}
-	if b.Sum != "" && sum != b.Sum {
-		return damaged(file, errors.New("its checksum is another one"))
+	err = readBlob(ctx, w.from, name, f, func(in io.Reader) error {
+		_, err := io.Copy(out, in)
+		return snapshot.StoreError("copy", name, err)
+	})
+	if err != nil {
+		cancel()
+		_ = out.Close()
+		return err
 	}
-	return nil
+	return snapshot.StoreError("write", name, out.Close())
 }
 
-// stream fills the embedded stream.
-func stream(ctx context.Context, b *broker.Broker, from *blob.Bucket, c *Cut, to Target, r *Restored) error {
-	nc, err := b.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	records, err := natskv.Open(ctx, nc, to.Records, natskv.Options{After: max(c.Epoch, to.Epoch)})
-	if err != nil {
-		return err
-	}
-	defer records.Close()
-	for _, key := range slices.Sorted(maps.Keys(c.Records)) {
-		if strings.HasPrefix(key, "_") { // the bucket's own
+// buckets writes the records, except the cluster's name, and the topics' entries.
+func (w *restorer) buckets(ctx context.Context, nc *nats.Conn) error {
+	for _, key := range slices.Sorted(maps.Keys(w.c.Records)) {
+		if key == ClusterKey || isBucketKey(key) {
 			continue
 		}
-		if _, err := records.Create(ctx, key, c.Records[key]); err != nil {
+		if _, err := w.records.Create(ctx, key, w.c.Records[key]); err != nil {
 			return err
 		}
 	}
-	topics, err := natsource.New(nc, natsource.Config{})
+	topics, err := natsource.New(nc, natsource.Config{Replicas: w.to.Replicas})
 	if err != nil {
 		return err
 	}
 	defer topics.Close()
-	if _, err := topics.Replicas(ctx); err != nil { // makes their bucket
+	if w.replicas, err = topics.Replicas(ctx); err != nil { // makes their bucket
 		return err
 	}
-	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(inFlight))
+	kv, err := w.js.KeyValue(ctx, natsource.TopicsBucket)
 	if err != nil {
 		return err
 	}
-	kv, err := js.KeyValue(ctx, natsource.TopicsBucket)
-	if err != nil {
-		return err
-	}
-	for _, key := range slices.Sorted(maps.Keys(c.Topics)) {
-		if _, err := kv.Put(ctx, key, c.Topics[key]); err != nil {
+	for _, key := range slices.Sorted(maps.Keys(w.c.Topics)) {
+		if _, err := kv.Put(ctx, key, w.c.Topics[key]); err != nil {
 			return err
-		}
-	}
-	for i := range c.Streams {
-		if err := log(ctx, js, from, &c.Streams[i], r); err != nil {
-			return fmt.Errorf("restore %s: %w", c.Streams[i].Config.Name, err)
 		}
 	}
 	return nil
 }
 
-// log makes a partition's log with its messages, under the sequences that they had.
-func log(ctx context.Context, js jetstream.JetStream, from *blob.Bucket, s *Stream, r *Restored) error {
+// log makes a partition's log with its messages, under the sequences that they had, and returns the rows that it holds.
+func (w *restorer) log(ctx context.Context, s *Stream) (rows span, err error) {
+	if err := s.checkEnd(); err != nil {
+		return rows, err
+	}
 	cfg := s.Config
-	cfg.Replicas, cfg.AllowDirect, cfg.FirstSeq = 1, true, max(s.First, 1)
+	cfg.Replicas, cfg.AllowDirect, cfg.FirstSeq, cfg.Placement = w.replicas, w.replicas == 1, max(s.First, 1), nil
+	if cfg.MaxBytes > 0 {
+		cfg.MaxBytes += headerBytes * int64(s.Next-cfg.FirstSeq)
+	}
 	cfg.Metadata = maps.Clone(cfg.Metadata)
 	maps.DeleteFunc(cfg.Metadata, func(k, _ string) bool { return strings.HasPrefix(k, "_nats.") })
-	if _, err := js.CreateStream(ctx, cfg); err != nil {
+	stream, err := w.js.CreateStream(ctx, cfg)
+	if err != nil {
+		return rows, err
+	}
+	out := &publisher{js: w.js, stream: stream, next: cfg.FirstSeq}
+	for p := range s.pieces() {
+		more, err := p.read(ctx, w.from, func(m message) error {
+			w.r.Messages, w.r.Bytes = w.r.Messages+1, w.r.Bytes+int64(len(m.write)+len(m.data))
+			return out.publish(ctx, m)
+		})
+		if err != nil {
+			return rows, err
+		}
+		rows = rows.then(more)
+	}
+	if err := out.skipTo(ctx, s.Next); err != nil {
+		return rows, err
+	}
+	return rows, out.settle(ctx)
+}
+
+// publisher appends messages to a new stream, and checks that each gets its former sequence.
+type publisher struct {
+	js     jetstream.JetStream
+	stream jetstream.Stream
+	next   uint64                   // sequence of the next message
+	acks   []jetstream.PubAckFuture // of the messages just before next
+}
+
+func (p *publisher) publish(ctx context.Context, m message) error {
+	if err := p.skipTo(ctx, m.seq); err != nil {
 		return err
 	}
-	var acks []jetstream.PubAckFuture
-	settle := func() error {
-		for _, a := range acks {
-			select {
-			case <-a.Ok():
-			case err := <-a.Err():
-				return err
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-		acks = acks[:0]
+	h := nats.Header{natsource.AppendedHeader: {strconv.FormatInt(m.at.UnixNano(), 10)}}
+	if m.write != "" {
+		h.Set(source.WriteHeader, m.write)
+	}
+	return p.send(ctx, &nats.Msg{Subject: m.subject, Data: m.data, Header: h})
+}
+
+func (p *publisher) send(ctx context.Context, m *nats.Msg) error {
+	a, err := p.js.PublishMsgAsync(m)
+	if err != nil {
+		return err
+	}
+	if p.acks, p.next = append(p.acks, a), p.next+1; len(p.acks) < inFlight {
 		return nil
 	}
-	for _, g := range s.Segments {
-		in, err := from.NewReader(ctx, g.Name, nil)
-		if err != nil {
-			return snapshot.StoreError("read", g.Name, err)
+	return p.settle(ctx)
+}
+
+// skipTo uses up the sequences of missing messages. JetStream cannot skip one, so an empty message is stored and deleted.
+func (p *publisher) skipTo(ctx context.Context, seq uint64) error {
+	for p.next < seq {
+		subject := strings.Replace(p.stream.CachedInfo().Config.Subjects[0], "*", "-", 1)
+		if err := p.send(ctx, &nats.Msg{Subject: subject}); err != nil {
+			return err
 		}
-		err = readSegment(in, g, func(m message) error {
-			if m.seq < s.First || m.seq >= s.Next {
-				return nil
-			}
-			h := nats.Header{natsource.AppendedHeader: {strconv.FormatInt(m.at.UnixNano(), 10)}}
-			if m.write != "" {
-				h.Set(source.WriteHeader, m.write)
-			}
-			a, err := js.PublishMsgAsync(&nats.Msg{Subject: m.subject, Data: m.data, Header: h})
-			if err != nil {
-				return err
-			}
-			acks = append(acks, a)
-			r.Messages, r.Bytes = r.Messages+1, r.Bytes+int64(len(m.write)+len(m.data))
-			if len(acks) < inFlight {
-				return nil
-			}
-			return settle()
-		})
-		if err = errors.Join(err, in.Close()); err != nil {
+		if err := p.settle(ctx); err != nil {
+			return err
+		}
+		if err := p.stream.DeleteMsg(ctx, p.next-1); err != nil {
 			return err
 		}
 	}
-	return settle()
+	return nil
 }
 
-// syncTree has every file below dir on disk.
+// settle waits for the outstanding acknowledgements.
+func (p *publisher) settle(ctx context.Context) error {
+	for i, a := range p.acks {
+		select {
+		case ack := <-a.Ok():
+			if want := p.next - uint64(len(p.acks)-i); ack.Sequence != want {
+				return fmt.Errorf("message %d was stored as message %d; stop the nodes and producers that use this server: %w", want, ack.Sequence, tidemill.ErrConflict)
+			}
+		case err := <-a.Err():
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	p.acks = p.acks[:0]
+	return nil
+}
+
+// syncTree flushes every file and directory below dir to disk.
 func syncTree(dir string) error {
 	return filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
+		if err != nil {
 			return err
 		}
 		f, err := os.Open(name)
 		if err != nil {
 			return err
 		}
-		return errors.Join(f.Sync(), f.Close())
+		if err = f.Sync(); d.IsDir() {
+			err = nil // some systems cannot flush a directory
+		}
+		return errors.Join(err, f.Close())
 	})
 }

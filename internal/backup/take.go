@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"strings"
 	"sync"
@@ -11,14 +12,15 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/zeebo/xxh3"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // Source is a running cluster.
@@ -27,6 +29,8 @@ type Source struct {
 	Store   *blob.Bucket
 	Records string // name of the bucket with the records
 	Cluster string
+	// Place names the destination. Backups to different places hold rows independently.
+	Place string
 }
 
 // Taken says what a cut cost.
@@ -36,6 +40,8 @@ type Taken struct {
 	Blobs    int       `json:"blobs"`    // that were copied
 	Messages int64     `json:"messages"` // likewise
 	Bytes    int64     `json:"bytes"`    // of both
+	// NotHeld says why retention could not be suspended, if it could not. The backup is complete nevertheless.
+	NotHeld string `json:"not_held,omitempty"`
 }
 
 const (
@@ -43,11 +49,21 @@ const (
 	mostTries    = 5
 	// filesAtOnce is how many of the store's files are copied in parallel: each copy mostly waits for a disk or a network.
 	filesAtOnce = 16
+	// logsAtOnce is how many partitions are copied in parallel. Each fetches up to fetchBytes ahead, which is more than any message.
+	logsAtOnce = 8
+	fetchBytes = 2 << 20
+	// requestWithin bounds a request to the stream, whose answer may queue behind rows on a slow link.
+	requestWithin = time.Minute
 	// messageWithin bounds the wait for one message, which may have been deleted since its partition was listed.
 	messageWithin = time.Minute
 )
 
-// Take adds a cut to the backup in to. The cluster goes on meanwhile.
+// errChanged means that rows or topics were deleted during an attempt, which the copied jobs may need.
+var errChanged = errors.New("the stream changed")
+
+// Take adds a cut to the backup in to. The cluster goes on meanwhile, but drops no rows that are yet to be copied.
+//
+// If the cluster itself lacks rows that a job or pipe needs, the cut is added and the error wraps tidemill.ErrCorrupt.
 func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error) {
 	number, was, err := base(ctx, to)
 	if err != nil {
@@ -56,81 +72,129 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 	if was.Number > 0 && was.Cluster != from.Cluster {
 		return t, tidemill.Invalid("this is a backup of cluster %s, and the cluster that answers is %s", "back each up to a place of its own", was.Cluster, from.Cluster)
 	}
-	js, err := jetstream.New(from.Stream)
+	js, err := jetstream.New(from.Stream, jetstream.WithDefaultTimeout(requestWithin))
 	if err != nil {
 		return t, err
 	}
+	topics, err := natsource.New(from.Stream, natsource.Config{})
+	if err != nil {
+		return t, err
+	}
+	defer topics.Close()
 	c := &Cut{Format: format, Number: number, Cluster: from.Cluster}
-	taker := &taker{js: js, from: from, to: to, c: c, was: was, t: &t}
+	k := &taker{js: js, from: from, to: to, c: c, was: was, t: &t, folder: newFolder(number), hold: newHold(topics, from.Place)}
+	if err := k.hold.all(ctx); err != nil { // the credentials may be read-only, or the disk full
+		t.NotHeld = err.Error()
+	} else {
+		defer k.hold.renew(ctx)()
+	}
 	for try := 1; ; try++ {
-		dropped, err := taker.copy(ctx)
-		if err != nil {
-			return t, err
-		}
-		if !dropped {
+		if err = k.copy(ctx); err == nil {
 			break
+		}
+		if !errors.Is(err, errChanged) {
+			return t, err
 		}
 		if try == mostTries {
 			return t, fmt.Errorf("the stream drops rows faster than they are copied; give it more room, or back up more often: %w", tidemill.ErrFull)
 		}
+		if t.NotHeld == "" {
+			_ = k.hold.all(ctx) // it is renewed anyway
+		}
+	}
+	missing, err := missingRows(ctx, to, c, k.spans)
+	if err != nil {
+		return t, err
 	}
 	record, err := snapshot.Seal(c)
 	if err != nil {
 		return t, err
 	}
 	t.Number, t.At = c.Number, c.At
-	return t, cuts(to).Append(ctx, c.Number, record)
+	if err := cuts(to).Append(ctx, c.Number, record); errors.Is(err, tidemill.ErrExists) {
+		return t, fmt.Errorf("another backup to the same place finished first; try again: %w", tidemill.ErrConflict)
+	} else if err != nil {
+		return t, err
+	}
+	if len(missing) > 0 {
+		return t, fmt.Errorf("backup %d was written, but the cluster's data is %w: %s: cancel these jobs or pipes and back up again; this backup is restored only with --allow-missing-rows",
+			c.Number, tidemill.ErrCorrupt, strings.Join(missing, "; "))
+	}
+	return t, nil
 }
 
 // taker takes one cut.
 type taker struct {
-	js   jetstream.JetStream
-	from Source
-	to   *blob.Bucket
-	c    *Cut
-	was  *Cut
-	t    *Taken
+	js     jetstream.JetStream
+	from   Source
+	to     *blob.Bucket
+	c      *Cut
+	was    *Cut
+	t      *Taken
+	folder int64 // see newFolder
+	hold   *hold
+	spans  map[string]span // the rows in c, by stream name
 
-	mu sync.Mutex // guards c.Store and t while files are copied
+	mu sync.Mutex // guards c.Store, c.Streams, spans and t while files are copied
 }
 
-// copy copies everything in order. dropped: rows have gone from the stream since the store was copied, which its snapshots may need.
-func (k *taker) copy(ctx context.Context) (dropped bool, err error) {
-	if k.c.Records, k.c.Epoch, err = k.entries(ctx, k.from.Records); err != nil {
-		return false, err
-	}
-	before, err := k.logs(ctx)
+// copy makes one attempt to copy everything in order. It may return errChanged.
+func (k *taker) copy(ctx context.Context) error {
+	before, err := logs(ctx, k.js)
 	if err != nil {
-		return false, err
+		return err
+	}
+	holds, _, err := entries(ctx, k.js, natsource.TopicsBucket)
+	if err != nil {
+		return err
+	}
+	if k.c.Records, k.c.Epoch, err = entries(ctx, k.js, k.from.Records); err != nil {
+		return err
 	}
 	if err := k.store(ctx); err != nil {
-		return false, err
+		return err
 	}
 	k.c.At = time.Now().UTC().Truncate(time.Millisecond)
-	if k.c.Topics, _, err = k.entries(ctx, natsource.TopicsBucket); err != nil {
-		return false, err
+	if k.c.Topics, _, err = entries(ctx, k.js, natsource.TopicsBucket); err != nil {
+		return err
 	}
-	now, err := k.logs(ctx)
+	k.c.Topics = k.c.Topics.WithHoldsOf(holds, func(holder string) bool {
+		return k.c.Records[wire.JobPrefix+holder] != nil || k.c.Records[wire.PipePrefix+holder] != nil
+	})
+	now, err := logs(ctx, k.js)
 	if err != nil {
-		return false, err
+		return err
 	}
-	k.c.Streams = nil
+	for name, old := range before {
+		if info, ok := now[name]; !ok || !old.Created.Equal(info.Created) || info.State.FirstSeq > max(old.State.FirstSeq, 1) {
+			return errChanged
+		}
+	}
+	k.c.Streams, k.spans = nil, map[string]span{}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(logsAtOnce)
 	for name, info := range now {
-		if old, ok := before[name]; ok && old.Created.Equal(info.Created) && info.State.FirstSeq > old.State.FirstSeq {
-			return true, nil
+		if !k.c.Topics.Owns(&info.Config) { // its topic was created after the cut's time
+			continue
 		}
-		s, err := k.log(ctx, info)
-		if err != nil {
-			return false, err
-		}
-		k.c.Streams = append(k.c.Streams, s)
+		g.Go(func() error {
+			s, rows, err := k.log(ctx, info)
+			if err != nil {
+				return err
+			}
+			k.hold.done(name)
+			k.mu.Lock()
+			defer k.mu.Unlock()
+			k.c.Streams, k.spans[name] = append(k.c.Streams, s), rows.openEnded()
+			return nil
+		})
 	}
-	return false, nil
+	return g.Wait()
 }
 
 // entries reads a key-value bucket.
-func (k *taker) entries(ctx context.Context, bucket string) (map[string][]byte, uint64, error) {
-	kv, err := k.js.KeyValue(ctx, bucket)
+func entries(ctx context.Context, js jetstream.JetStream, bucket string) (map[string][]byte, uint64, error) {
+	kv, err := js.KeyValue(ctx, bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		return nil, 0, nil
 	}
@@ -160,133 +224,18 @@ func (k *taker) entries(ctx context.Context, bucket string) (map[string][]byte, 
 }
 
 // logs returns the streams of partitions, by name.
-func (k *taker) logs(ctx context.Context) (map[string]*jetstream.StreamInfo, error) {
+func logs(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.StreamInfo, error) {
 	out := map[string]*jetstream.StreamInfo{}
-	all := k.js.ListStreams(ctx, jetstream.WithStreamListSubject(natsource.Subjects))
+	all := js.ListStreams(ctx, jetstream.WithStreamListSubject(natsource.Subjects))
 	for info := range all.Info() {
-		out[info.Config.Name] = info
+		if natsource.IsPartition(&info.Config) {
+			out[info.Config.Name] = info
+		}
 	}
 	if err := all.Err(); err != nil {
 		return nil, fmt.Errorf("list the partitions: %w: %w", tidemill.ErrUnavailable, err)
 	}
 	return out, nil
-}
-
-// log copies a partition's messages that the cut before lacks.
-func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (Stream, error) {
-	s := Stream{Config: info.Config, Created: info.Created, First: info.State.FirstSeq, Next: info.State.LastSeq + 1}
-	from := s.First
-	for _, old := range k.was.Streams {
-		if old.Config.Name != info.Config.Name || !old.Created.Equal(info.Created) {
-			continue
-		}
-		if same, err := k.continues(ctx, &s, &old); err != nil {
-			return s, err
-		} else if !same {
-			continue
-		}
-		for _, g := range old.Segments {
-			if g.Next > s.First {
-				s.Segments = append(s.Segments, g)
-			}
-			from = max(from, g.Next)
-		}
-	}
-	if info.State.Msgs == 0 || from >= s.Next {
-		return s, nil
-	}
-	cons, err := k.js.OrderedConsumer(ctx, info.Config.Name, jetstream.OrderedConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from})
-	if err != nil {
-		return s, fmt.Errorf("read %s: %w: %w", info.Config.Name, tidemill.ErrUnavailable, err)
-	}
-	messages, err := cons.Messages()
-	if err != nil {
-		return s, fmt.Errorf("read %s: %w: %w", info.Config.Name, tidemill.ErrUnavailable, err)
-	}
-	defer messages.Stop()
-	for from < s.Next {
-		g := Segment{Name: fmt.Sprintf("stream/%s/%09d/%020d", info.Config.Name, k.c.Number, from)}
-		if err = k.segment(ctx, &g, s.Next, messages); err != nil {
-			return s, err
-		}
-		s.Segments, from = append(s.Segments, g), g.Next
-	}
-	return s, nil
-}
-
-// continues reports whether partition s still has the last message that was copied of old. It has not if an earlier copy of the data
-// directory was put back: the same sequences then hold other rows.
-func (k *taker) continues(ctx context.Context, s, old *Stream) (bool, error) {
-	if len(old.Segments) == 0 {
-		return false, nil
-	}
-	last := old.Segments[len(old.Segments)-1]
-	if last.Next <= s.First || last.Next > s.Next {
-		return false, nil
-	}
-	stream, err := k.js.Stream(ctx, s.Config.Name)
-	var m *jetstream.RawStreamMsg
-	if err == nil {
-		m, err = stream.GetMsg(ctx, last.Next-1)
-	}
-	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("read %s: %w: %w", s.Config.Name, tidemill.ErrUnavailable, err)
-	}
-	return m.Time.UnixNano() == last.Stored, nil
-}
-
-// segment writes a file of messages below sequence end, and notes the last one in g.
-func (k *taker) segment(ctx context.Context, g *Segment, end uint64, in jetstream.MessagesContext) (err error) {
-	name := g.Name
-	wctx, cancel := context.WithCancel(ctx) // a writer whose context ends stores nothing
-	defer cancel()
-	out, err := k.to.NewWriter(wctx, name, &blob.WriterOptions{ContentType: "application/zstd"})
-	if err != nil {
-		return snapshot.StoreError("write", name, err)
-	}
-	defer func() {
-		if err != nil {
-			cancel()
-			_ = out.Close()
-		}
-	}()
-	w, err := newSegmentWriter(out)
-	if err != nil {
-		return err
-	}
-	size := 0
-	for g.Next < end && size < segmentBytes {
-		wait, stop := context.WithTimeout(ctx, messageWithin)
-		m, err := in.Next(jetstream.NextContext(wait))
-		stop()
-		if err != nil {
-			return fmt.Errorf("wait for the rows of %s, which may have been deleted meanwhile; back up again: %w: %w", name, tidemill.ErrUnavailable, err)
-		}
-		meta, err := m.Metadata()
-		if err != nil {
-			return err
-		}
-		copied := message{
-			seq: meta.Sequence.Stream, at: natsource.Appended(m.Headers(), meta.Timestamp), subject: m.Subject(), data: m.Data(),
-			write: m.Headers().Get(source.WriteHeader),
-		}
-		if err := w.write(copied); err != nil {
-			return snapshot.StoreError("write", name, err)
-		}
-		g.Next, g.Stored, size = meta.Sequence.Stream+1, meta.Timestamp.UnixNano(), size+len(copied.write)+len(copied.data)
-		k.t.Messages++
-		k.t.Bytes += int64(len(copied.write) + len(copied.data))
-	}
-	if err := w.close(); err != nil {
-		return snapshot.StoreError("write", name, err)
-	}
-	if err := out.Close(); err != nil {
-		return snapshot.StoreError("write", name, err)
-	}
-	return nil
 }
 
 // store copies the blobs that the cut before lacks. Versions are listed before the snapshots that they were made of, and records count as listed
@@ -323,7 +272,7 @@ func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) e
 	objects, listErr := k.from.Store.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
 	for o := range objects {
 		if _, ok := into[o.Key]; !ok && !o.IsDir && (prefix != "" || !strings.HasPrefix(o.Key, "models/") && !strings.HasPrefix(o.Key, "jobs/")) {
-			into[o.Key] = Blob{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.c.Number}
+			into[o.Key] = Blob{Size: o.Size, Time: o.ModTime.UnixNano(), In: k.folder}
 		}
 	}
 	return snapshot.StoreError("list", prefix, listErr())
@@ -372,8 +321,10 @@ func (k *taker) blob(ctx context.Context, name string, b *Blob) (found bool, err
 		return false, snapshot.StoreError("read", name, err)
 	}
 	defer in.Close()
-	if b.Sum, err = upload(ctx, k.to, b.name(name), "application/octet-stream", in); err != nil {
+	h := xxh3.New()
+	if err := k.to.Upload(ctx, b.name(name), io.TeeReader(in, h), &blob.WriterOptions{ContentType: "application/octet-stream"}); err != nil {
 		return false, snapshot.StoreError("copy", name, err)
 	}
+	b.Sum, b.Size = checksum(h), in.Size() // the file may have been replaced since it was listed
 	return true, nil
 }

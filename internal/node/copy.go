@@ -23,6 +23,9 @@ func OpenCopy(ctx context.Context, dir string) (s *natsource.Stream, done func()
 			down.run()
 		}
 	}()
+	if err := CheckRestore(dir); err != nil {
+		return nil, nil, err
+	}
 	stream := filepath.Join(dir, "stream")
 	if _, err := os.Stat(stream); err != nil {
 		return nil, nil, tidemill.Invalid("data directory %q has no stream", "name that of a node with role stream", filepath.Base(dir))
@@ -63,12 +66,6 @@ func ClusterOf(ctx context.Context, nc *nats.Conn) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the cluster's name: %w: %w", tidemill.ErrUnavailable, err)
 	}
-	i, err := parseIdentity(e.Value())
+	i, err := parseIdentity(e.Value(), "the stream")
 	return i.ID, err
-}
-
-// Restored writes into a data directory whose stream and store were restored which cluster they are of. Leases
-// begin above epoch.
-func Restored(dir, cluster string, epoch uint64) error {
-	return writeIdentity(dir, identity{ID: cluster, Epoch: epoch})
 }

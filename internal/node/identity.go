@@ -14,6 +14,7 @@ import (
 	"gocloud.dev/gcerrors"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/cluster"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -25,8 +26,8 @@ import (
 // volume that is empty, or another cluster's, is told by it: taken for a new cluster it would count
 // versions from 1 again, and acknowledge rows that nobody finds later.
 const (
-	clusterKey  = "cluster"      // of the records, and the file in a data directory
-	clusterBlob = "cluster.json" // in the store
+	clusterKey  = backup.ClusterKey  // of the records, and the file in a data directory
+	clusterBlob = backup.ClusterFile // in the store
 )
 
 // identity is what a data directory, the stream and the store say of the cluster.
@@ -41,8 +42,12 @@ type identity struct {
 	Begins bool `json:"begins,omitempty"`
 }
 
-func parseIdentity(b []byte) (identity, error) {
+// parseIdentity reads the record with the cluster's name. part says where it is from, for errors.
+func parseIdentity(b []byte, part string) (identity, error) {
 	var i identity
+	if backup.IsMarker(b) {
+		return i, incompleteRestore(part)
+	}
 	if err := snapshot.Unseal(b, &i); err != nil || i.ID == "" {
 		return i, fmt.Errorf("the name of the cluster cannot be read: %w", tidemill.ErrCorrupt)
 	}
@@ -57,11 +62,11 @@ func readIdentity(dir string) (identity, error) {
 	if err != nil {
 		return identity{}, fmt.Errorf("read the cluster's name in the data directory: %w", patherr.Cause(err))
 	}
-	i, err := parseIdentity(b)
-	if err != nil {
+	i, err := parseIdentity(b, "the data directory")
+	if err != nil && !errors.Is(err, ErrIncompleteRestore) {
 		return i, fmt.Errorf("file %s in the data directory: %w", clusterKey, err)
 	}
-	return i, nil
+	return i, err
 }
 
 func writeIdentity(dir string, i identity) error {
@@ -69,6 +74,10 @@ func writeIdentity(dir string, i identity) error {
 	if err != nil {
 		return err
 	}
+	return writeClusterFile(dir, b)
+}
+
+func writeClusterFile(dir string, b []byte) error {
 	tmp := filepath.Join(dir, clusterKey+".tmp")
 	if err := os.WriteFile(tmp, b, 0o600); err != nil {
 		return dirError(err)
@@ -86,6 +95,8 @@ func CheckStream(ctx context.Context, nc *nats.Conn, dir string) error {
 	there, err := ClusterOf(ctx, nc)
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound), errors.Is(err, jetstream.ErrBucketNotFound):
+	case errors.Is(err, ErrIncompleteRestore):
+		return err
 	case err != nil:
 		return nil // whoever uses the stream learns why
 	}
@@ -114,7 +125,7 @@ func (n *Node) streamIdentity(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	i, err := parseIdentity(e.Value)
+	i, err := parseIdentity(e.Value, "the stream")
 	return i.ID, err
 }
 
@@ -126,7 +137,7 @@ func storeIdentity(ctx context.Context, b *blob.Bucket) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the cluster's name in the store: %w: %w", tidemill.ErrUnavailable, err)
 	}
-	i, err := parseIdentity(data)
+	i, err := parseIdentity(data, "the object store")
 	return i.ID, err
 }
 
@@ -328,6 +339,9 @@ func (n *Node) belong(i identity) error {
 func (n *Node) rejoins(ctx context.Context) {
 	for said := (time.Time{}); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
 		there, err := n.streamIdentity(ctx)
+		if errors.Is(err, ErrIncompleteRestore) {
+			continue
+		}
 		if err != nil || there == n.identity.ID {
 			return // on an error the lease will say so
 		}

@@ -15,13 +15,23 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
+// Access is what a caller needs to do with a store.
+type Access = cloudblob.Access
+
+// Kinds of Access. A directory that is opened with ReadAccess must exist, and is not locked.
+const (
+	FullAccess   = cloudblob.FullAccess
+	AppendAccess = cloudblob.AppendAccess
+	ReadAccess   = cloudblob.ReadAccess
+)
+
 // kindOfStore opens the stores of some URLs. A new kind is a package that makes a *blob.Bucket, and an entry in kindsOfStore.
 type kindOfStore struct {
 	scheme string
 	form   string // of its URLs, for people; "": it is not offered to them
 	// options: open takes what else a URL may have, such as a query, and refuses what it does not know. Else there must be none.
 	options bool
-	open    func(ctx context.Context, u *url.URL) (*blob.Bucket, error)
+	open    func(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error)
 }
 
 // kindsOfStore returns those that there are:
@@ -36,7 +46,7 @@ func kindsOfStore() []kindOfStore {
 		{scheme: "mem", open: openMemory},
 	}
 	for _, s := range cloudblob.Schemes() {
-		all = append(all, kindOfStore{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.Open})
+		all = append(all, kindOfStore{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenFor})
 	}
 	return all
 }
@@ -55,6 +65,11 @@ func StoreURLs() []string {
 // OpenBucket opens the store at a URL; kindsOfStore has the forms. Anything else wraps tidemill.ErrInvalid; a directory that another
 // process uses tidemill.ErrExists. The caller closes the bucket.
 func OpenBucket(ctx context.Context, storeURL string) (*blob.Bucket, error) {
+	return OpenBucketFor(ctx, storeURL, FullAccess)
+}
+
+// OpenBucketFor is OpenBucket for a caller that needs only some permissions.
+func OpenBucketFor(ctx context.Context, storeURL string, access Access) (*blob.Bucket, error) {
 	forms := StoreURLs()
 	last := len(forms) - 1
 	remedy := "give " + strings.Join(forms[:last], ", ") + " or " + forms[last]
@@ -74,17 +89,17 @@ func OpenBucket(ctx context.Context, storeURL string) (*blob.Bucket, error) {
 	if at < 0 {
 		return nil, tidemill.Invalid("stores of kind %q are not supported", remedy, Clip(u.Scheme))
 	}
-	return all[at].open(ctx, u)
+	return all[at].open(ctx, u, access)
 }
 
-func openDirectory(_ context.Context, u *url.URL) (*blob.Bucket, error) {
+func openDirectory(_ context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
 	if u.Host != "" || u.Path == "" || u.Path == "/" {
 		return nil, tidemill.Invalid("the store's URL names no absolute directory", "give file:///DIRECTORY, with three slashes")
 	}
-	return fileblob.Open(u.Path, fileblob.Options{})
+	return fileblob.Open(u.Path, fileblob.Options{ReadOnly: access == ReadAccess})
 }
 
-func openMemory(_ context.Context, u *url.URL) (*blob.Bucket, error) {
+func openMemory(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, error) {
 	if u.Host != "" || u.Path != "" {
 		return nil, tidemill.Invalid("a mem store has no name", "give mem://")
 	}

@@ -41,6 +41,10 @@ func (e *exam) directory() {
 		e.note(check, Fail, "it is a file", "choose another with --data-dir")
 		return
 	}
+	if node.CheckRestore(dir) != nil {
+		e.note(check, Fail, "it holds an incomplete restore", "wait for `tidemill restore` if it is running, and otherwise run it again")
+		return
+	}
 	if i, err := node.ReadInfo(dir); err == nil {
 		e.info, e.known = i, true
 	} else if !errors.Is(err, tidemill.ErrNotFound) {

@@ -12,6 +12,8 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backup"
+	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
@@ -36,6 +38,10 @@ type Report struct {
 	// LeftOver are files that no record names which could be read, when verifying: of attempts that failed,
 	// or of a snapshot that is being written. Nobody reads them, or can say whether they are right.
 	LeftOver []string `json:"left_over,omitempty"`
+	// Checked counts the files that were compared with a checksum, when verifying.
+	Checked int `json:"checked,omitempty"`
+	// Unchecked describes the data beside the store that was not verified. The caller fills it in.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 // Job is the chain of snapshots of one job. Its own fields are those of the newest one.
@@ -105,7 +111,7 @@ func Open(path string) (*blob.Bucket, error) {
 	bad := func(what, remedy string) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: path}, What: what, Remedy: remedy}
 	}
-	const remedy = "name a node's data directory, or its folder store"
+	const remedy = "name a node's data directory, its folder store, or a backup"
 	st, err := os.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -116,6 +122,9 @@ func Open(path string) (*blob.Bucket, error) {
 		return nil, bad("the directory cannot be read", remedy)
 	case !st.IsDir():
 		return nil, bad("this is a file", remedy)
+	}
+	if err := node.CheckRestore(path); err != nil {
+		return nil, err
 	}
 	dir := path
 	if !isStore(dir) {
@@ -140,6 +149,9 @@ func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	if record, err := b.ReadAll(ctx, backup.ClusterFile); err == nil && backup.IsMarker(record) {
+		r.Damage = append(r.Damage, "the store holds an incomplete restore: run `tidemill restore` again")
+	}
 	jobs, err := folders(ctx, b, "jobs/")
 	if err != nil {
 		return nil, err
@@ -160,6 +172,10 @@ func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	}
 	if err := l.rest(ctx, files); err != nil {
 		return nil, err
+	}
+	r.Checked = len(files) - len(r.LeftOver)
+	if opts.Verify && r.Checked == 0 && len(r.Damage) == 0 {
+		return nil, fmt.Errorf("nothing was verified: the directory has no file with a checksum, not even the cluster's name: %w", tidemill.ErrNotFound)
 	}
 	if len(r.Jobs) == 1 {
 		r.Digest, r.Examples, r.State = r.Jobs[0].Digest, r.Jobs[0].Examples, r.Jobs[0].State

@@ -77,9 +77,9 @@ func (r refusals) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-func whyGS(err error) string {
+func whyGS(err error, access Access) string {
 	if api := (*googleapi.Error)(nil); errors.As(err, &api) && api.Code == http.StatusUnauthorized {
-		return "the service refuses this node's credentials; they need to read, write, list and delete in this bucket"
+		return "the service refuses this node's credentials; they need to " + access.rights() + " in this bucket"
 	}
 	return ""
 }

@@ -24,9 +24,30 @@ type kind struct {
 	options []string
 	open    func(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, error)
 	// why says more of a service's own errors, where it can; else "".
-	why func(error) string
+	why func(error, Access) string
 	// tries reports whether uploads in parts have to be tried too; nil: never.
 	tries func(*blob.Bucket) bool
+}
+
+// Access is what a caller needs to do with a bucket.
+type Access int
+
+// Kinds of Access.
+const (
+	FullAccess   Access = iota // read, write, list and delete
+	AppendAccess               // read, write and list
+	ReadAccess                 // read and list
+)
+
+// rights names the permissions that a needs.
+func (a Access) rights() string {
+	switch a {
+	case AppendAccess:
+		return "read, write and list"
+	case ReadAccess:
+		return "read and list"
+	}
+	return "read, write, list and delete"
 }
 
 // Schemes are those that Open takes, whether this program has them or not.
@@ -36,6 +57,11 @@ func Schemes() []string { return []string{"s3", "gs"} }
 // it is there, may be read and written, and refuses to create what exists. Credentials are found as the service's own
 // tools find them. The error says what is wrong and what to do, and holds no secret of the URL.
 func Open(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
+	return OpenFor(ctx, u, FullAccess)
+}
+
+// OpenFor is Open for a caller that needs only some permissions. It tries no others.
+func OpenFor(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
 	k, ok := kinds()[u.Scheme]
 	if !ok {
 		return nil, tidemill.Invalid("this program was built without %s stores", "take a release, or build with go build -tags cloud ./cmd/tidemill", u.Scheme)
@@ -63,9 +89,9 @@ func Open(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		b = blob.PrefixedBucket(b, prefix+"/")
 	}
-	if err := probe(ctx, b, parts); err != nil {
+	if err := probe(ctx, b, parts, access); err != nil {
 		_ = b.Close()
-		return nil, explain(u, k, err)
+		return nil, explain(u, k, access, err)
 	}
 	return b, nil
 }
@@ -78,14 +104,23 @@ var errAltered = errors.New("returns other bytes than were written")
 
 // probe makes sure that b can be written, read, listed and emptied, and that of two who create a blob the second is
 // refused: commits depend on it, and some servers that speak S3's protocol ignore it. With parts it tries that for an upload in parts too,
-// as files above 8 MiB are written: the condition is another request's then. Nothing of it stays.
-func probe(ctx context.Context, b *blob.Bucket, parts bool) error {
+// as files above 8 MiB are written: the condition is another request's then.
+//
+// With FullAccess nothing of it stays. With AppendAccess its blobs stay, under fixed names so that they do not accumulate. With
+// ReadAccess it only lists the bucket.
+func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+	if access == ReadAccess {
+		if _, _, err := b.ListPage(ctx, blob.FirstPageToken, 1, nil); err != nil {
+			return fmt.Errorf("list: %w", err)
+		}
+		return nil
+	}
 	content := []byte("whether this store refuses to create what exists")
-	err := tryOut(ctx, b, content, &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true})
+	err := tryOut(ctx, b, access, content, &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true})
 	if err == nil && parts {
-		err = tryOut(ctx, b, bytes.Repeat(content, leastPart/len(content)+2), &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true, BufferSize: leastPart})
+		err = tryOut(ctx, b, access, bytes.Repeat(content, leastPart/len(content)+2), &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true, BufferSize: leastPart})
 	}
 	return err
 }
@@ -93,8 +128,11 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool) error {
 // leastPart is the size of S3's smallest part of an upload.
 const leastPart = 5 << 20
 
-func tryOut(ctx context.Context, b *blob.Bucket, content []byte, opts *blob.WriterOptions) error {
+func tryOut(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
 	name := "probe/" + rand.Text()
+	if access == AppendAccess {
+		name = fmt.Sprintf("probe/%d-bytes", len(content))
+	}
 	create := func() error { return b.WriteAll(ctx, name, content, opts) }
 	if err := create(); err != nil && gcerrors.Code(err) != gcerrors.FailedPrecondition { // a try before may have arrived
 		return fmt.Errorf("write: %w", err)
@@ -116,6 +154,9 @@ func tryOut(ctx context.Context, b *blob.Bucket, content []byte, opts *blob.Writ
 	if _, err := b.List(&blob.ListOptions{Prefix: name}).Next(ctx); err != nil {
 		return fmt.Errorf("list: %w", err)
 	}
+	if access == AppendAccess {
+		return nil
+	}
 	if err := b.Delete(ctx, name); err != nil && gcerrors.Code(err) != gcerrors.NotFound {
 		return fmt.Errorf("delete: %w", err)
 	}
@@ -123,7 +164,7 @@ func tryOut(ctx context.Context, b *blob.Bucket, content []byte, opts *blob.Writ
 }
 
 // explain says what err of a first look means for who gave the URL.
-func explain(u *url.URL, k kind, err error) error {
+func explain(u *url.URL, k kind, access Access, err error) error {
 	where := u.Scheme + "://" + u.Host
 	if errors.Is(err, errReplaced) {
 		return tidemill.Invalid("the service behind %s %w", "it has to know conditional writes (If-None-Match: *); newer versions of most servers do", where, err)
@@ -133,7 +174,7 @@ func explain(u *url.URL, k kind, err error) error {
 	}
 	said := certificate(err)
 	if said == "" {
-		said = k.why(err)
+		said = k.why(err, access)
 	}
 	if said != "" {
 		return fmt.Errorf("the store %s cannot be used: %s: %w", where, said, tidemill.ErrInvalid)
@@ -142,7 +183,7 @@ func explain(u *url.URL, k kind, err error) error {
 	case gcerrors.NotFound:
 		return fmt.Errorf("the store's bucket %s is not there; create it, or correct --store: %w", where, tidemill.ErrNotFound)
 	case gcerrors.PermissionDenied:
-		return fmt.Errorf("the store %s refuses this node's credentials; they need to read, write, list and delete: %w: %w", where, tidemill.ErrDenied, err)
+		return fmt.Errorf("the store %s refuses this node's credentials; they need to %s: %w: %w", where, access.rights(), tidemill.ErrDenied, err)
 	}
 	return fmt.Errorf("the store %s does not answer: %w: %w", where, tidemill.ErrUnavailable, err)
 }

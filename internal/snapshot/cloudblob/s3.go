@@ -94,7 +94,7 @@ func lasting(err error) aws.Ternary {
 	return aws.UnknownTernary
 }
 
-func whyS3(err error) string {
+func whyS3(err error, _ Access) string {
 	var api smithy.APIError
 	if !errors.As(err, &api) {
 		if strings.Contains(err.Error(), "get credentials") {

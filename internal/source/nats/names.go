@@ -52,19 +52,26 @@ func prefixToken(prefix string) string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
+// Prefixes of the bucket's keys for holders, for readers that are gone, and for running backups.
+const (
+	holderPrefix = "h."
+	donePrefix   = "d."
+	backupPrefix = "b."
+)
+
 // Keys of the bucket.
 func topicKey(topic string) string { return "t." + escape(topic) }
 
 func holderKey(topic, identity, holder string) string {
-	return "h." + escape(topic) + "." + identity + "." + escape(holder)
+	return holderPrefix + escape(topic) + "." + identity + "." + escape(holder)
 }
 
 func holderKeys(topic, identity string) string {
-	return "h." + escape(topic) + "." + identity + ".*"
+	return holderPrefix + escape(topic) + "." + identity + ".*"
 }
 
 // doneKey is that of how far jobs that are over have read, keepKey that of how much is to be kept.
-func doneKey(topic, identity string) string { return "d." + escape(topic) + "." + identity }
+func doneKey(topic, identity string) string { return donePrefix + escape(topic) + "." + identity }
 
 func keepKey(topic, identity string) string { return "p." + escape(topic) + "." + identity }
 

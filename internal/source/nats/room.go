@@ -122,12 +122,19 @@ func (p *partition) drop(ctx context.Context, d dropping) (int64, error) {
 	return int64(keep-b.firstSeq) * each, nil
 }
 
-// errHeld: a holder came that needs what was to go.
+// errHeld means that a new holder or a running backup needs the rows that were to be dropped.
 var errHeld = errors.New("held")
 
 // purgeBelow drops the messages before sequence keep, which begins at offset floor. The floor is
 // announced first, and holders are looked for again: see Retain.
 func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropping) error {
+	if !d.alone {
+		if held, err := p.heldByBackup(ctx); err != nil {
+			return err
+		} else if held {
+			return errHeld
+		}
+	}
 	keys, err := p.keysBelow(ctx, keep)
 	if err != nil {
 		return err

@@ -1,0 +1,89 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+)
+
+const (
+	// holdLasts is how long rows stay held after a backup has died.
+	holdLasts  = time.Minute
+	renewEvery = 10 * time.Second
+)
+
+// hold suspends retention for the partitions that a backup has yet to copy. It only spares the backup a second attempt: the copy
+// is checked whether or not the hold works.
+type hold struct {
+	topics  *natsource.Stream
+	id      string
+	changed chan struct{}
+
+	writing sync.Mutex // orders the writes of the hold
+	mu      sync.Mutex
+	copied  []string // guarded by mu
+}
+
+// newHold returns the hold for backups to a place. They share one key, so that keys do not accumulate in the bucket.
+func newHold(topics *natsource.Stream, place string) *hold {
+	return &hold{topics: topics, id: fmt.Sprintf("%016x", xxh3.HashString(place)), changed: make(chan struct{}, 1)}
+}
+
+// all holds every partition.
+func (h *hold) all(ctx context.Context) error {
+	h.mu.Lock()
+	h.copied = nil
+	h.mu.Unlock()
+	return h.write(ctx)
+}
+
+// done releases the partition with the given stream soon.
+func (h *hold) done(stream string) {
+	h.mu.Lock()
+	h.copied = append(h.copied, stream)
+	h.mu.Unlock()
+	select {
+	case h.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (h *hold) write(ctx context.Context) error {
+	h.writing.Lock()
+	defer h.writing.Unlock()
+	h.mu.Lock()
+	copied := h.copied // only appended to
+	h.mu.Unlock()
+	return h.topics.HoldAll(ctx, h.id, holdLasts, copied)
+}
+
+// renew keeps the hold alive until release is called.
+func (h *hold) renew(ctx context.Context) (release func()) {
+	renewing, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		tick := time.NewTicker(renewEvery)
+		defer tick.Stop()
+		for {
+			select {
+			case <-renewing.Done():
+				return
+			case <-tick.C:
+			case <-h.changed:
+			}
+			_ = h.write(renewing) // the next tick tries again
+		}
+	})
+	return func() {
+		stop()
+		wg.Wait()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+		defer cancel()
+		_ = h.topics.ReleaseAll(ctx, h.id) // otherwise it expires
+	}
+}

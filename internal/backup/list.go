@@ -1,0 +1,189 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// Summary describes one cut.
+type Summary struct {
+	Number  int64     `json:"number"`
+	At      time.Time `json:"at,omitzero"` // zero if its record is damaged
+	Cluster string    `json:"cluster,omitempty"`
+	Files   int       `json:"files"` // including those that it shares with other cuts
+	Bytes   int64     `json:"bytes"` // that these files take in the backup
+	// Verified is true if every file was read and compared with its checksum.
+	Verified bool `json:"verified"`
+	// Damage has a sentence for each reason why the cut cannot be restored.
+	Damage []string `json:"damage,omitempty"`
+}
+
+// ListOptions says how thoroughly List checks the cuts.
+type ListOptions struct {
+	// Verify reads every file, and checks that each job and pipe finds its rows. Without it, files are only checked for their
+	// presence and size.
+	Verify bool
+	// Only is the number of the one cut to list; 0 lists all.
+	Only int64
+	// Progress, if not nil, is called before a file is read.
+	Progress func(file string)
+}
+
+// List describes the cuts of a backup, oldest first. It only reads, and reports damage in the summaries. If there is no cut, the
+// error wraps tidemill.ErrNotFound.
+func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, error) {
+	numbers, err := cutNumbers(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	sizes, err := fileSizes(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	v := verifier{b: b, progress: opts.Progress, blobs: map[string]error{}, pieces: map[piece]pieceResult{}}
+	var out []Summary
+	for _, n := range numbers {
+		if opts.Only != 0 && n != opts.Only {
+			continue
+		}
+		s := Summary{Number: n}
+		c, err := readCut(ctx, b, n)
+		switch {
+		case isDamage(err):
+			s.Damage, err = []string{err.Error()}, nil
+		case errors.Is(err, tidemill.ErrNotFound): // pruned meanwhile
+			continue
+		case err == nil:
+			s.At, s.Cluster = c.At, c.Cluster
+			for name := range c.files() {
+				s.Files, s.Bytes = s.Files+1, s.Bytes+sizes[name]
+			}
+			if s.Damage = c.missingFiles(sizes); opts.Verify && len(s.Damage) == 0 {
+				s.Verified = !slices.ContainsFunc(slices.Collect(maps.Values(c.Store)), func(f Blob) bool { return f.Sum == "" })
+				s.Damage, err = v.cut(ctx, c)
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if len(s.Damage) > 0 {
+			if there, err := b.Exists(ctx, cuts(b).Name(n)); err == nil && !there {
+				continue // pruned meanwhile
+			}
+			s.Verified = false
+		}
+		out = append(out, s)
+	}
+	return out, nil
+}
+
+// verifier reads the files of cuts. It remembers the results, because most files belong to many cuts.
+type verifier struct {
+	b        *blob.Bucket
+	progress func(file string)
+	blobs    map[string]error
+	pieces   map[piece]pieceResult
+}
+
+type pieceResult struct {
+	rows span
+	err  error
+}
+
+// cut returns a sentence for each reason why c cannot be restored.
+func (v *verifier) cut(ctx context.Context, c *Cut) (damage []string, err error) {
+	var results []error
+	for _, name := range slices.Sorted(maps.Keys(c.Store)) {
+		results = append(results, v.blob(ctx, name, c.Store[name]))
+	}
+	spans := map[string]span{}
+	for _, s := range c.Streams {
+		results = append(results, s.checkEnd())
+		var rows span
+		for p := range s.pieces() {
+			r := v.piece(ctx, p)
+			rows, results = rows.then(r.rows), append(results, r.err)
+		}
+		spans[s.Config.Name] = rows
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	for _, err := range results {
+		if isDamage(err) {
+			damage = append(damage, err.Error())
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if len(damage) > 0 {
+		return damage, nil
+	}
+	return missingRows(ctx, v.b, c, spans)
+}
+
+func (v *verifier) blob(ctx context.Context, name string, f Blob) error {
+	file := f.name(name)
+	err, ok := v.blobs[file]
+	if !ok {
+		v.reading(file)
+		err = readBlob(ctx, v.b, name, f, func(in io.Reader) error {
+			_, err := io.Copy(io.Discard, in)
+			return snapshot.StoreError("read", file, err)
+		})
+		v.blobs[file] = err
+	}
+	return err
+}
+
+func (v *verifier) piece(ctx context.Context, p piece) pieceResult {
+	r, ok := v.pieces[p]
+	if !ok {
+		v.reading(p.Name)
+		r.rows, r.err = p.read(ctx, v.b, func(message) error { return nil })
+		v.pieces[p] = r
+	}
+	return r
+}
+
+func (v *verifier) reading(file string) {
+	if v.progress != nil {
+		v.progress(file)
+	}
+}
+
+// missingFiles returns a sentence for each file of c that is not in sizes, or has another size.
+func (c *Cut) missingFiles(sizes map[string]int64) []string {
+	var out []string
+	for name, want := range c.files() {
+		if size, ok := sizes[name]; !ok {
+			out = append(out, fmt.Sprintf("file %s is missing", name))
+		} else if !sizeMatches(size, want) {
+			out = append(out, fmt.Sprintf("file %s has the wrong size, %d bytes", name, size))
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// Holds reports whether b is the destination of backups, even if none of them has completed.
+func Holds(ctx context.Context, b *blob.Bucket) (bool, error) {
+	for _, prefix := range append([]string{cutPrefix}, dataPrefixes...) {
+		if _, err := b.List(&blob.ListOptions{Prefix: prefix}).Next(ctx); err == nil {
+			return true, nil
+		} else if err != io.EOF { // a wrapped EOF is a broken connection
+			return false, snapshot.StoreError("list", prefix, err)
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// Keep says which cuts Prune keeps. A cut stays if either field keeps it.
+type Keep struct {
+	Last  int       // number of newest cuts to keep; cuts with missing files do not count. At least one is always kept.
+	Since time.Time // cuts from this time on are kept; the zero time keeps none
+}
+
+// Pruned says what Prune deleted.
+type Pruned struct {
+	Backups int   `json:"backups"`
+	Files   int   `json:"files"`
+	Bytes   int64 `json:"bytes"`
+	Kept    int   `json:"kept"` // number of cuts that remain
+}
+
+// Prune deletes the oldest cuts, and then the files that no remaining cut names. It may be interrupted and run again.
+//
+// A backup may run meanwhile. It shares files only with the newest intact cut, which stays, and its own files belong to a higher
+// number than any cut, so they are left alone. If another backup takes that number first, it fails to commit.
+func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error) {
+	numbers, err := cutNumbers(ctx, b)
+	if err != nil {
+		return p, err
+	}
+	sizes, err := fileSizes(ctx, b)
+	if err != nil {
+		return p, err
+	}
+	used, complete := map[string]bool{}, 0
+	for _, n := range slices.Backward(numbers) {
+		c, err := readCut(ctx, b, n)
+		if err != nil && !isDamage(err) {
+			return p, err
+		}
+		// A cut with a damaged record has no known age, so the cuts before it decide.
+		if err != nil {
+			if complete < max(keep.Last, 1) {
+				p.Kept = int(numbers[len(numbers)-1]-n) + 1
+			}
+			continue
+		}
+		if complete >= max(keep.Last, 1) && (keep.Since.IsZero() || c.At.Before(keep.Since)) {
+			break
+		}
+		if len(c.missingFiles(sizes)) == 0 {
+			complete++
+		}
+		for name := range c.files() {
+			used[name] = true
+		}
+		p.Kept = int(numbers[len(numbers)-1]-n) + 1
+	}
+	if complete == 0 {
+		return Pruned{}, fmt.Errorf("every backup here is %w, so nothing was deleted: take a new backup first", tidemill.ErrCorrupt)
+	}
+	for _, n := range numbers[:len(numbers)-p.Kept] { // oldest first, so that the numbers never have a gap
+		if err := remove(ctx, b, cuts(b).Name(n)); err != nil {
+			return p, err
+		}
+		p.Backups++
+	}
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(filesAtOnce)
+	for name, size := range sizes {
+		if n, ok := cutOfFile(name); ok && n <= numbers[len(numbers)-1] && !used[name] {
+			g.Go(func() error { return remove(gctx, b, name) })
+			p.Files, p.Bytes = p.Files+1, p.Bytes+size
+		}
+	}
+	return p, g.Wait()
+}
+
+func remove(ctx context.Context, b *blob.Bucket, name string) error {
+	err := b.Delete(ctx, name)
+	if gcerrors.Code(err) == gcerrors.NotFound || errors.Is(err, tidemill.ErrNotFound) {
+		return nil
+	}
+	return snapshot.StoreError("delete", name, err)
+}

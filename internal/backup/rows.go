@@ -1,0 +1,206 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/frame"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// This file checks that a cut has the rows which its jobs and pipes read next.
+
+// span is the offsets [first, next) that some messages hold without a gap. Rows before a gap do not count.
+type span struct {
+	first, next int64
+	known       bool // false if no message tells its offsets
+	afterGap    bool // messages are missing before first
+}
+
+// spanOf returns the offsets in a message.
+func spanOf(data []byte) span {
+	first, next, ok := frame.Torn(data) // reads only the header
+	return span{first: first, next: next, known: ok}
+}
+
+// then returns the span of s followed by t.
+func (s span) then(t span) span {
+	switch {
+	case t.afterGap:
+		return t
+	case !t.known:
+		return s
+	case !s.known:
+		t.afterGap = s.afterGap
+		return t
+	}
+	s.next = t.next
+	return s
+}
+
+// need is the offset from which a job or pipe reads a partition after a restore.
+type need struct {
+	reader    string // such as "job clicks"
+	topic     string
+	partition int
+	from      int64
+}
+
+// missingRows returns a sentence for each job and pipe that cannot resume from c. spans has the rows of c by stream name.
+func missingRows(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]span) ([]string, error) {
+	var out []string
+	for _, key := range slices.Sorted(maps.Keys(c.Records)) {
+		var needs []need
+		var err error
+		switch {
+		case strings.HasPrefix(key, wire.JobPrefix):
+			needs, err = jobNeeds(ctx, b, c, c.Records[key])
+		case strings.HasPrefix(key, wire.PipePrefix):
+			needs = pipeNeeds(c, c.Records[key])
+		}
+		if isDamage(err) {
+			out = append(out, err.Error())
+		} else if err != nil {
+			return nil, err
+		}
+		for _, n := range needs {
+			if why := n.unmet(spans); why != "" {
+				out = append(out, fmt.Sprintf("%s resumes at offset %d of partition %d of topic %s, and %s", n.reader, n.from, n.partition, n.topic, why))
+				break
+			}
+		}
+	}
+	return out, nil
+}
+
+// unmet says why the rows are missing, or returns "".
+func (n need) unmet(spans map[string]span) string {
+	s, ok := spans[natsource.StreamName(n.topic, n.partition)]
+	switch {
+	case !ok:
+		return "the backup lacks that partition"
+	case s.known && n.from < s.first:
+		return fmt.Sprintf("the backup lacks rows before offset %d", s.first)
+	case s.known && n.from > s.next:
+		return fmt.Sprintf("the backup's rows end at offset %d", s.next)
+	}
+	return ""
+}
+
+// jobNeeds returns where a job resumes. A job that is over needs no rows, and rows in Kafka are not backed up.
+func jobNeeds(ctx context.Context, b *blob.Bucket, c *Cut, record []byte) ([]need, error) {
+	var a tidemill.Assignment
+	if json.Unmarshal(record, &a) != nil || tidemill.JobOver(a.State) {
+		return nil, nil
+	}
+	trained, err := lastCut(ctx, b, c, &a)
+	if err != nil {
+		return nil, fmt.Errorf("the last snapshot of job %s: %w", a.Job, err)
+	}
+	var needs []need
+	for p := range max(len(a.Cut), len(trained)) {
+		if p >= len(a.Cut) && p >= len(a.Origins) {
+			break // it joined the job after the record was copied
+		}
+		o := a.Origin(p)
+		from := o.First
+		for _, cut := range []tidemill.Cut{a.Cut, trained} {
+			if p < len(cut) {
+				from = max(from, cut[p])
+			}
+		}
+		if inKafka := a.Spec.Stream.Kafka != nil && o.Topic == a.Spec.Stream.Topic; !inKafka && (o.End == 0 || from < o.End) {
+			needs = append(needs, need{"job " + a.Job, o.Topic, o.Partition, from})
+		}
+	}
+	return needs, nil
+}
+
+// lastCut returns the offsets of the job's last snapshot in c, or nil if it has none. They are the offsets of partitions in every
+// snapshot format, also if the job trains in lanes.
+func lastCut(ctx context.Context, b *blob.Bucket, c *Cut, a *tidemill.Assignment) (tidemill.Cut, error) {
+	var manifests []string
+	prefix := "jobs/" + a.Job + "/snapshot/"
+	for name := range c.Store {
+		if strings.HasPrefix(name, prefix) && strings.HasSuffix(name, "/manifest.json") {
+			manifests = append(manifests, name)
+		}
+	}
+	slices.Sort(manifests)
+	for _, name := range slices.Backward(manifests) {
+		var m struct {
+			Fence   *snapshot.Fence `json:"fence"`
+			Lineage string          `json:"lineage"`
+			Cut     tidemill.Cut    `json:"cut"`
+		}
+		err := readBlob(ctx, b, name, c.Store[name], func(in io.Reader) error {
+			data, err := io.ReadAll(in)
+			if err != nil {
+				return snapshot.StoreError("read", name, err)
+			}
+			if err := snapshot.Unseal(data, &m); err != nil {
+				return snapshot.Corrupt(name, "%v", err)
+			}
+			return nil
+		})
+		switch {
+		case err != nil:
+			return nil, err
+		case m.Fence != nil:
+		case m.Lineage == a.Lineage:
+			return m.Cut, nil
+		default:
+			return nil, nil // it belongs to another job of this name
+		}
+	}
+	return nil, nil
+}
+
+// pipeNeeds returns where a pipe resumes. Its holds include the earlier rows that it reads again for windows and labels.
+func pipeNeeds(c *Cut, record []byte) []need {
+	var r struct { // part of pipe.Record
+		Name  string       `json:"name"`
+		State string       `json:"state"`
+		Cut   tidemill.Cut `json:"cut"`
+		Reads struct {
+			Stream tidemill.StreamSpec `json:"stream"`
+			Labels struct {
+				Topic string `json:"topic"`
+			} `json:"labels"`
+		} `json:"reads"`
+	}
+	if json.Unmarshal(record, &r) != nil || tidemill.JobOver(r.State) {
+		return nil
+	}
+	var needs []need
+	add := func(topic string, cut tidemill.Cut) {
+		for p, from := range cut {
+			needs = append(needs, need{"pipe " + r.Name, topic, p, from})
+		}
+	}
+	if s := r.Reads.Stream; s.Kafka == nil {
+		add(s.Topic, r.Cut)
+		add(s.Topic, c.Topics.Held(s.Topic, r.Name))
+	}
+	if topic := r.Reads.Labels.Topic; topic != "" {
+		add(topic, c.Topics.Held(topic, r.Name))
+	}
+	return needs
+}
+
+// openEnded returns s without its end. A backup copies rows after snapshots, so it has only the beginning to check.
+func (s span) openEnded() span {
+	s.next = math.MaxInt64
+	return s
+}

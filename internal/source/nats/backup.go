@@ -1,0 +1,126 @@
+package nats
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file is for backups: it suspends retention while one runs, and interprets a copy of the topics' bucket.
+
+// backupHold is the bucket's entry for a running backup.
+type backupHold struct {
+	// Seconds is how long the hold lasts, counted from when the server stored the entry.
+	Seconds float64 `json:"seconds"`
+	// Copied names the partitions' streams that are no longer held.
+	Copied []string `json:"copied,omitempty"`
+}
+
+// HoldAll keeps every partition from dropping rows, except those whose streams are named in copied. The hold expires after lasts,
+// unless HoldAll is called again with the same id. A drop that has already begun may still complete.
+func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, copied []string) error {
+	kv, err := s.bucket(ctx)
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(backupHold{lasts.Seconds(), copied})
+	if err != nil {
+		return fmt.Errorf("encode the hold of a backup: %w", err)
+	}
+	return wrap(s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, backupPrefix+id, b); return err }), "hold rows for a backup")
+}
+
+// ReleaseAll ends the hold of HoldAll.
+func (s *Stream) ReleaseAll(ctx context.Context, id string) error {
+	kv, err := s.bucket(ctx)
+	if err != nil {
+		return err
+	}
+	return wrap(s.try(ctx, func(ctx context.Context) error { return kv.Delete(ctx, backupPrefix+id) }), "release the rows of a backup")
+}
+
+// heldByBackup reports whether a running backup has yet to copy the partition.
+func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
+	s := p.t.s
+	holds, err := s.entries(ctx, backupPrefix+"*")
+	if err != nil {
+		return false, err
+	}
+	for key := range holds {
+		var m *jetstream.RawStreamMsg
+		err := s.try(ctx, func(ctx context.Context) (err error) {
+			m, err = s.fromLeader(ctx, bucketStream, msgRequest{LastFor: bucketSubjects + key})
+			return err
+		})
+		if errors.Is(err, jetstream.ErrMsgNotFound) {
+			continue
+		}
+		if err != nil {
+			return false, wrap(err, "read the hold of a backup")
+		}
+		var h backupHold // a hold that has just been released has no data
+		if json.Unmarshal(m.Data, &h) == nil && time.Since(m.Time).Seconds() < h.Seconds && !slices.Contains(h.Copied, streamName(p.t.name, p.p)) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// Entries is a copy of the bucket TopicsBucket.
+type Entries map[string][]byte
+
+// Identity returns the identity of a topic, or "" if there is no such topic.
+func (e Entries) Identity(topic string) string {
+	var r record
+	if json.Unmarshal(e[topicKey(topic)], &r) != nil {
+		return ""
+	}
+	return r.Identity
+}
+
+// Owns reports whether a stream is a partition of one of the topics.
+func (e Entries) Owns(stream *jetstream.StreamConfig) bool {
+	identity := e.Identity(stream.Metadata[metaTopic])
+	return identity != "" && identity == stream.Metadata[metaIdentity]
+}
+
+// Held returns the offsets from which a holder needs the rows of a topic, or nil if it holds none.
+func (e Entries) Held(topic, holder string) tidemill.Cut {
+	var cut tidemill.Cut
+	if json.Unmarshal(e[holderKey(topic, e.Identity(topic), holder)], &cut) != nil {
+		return nil
+	}
+	return cut
+}
+
+// WithHoldsOf returns e with the readers' positions of an earlier copy. A restored job goes back to an earlier position, and
+// retention must not drop its rows before it has started. Holds of backups are left out, and so are later holders for which
+// known returns false.
+func (e Entries) WithHoldsOf(earlier Entries, known func(holder string) bool) Entries {
+	out := maps.Clone(e)
+	maps.DeleteFunc(out, func(key string, _ []byte) bool {
+		return strings.HasPrefix(key, backupPrefix) || strings.HasPrefix(key, donePrefix) ||
+			strings.HasPrefix(key, holderPrefix) && !known(unescape(key[strings.LastIndexByte(key, '.')+1:]))
+	})
+	for key, value := range earlier {
+		if out != nil && (strings.HasPrefix(key, holderPrefix) || strings.HasPrefix(key, donePrefix)) {
+			out[key] = value
+		}
+	}
+	return out
+}
+
+// IsPartition reports whether Tidemill created a stream for a partition.
+func IsPartition(stream *jetstream.StreamConfig) bool { return stream.Metadata[metaTopic] != "" }
+
+// StreamName returns the name of the JetStream stream that holds a partition.
+func StreamName(topic string, partition int) string { return streamName(topic, partition) }
