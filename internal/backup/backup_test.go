@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -284,9 +285,42 @@ func TestDamagedBackups(t *testing.T) {
 				must(t, to.Delete(ctx, file.Key))
 			}
 			c.take(to)
-			if got, err := restore(to, time.Time{}); err != nil || got != want {
+			if got, err := restore(to, time.Time{}); err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("after %s in %s, the next backup restores %+v, want %+v: %v", what, file.Key, got, want, err)
 			}
 		}
+	}
+}
+
+// An external server is filled by a restore, also after one that failed, and is then refused as not empty.
+func TestRestoreIntoServer(t *testing.T) {
+	ctx := t.Context()
+	own, to, store := memblob.OpenBucket(nil), memblob.OpenBucket(nil), memblob.OpenBucket(nil)
+	defer own.Close()
+	defer to.Close()
+	defer store.Close()
+	c := open(t, t.TempDir(), own)
+	c.add("", 1, 2, 3)
+	c.take(to)
+	cut, err := backup.At(ctx, to, time.Time{})
+	must(t, err)
+	server := open(t, t.TempDir(), store)
+	target := backup.Target{Server: server.nc, Store: store, Records: records}
+
+	cut.Records["jobs.j"] = []byte(`{"job": "j", "state": "running", "spec": {"stream": {"topic": "t"}}, "cut": [9]}`)
+	if _, err := backup.Restore(ctx, to, cut, target); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "job j") {
+		t.Fatalf("a job without its rows: %v", err)
+	}
+	if e, err := server.kept.Get(ctx, backup.ClusterKey); err != nil || !backup.IsMarker(e.Value) {
+		t.Errorf("the server is not marked: %v", err)
+	}
+	delete(cut.Records, "jobs.j")
+	_, err = backup.Restore(ctx, to, cut, target)
+	must(t, err)
+	if next := server.add("", 4); next.First != 3 {
+		t.Errorf("%d rows were restored, want 3", next.First)
+	}
+	if _, err := backup.Restore(ctx, to, cut, target); !errors.Is(err, tidemill.ErrInvalid) {
+		t.Errorf("over a restored cluster: %v", err)
 	}
 }
