@@ -167,6 +167,9 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	down.add(func() { _ = unlock() })
+	if err := CheckRestore(n.cfg.DataDir); err != nil {
+		return err
+	}
 	if err := n.identify(); err != nil {
 		return err
 	}
