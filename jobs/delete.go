@@ -44,6 +44,9 @@ func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by 
 	}
 	svc.submits.Lock() // no job of the name begins meanwhile
 	defer svc.submits.Unlock()
+	if err := ctx.Err(); err != nil { // the caller gave up while it waited for the lock
+		return Deletion{}, err
+	}
 	switch kind {
 	case DeletesJob:
 		return svc.deleteJob(ctx, name, dry)

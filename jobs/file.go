@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/upload"
 )
 
 // Submission is a job's file as somebody hands it in.
@@ -25,34 +26,49 @@ type Submission struct {
 
 // Accept checks a submission whole, against its topic, and starts the job; see SubmitFrom.
 func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, error) {
+	if err := upload.CheckJobFile(s.YAML); err != nil {
+		return SubmitStatus{}, err
+	}
 	if sql.Fills(s.YAML) {
 		if s.RivalOf != "" {
 			return SubmitStatus{}, tidemill.Invalid("a statement that fills a topic cannot be a rival", "leave --rival-of out")
 		}
 		return svc.submitPipe(ctx, s)
 	}
-	doc, rows, located, err := written(s.YAML, s.File)
+	doc, rows, located, err := s.document()
 	if err != nil {
 		return SubmitStatus{}, err
+	}
+	var st SubmitStatus
+	switch {
+	case rows == nil:
+		st, err = svc.submit(ctx, doc, s.From, s.RivalOf)
+	case s.RivalOf != "":
+		st, err = svc.submitLateRival(ctx, s, doc, rows)
+	default:
+		return svc.submitLate(ctx, s, doc, rows, located)
+	}
+	return st, located(err)
+}
+
+// document is written with the submission's flags and files applied. Each call returns a new document.
+func (s *Submission) document() (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
+	if doc, rows, located, err = written(s.YAML, s.File); err != nil {
+		return nil, nil, nil, err
 	}
 	doc.Change(func(d *tidemill.Spec) {
 		d.Train.UntilEnd = d.Train.UntilEnd || s.UntilEnd
 		named(d, s.Graph)
 		namedFiles(d, s.Files)
 	})
-	var notes []string
-	if rows != nil {
-		if notes, err = svc.settle(ctx, s, rows, doc.Spec.Train.UntilEnd); err != nil {
-			return SubmitStatus{}, err
-		}
-	}
-	st, err := svc.submit(ctx, doc, s.From, s.RivalOf)
-	st.Notes = append(notes, st.Notes...)
-	return st, located(err)
+	return doc, rows, located, nil
 }
 
 // NeedsOf returns the files that a job's file needs beside itself.
 func NeedsOf(yaml []byte, file string) (Needs, error) {
+	if err := upload.CheckJobFile(yaml); err != nil {
+		return Needs{}, err
+	}
 	if sql.Fills(yaml) {
 		return Needs{}, nil
 	}

@@ -245,7 +245,12 @@ func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapsho
 			first.Ancestor.Lines = append(first.Ancestor.Lines, snapshot.Line{Job: m.Job, Lineage: m.Lineage, Cut: m.Cut.Clone()})
 			first.BadCounts = m.BadCounts
 		}
-		err = snapshot.Commit(ctx, chain, first)
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		cctx, stop := completing(ctx)
+		err = snapshot.Commit(cctx, chain, first)
+		stop()
 		if errors.Is(err, tidemill.ErrExists) {
 			continue // somebody took the number meanwhile
 		}

@@ -65,6 +65,9 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	}
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
+	if err := ctx.Err(); err != nil { // the caller gave up while it waited for the lock
+		return out, err
+	}
 	s, notes, err := svc.importSpec(ctx, o)
 	if err != nil {
 		return out, err
@@ -121,6 +124,11 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if rec != nil && rec.Constant == nil {
 		out.Against = rec.Version
 	}
+	if err := ctx.Err(); err != nil {
+		return out, err
+	}
+	ctx, stop := completing(ctx) // a version is never left without its file or its judge
+	defer stop()
 	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
 		return out, err
 	}

@@ -76,6 +76,7 @@ type Service struct {
 	uploads *upload.Desk
 
 	submits sync.Mutex // held while a job is made, or deleted
+	settles keyed      // by pipe: held while a job with late labels is submitted, and taken before submits
 	replays keyed      // by job: held while its dead letters are replayed
 }
 

@@ -7,13 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -86,57 +83,6 @@ func (svc *Service) happen(ctx context.Context, settled string) (string, error) 
 		}
 	}
 	return "", err
-}
-
-// settle has a pipe fill the topic that a job learns from whose labels come later. It returns once that is there: with an end, once all
-// of its rows are.
-func (svc *Service) settle(ctx context.Context, s *Submission, rows *sql.Rows, untilEnd bool) ([]string, error) {
-	if err := svc.fits(ctx, s, rows); err != nil { // before anything is made
-		return nil, err
-	}
-	was, err := svc.pipe(ctx, rows.Name)
-	if err == nil && was.State == tidemill.JobRunning && was.SQL == rows.SQL && !untilEnd {
-		return nil, nil // for an earlier job of this name
-	}
-	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
-		return nil, err
-	}
-	st, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
-	if err != nil {
-		return nil, rows.Located(err)
-	}
-	notes := append(st.Notes, fmt.Sprintf("pipe %s puts the rows of topic %s with their labels into a topic of its own, which the model learns from", rows.Name, rows.Topic))
-	if !untilEnd {
-		return notes, nil
-	}
-	return notes, svc.until(ctx, func() (bool, error) {
-		now, err := svc.pipe(ctx, rows.Name)
-		if err == nil && (now.State == tidemill.JobFailed || now.State == tidemill.JobPaused || now.State == tidemill.JobCancelled) {
-			err = fmt.Errorf("pipe %s is %s, and the job was not begun: %s: %w", rows.Name, now.State, now.Reason, tidemill.ErrConflict)
-		}
-		return now.State == tidemill.JobFinished, err
-	})
-}
-
-// fits checks a job whose labels come later against the events that it will learn from.
-func (svc *Service) fits(ctx context.Context, s *Submission, rows *sql.Rows) error {
-	doc, _, located, err := written(s.YAML, s.File)
-	if err != nil {
-		return err
-	}
-	topic, err := svc.cfg.Source.Open(ctx, rows.Topic)
-	if err != nil {
-		return located(notOpened(doc, err))
-	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
-	if err != nil {
-		return err
-	}
-	fields := slices.DeleteFunc(info.Schema.Fields(), func(f arrow.Field) bool { return f.Name == rows.Label })
-	schema := arrow.NewSchema(append(fields, arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean, Nullable: true}), nil)
-	doc.Moments(schema)
-	return located(doc.Check(schema))
 }
 
 // submitPipe starts a pipe.

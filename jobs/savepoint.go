@@ -113,7 +113,11 @@ func (svc *Service) keepNewest(ctx context.Context, a tidemill.Assignment, label
 			continue // newer ones were committed meanwhile, and this one collected
 		}
 		if errors.Is(err, tidemill.ErrExists) && label == "" {
-			return snapshot.ReadSavepoint(ctx, svc.cfg.Bucket, a.Job, name)
+			s, err = snapshot.ReadSavepoint(ctx, svc.cfg.Bucket, a.Job, name)
+			if err == nil && why != "" && why != s.Why {
+				return snapshot.Savepoint{}, fmt.Errorf("savepoint %s keeps this snapshot already, with the reason %q; give the new one a label: %w", name, s.Why, tidemill.ErrExists)
+			}
+			return s, err
 		}
 		if err != nil {
 			return s, err

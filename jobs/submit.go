@@ -36,7 +36,7 @@ func (svc *Service) SubmitFrom(ctx context.Context, doc *spec.Document, from Fro
 	return svc.submit(ctx, doc, from, "")
 }
 
-// submit is SubmitFrom for a job that competes with the model rivalOf, unless that is "".
+// submit is SubmitFrom for a job that competes with the model rivalOf, unless that is "". After an error nothing is changed.
 func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, rivalOf string) (SubmitStatus, error) {
 	if rivalOf != "" && doc.Spec.Model == rivalOf { // the model's own file, changed
 		doc.Change(func(s *tidemill.Spec) { s.Model = rivalOf + rivalSuffix })
@@ -45,12 +45,38 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	svc.submits.Lock()
 	defer svc.submits.Unlock()
 	j := &newJob{svc: svc, doc: doc, from: from, rivalOf: rivalOf, out: SubmitStatus{Notes: doc.Outdated()}}
-	defer func() {
-		if j.topic != nil {
-			j.topic.Close()
+	defer j.close()
+	if err := j.validate(ctx); err != nil {
+		return j.out, err
+	}
+	err := j.start(ctx)
+	return j.out, err
+}
+
+// runSteps calls the steps in order, until one fails or ctx ends.
+func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
+		if err := ctx.Err(); err != nil {
+			return err
 		}
-	}()
-	for _, step := range []func(context.Context) error{
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// completeWithin bounds the writes that complete or undo a command.
+const completeWithin = 30 * time.Second
+
+// completing returns a context for the writes that complete or undo a command. Cancelling the command does not interrupt them.
+func completing(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), completeWithin)
+}
+
+// validate makes every check and fills in the job's record. It writes nothing.
+func (j *newJob) validate(ctx context.Context) error {
+	return runSteps(ctx,
 		j.lowerRules,
 		j.openTopic,
 		j.readFiles,
@@ -70,16 +96,32 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 		j.setPace,
 		j.writeRecord,
 		j.checkName,
-		j.holdRows,
-		j.seedSnapshot,
-		j.create,
-		j.keepFiles,
-	} {
-		if err := step(ctx); err != nil {
-			return j.out, err
+	)
+}
+
+// start creates a job that passed validate. If that fails, it releases the rows that it has held for the job.
+func (j *newJob) start(ctx context.Context) error {
+	err := runSteps(ctx, j.holdRows, j.seedSnapshot)
+	if err == nil && j.plan == nil { // a committed first snapshot needs its job, even if the command was cancelled since
+		err = ctx.Err()
+	}
+	ctx, stop := completing(ctx)
+	defer stop()
+	if err == nil {
+		err = runSteps(ctx, j.create, j.keepFiles)
+	}
+	if err != nil && j.svc.free(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
+		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
+			j.svc.log.Warn("the rows of a refused job are still held", "job", j.a.Job, "err", err)
 		}
 	}
-	return j.out, nil
+	return err
+}
+
+func (j *newJob) close() {
+	if j.topic != nil {
+		j.topic.Close()
+	}
 }
 
 // newJob is a job on its way from its file to its record. SubmitFrom's steps fill it in, in their order.
@@ -95,7 +137,7 @@ type newJob struct {
 
 	oldest jobrecord.Oldest // the members that know the fewest rules
 
-	topic source.Topic
+	topic source.Topic // openTopic opens it unless it is set
 	info  source.Info
 	graph []byte   // its graph file, if it has one
 	files [][]byte // the models that its columns compute with
@@ -115,8 +157,10 @@ func (j *newJob) note(s string) {
 }
 
 func (j *newJob) openTopic(ctx context.Context) (err error) {
-	if j.topic, err = source.OpenSpec(ctx, j.svc.cfg.Source, &j.doc.Spec.Stream); err != nil {
-		return notOpened(j.doc, err)
+	if j.topic == nil {
+		if j.topic, err = source.OpenSpec(ctx, j.svc.cfg.Source, &j.doc.Spec.Stream); err != nil {
+			return notOpened(j.doc, err)
+		}
 	}
 	j.info, err = j.topic.Info(ctx)
 	return err

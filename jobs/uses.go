@@ -6,6 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/upload"
 )
 
 // Uses lists the names that a submission touches, so that its sender's rights can be checked.
@@ -20,6 +21,9 @@ type Uses struct {
 // UsesOf reads a submission as Accept does, and returns the same errors for a malformed one. It does no I/O.
 func UsesOf(s *Submission) (Uses, error) {
 	var u Uses
+	if err := upload.CheckJobFile(s.YAML); err != nil {
+		return u, err
+	}
 	if sql.Fills(s.YAML) {
 		err := u.pipe(s.YAML, s.File)
 		return u, err
@@ -27,6 +31,9 @@ func UsesOf(s *Submission) (Uses, error) {
 	doc, rows, _, err := written(s.YAML, s.File)
 	if err != nil {
 		return u, err
+	}
+	if rows != nil && s.RivalOf != "" {
+		doc.Spec.Stream.Topic = hostRows(doc, rows, s.RivalOf)
 	}
 	u.Jobs = append(u.Jobs, doc.Spec.Model)
 	u.stream(&doc.Spec.Stream)
@@ -42,7 +49,11 @@ func UsesOf(s *Submission) (Uses, error) {
 		u.Jobs = append(u.Jobs, job)
 	}
 	if rows != nil {
+		own := u
 		err = rows.Located(u.pipe([]byte(rows.SQL), s.File))
+		if s.RivalOf != "" { // a rival starts no pipe
+			u.Jobs, u.Fills = own.Jobs, own.Fills
+		}
 	}
 	return u, err
 }

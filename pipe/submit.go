@@ -42,6 +42,8 @@ type submission struct {
 	from  source.Topic
 	info  source.Info
 	notes []string
+	made  bool // this submission has created the target topic
+	held  bool // it may hold rows of the topics that the pipe reads
 }
 
 // Submit checks a statement whole, against its topics and models, and starts the pipe; the topic that it fills is made where there is
@@ -54,6 +56,7 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx con
 		return wire.PipeStatus{}, nil, err
 	}
 	if err := s.check(ctx, o, free); err != nil {
+		s.undo(ctx)
 		return wire.PipeStatus{}, nil, err
 	}
 	return statusOf(s.rec, nil), s.notes, nil
@@ -112,6 +115,10 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := s.goesOn(was); err != nil {
 		return err
 	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	s.held = true
 	// From now on no row that the pipe has not read is dropped.
 	if err := s.from.Retain(ctx, s.rec.Name, s.rec.Cut); err != nil {
 		return err
@@ -126,11 +133,42 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 			return err
 		}
 	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin) // an interrupted write might still start the pipe
+	defer stop()
 	if err := s.store(ctx, was, revision); err != nil {
 		return err
 	}
 	s.t.happened(s.rec.Name, "submitted", fmt.Sprintf("reads topic %s from %v and fills %s", s.info.Name, s.rec.Cut, s.rec.Fills.Topic))
 	return nil
+}
+
+// undoWithin bounds the writes that complete or undo a submission, which cancelling it does not interrupt.
+const undoWithin = 30 * time.Second
+
+// undo releases the rows and deletes the new topic of a submission that has failed.
+func (s *submission) undo(ctx context.Context) {
+	if !s.made && !s.held {
+		return
+	}
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
+	defer stop()
+	// A write that reported an error may still have started the pipe.
+	if now, _, err := s.t.read(ctx, s.rec.Name); !errors.Is(err, tidemill.ErrNotFound) && (err != nil || !tidemill.JobOver(now.State)) {
+		return
+	}
+	if s.held {
+		unread := *s.rec
+		unread.Cut = nil
+		s.t.release(ctx, &unread)
+	}
+	if s.made {
+		if err := s.t.cfg.Source.Delete(ctx, s.rec.Fills.Topic); err != nil {
+			s.t.log.Warn("the topic of a refused pipe was not deleted", "topic", s.rec.Fills.Topic, "err", err)
+		}
+	}
 }
 
 // store writes the record in the place of the one that was read, whose pipe may still have had to say how far it came.
@@ -504,7 +542,13 @@ func (s *submission) fills(ctx context.Context, schema *arrow.Schema) error {
 	there, err := s.t.cfg.Source.Open(ctx, f.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		n := cmp.Or(s.stmt.Partitions, s.info.Partitions)
-		there, err = s.t.cfg.Source.Create(ctx, f.Topic, n, schema)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		cctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin) // so that undo knows whether it exists
+		there, err = s.t.cfg.Source.Create(cctx, f.Topic, n, schema)
+		stop()
+		s.made = err == nil
 	}
 	if err != nil {
 		return err

@@ -17,16 +17,14 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/upload"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// maxWord bounds who says something and why, in bytes; maxFile a job's file.
-const (
-	maxWord = 1 << 14
-	maxFile = 2 << 20
-)
+// maxWord bounds the name and the reason that come with an order, in bytes.
+const maxWord = 1 << 14
 
 // Server says who answers.
 type Server struct {
@@ -145,8 +143,8 @@ func named(name string) error { return snapshot.CheckName("job", name) }
 
 // Submit implements trainerpb.JobsServer.
 func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*trainerpb.Submitted, error) {
-	if len(m.GetYaml()) > maxFile {
-		return nil, tidemill.Invalid("a job's file of %d bytes", "it has at most 2 MiB", len(m.GetYaml()))
+	if err := upload.CheckJobFile(m.GetYaml()); err != nil { // before it is passed on to the leader
+		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
 		st, err := t.Accept(ctx, &jobs.Submission{
@@ -183,9 +181,6 @@ func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*
 
 // Needs implements trainerpb.JobsServer. It needs no leader.
 func (s *grpcService) Needs(_ context.Context, m *trainerpb.NeedsRequest) (*trainerpb.Needed, error) {
-	if len(m.GetYaml()) > maxFile {
-		return nil, tidemill.Invalid("a job's file of %d bytes", "it has at most 2 MiB", len(m.GetYaml()))
-	}
 	return answer[trainerpb.Needed](jobs.NeedsOf(m.GetYaml(), m.GetFile()))
 }
 

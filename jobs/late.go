@@ -1,0 +1,226 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// This file submits a model whose labels come later, in another topic. Its statement stands for a pipe that joins rows and labels, and a
+// job that trains on the pipe's topic. Either both start or neither does.
+
+// submitLate validates the job, starts its pipe, and then starts the job. With an end, the job starts once the pipe has written all rows.
+// If the job cannot start after all, or ctx ends first, the pipe is undone.
+func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
+	defer svc.settles.lock(rows.Name)()
+	was, err := svc.pipe(ctx, rows.Name)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return SubmitStatus{}, err
+	}
+	hadTopic, err := svc.rehearse(ctx, s, rows)
+	if err != nil {
+		return SubmitStatus{}, located(err)
+	}
+	untilEnd, running := doc.Spec.Train.UntilEnd, false
+	if was.SQL != "" && hadTopic {
+		own, theirs, err := joinsOf(rows, &was, s.File)
+		if err != nil {
+			return SubmitStatus{}, err
+		}
+		if own.labels != theirs.labels {
+			return SubmitStatus{}, tidemill.Invalid("topic %s holds rows that were labelled by another EXISTS or come from another topic",
+				"choose another model name, or end the pipe and delete the topic: tidemill delete topic "+rows.Name, rows.Name)
+		}
+		running = was.State == tidemill.JobRunning && !untilEnd && reflect.DeepEqual(own, theirs) // for an earlier job of this name
+	}
+	if running {
+		st, err := svc.submit(ctx, doc, s.From, "")
+		return st, located(err)
+	}
+	started, err := svc.submitPipe(ctx, &Submission{YAML: []byte(rows.SQL), File: s.File, UntilEnd: untilEnd})
+	if err != nil {
+		return SubmitStatus{}, rows.Located(err)
+	}
+	var st SubmitStatus
+	if untilEnd {
+		err = svc.awaitPipe(ctx, rows.Name)
+	}
+	if err == nil {
+		st, err = svc.submit(ctx, doc, s.From, "")
+	}
+	if err != nil {
+		if uerr := svc.undoPipe(ctx, rows.Name, &was, hadTopic); uerr != nil {
+			svc.log.Warn("the pipe of a refused job was not removed", "pipe", rows.Name, "err", uerr)
+			err = fmt.Errorf("%w\npipe %s may still run: %v", err, rows.Name, uerr)
+		}
+		return SubmitStatus{}, located(err)
+	}
+	note := fmt.Sprintf("pipe %s puts the rows of topic %s with their labels into a topic of its own, which the model learns from", rows.Name, rows.Topic)
+	st.Notes = slices.Concat(started.Notes, []string{note}, st.Notes)
+	return st, nil
+}
+
+// rehearse validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does not, an empty topic in memory
+// stands in for it.
+func (svc *Service) rehearse(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
+	doc, _, _, err := s.document() // a copy, because validation completes it
+	if err != nil {
+		return false, err
+	}
+	svc.awaitCleanup(ctx, doc.Spec.Model)
+	j := &newJob{svc: svc, doc: doc, from: s.From}
+	defer j.close()
+	topic, err := svc.cfg.Source.Open(ctx, rows.Name)
+	if hadTopic = err == nil; errors.Is(err, tidemill.ErrNotFound) {
+		scratch := mem.New(mem.Config{})
+		defer scratch.Close()
+		topic, err = svc.standIn(ctx, scratch, doc, rows)
+	}
+	if err != nil {
+		return false, err
+	}
+	j.topic = topic
+	return hadTopic, j.validate(ctx)
+}
+
+// standIn creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
+func (svc *Service) standIn(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
+	events, err := svc.cfg.Source.Open(ctx, rows.Topic)
+	if err != nil {
+		return nil, notOpened(doc, err)
+	}
+	defer events.Close()
+	info, err := events.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fields := slices.DeleteFunc(info.Schema.Fields(), func(f arrow.Field) bool { return f.Name == rows.Label })
+	fields = append(fields, arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean, Nullable: true})
+	return scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
+}
+
+// awaitPipe waits until a pipe with an end has written all its rows.
+func (svc *Service) awaitPipe(ctx context.Context, name string) error {
+	return svc.until(ctx, func() (bool, error) {
+		now, err := svc.pipe(ctx, name)
+		if err == nil && (now.State == tidemill.JobFailed || now.State == tidemill.JobPaused || now.State == tidemill.JobCancelled) {
+			err = fmt.Errorf("pipe %s is %s, and the job was not begun: %s: %w", name, now.State, now.Reason, tidemill.ErrConflict)
+		}
+		return now.State == tidemill.JobFinished, err
+	})
+}
+
+// undoPipe ends the pipe of a job that did not start. It deletes the pipe and its topic unless they existed before; was is the earlier
+// pipe of this name, or the zero value. If a job reads the topic by now, the pipe stays.
+func (svc *Service) undoPipe(ctx context.Context, name string, was *wire.PipeStatus, hadTopic bool) error {
+	svc.submits.Lock()
+	defer svc.submits.Unlock()
+	ctx, stop := completing(ctx)
+	defer stop()
+	all, err := jobrecord.All(ctx, svc.cfg.Records)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(all, func(a tidemill.Assignment) bool { return a.Spec.Stream.Topic == name && !tidemill.JobOver(a.State) }) {
+		return nil
+	}
+	state, reason := tidemill.JobCancelled, "its job was not started"
+	if tidemill.JobOver(was.State) {
+		state, reason = was.State, was.Reason
+	}
+	if err := svc.cfg.Pipes.Set(ctx, name, state, reason); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid: it has ended already
+		return err
+	}
+	if was.Name == "" {
+		if _, err := svc.deletePipe(ctx, name, false); err != nil {
+			return err
+		}
+	}
+	if hadTopic {
+		return nil
+	}
+	return svc.cfg.Source.Delete(ctx, name)
+}
+
+// submitLateRival starts a rival that trains on the topic of its model's pipe. Both then see the same rows, and no second pipe is needed.
+func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows) (SubmitStatus, error) {
+	topic := hostRows(doc, rows, s.RivalOf)
+	host, err := svc.pipe(ctx, topic)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		j := &newJob{svc: svc, doc: doc, rivalOf: s.RivalOf}
+		if err := j.findHost(ctx); err != nil {
+			return SubmitStatus{}, err
+		}
+		return SubmitStatus{}, tidemill.Invalid("the labels of this statement come later, and model %q has no pipe %s that joins them",
+			fmt.Sprintf("select the label %s FROM %q, as that model does", j.host.Label.Column, j.host.Stream.Topic), s.RivalOf, topic)
+	}
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	own, theirs, err := joinsOf(rows, &host, s.File)
+	if err != nil {
+		return SubmitStatus{}, err
+	}
+	if !reflect.DeepEqual(own, theirs) {
+		return SubmitStatus{}, tidemill.Invalid("a rival predicts the same label on the same rows as model %q, and this statement joins rows and labels differently",
+			"give it the same FROM, EXISTS, labels.silence, stream.from, stream.offsets and time.max_out_of_order; `tidemill job "+topic+" --sql` prints them", s.RivalOf)
+	}
+	doc.Change(func(d *tidemill.Spec) { d.Stream.Topic = topic })
+	st, err := svc.submit(ctx, doc, s.From, s.RivalOf)
+	st.Notes = append(st.Notes, fmt.Sprintf("it trains on topic %s, which the pipe of model %s fills", topic, s.RivalOf))
+	return st, err
+}
+
+// hostRows returns the name that rows would have in a statement of the model host.
+func hostRows(doc *spec.Document, rows *sql.Rows, host string) string {
+	return host + strings.TrimPrefix(rows.Name, doc.Spec.Model)
+}
+
+// join is the meaning of a pipe that joins rows and labels, without its name and its spelling.
+type join struct {
+	labels              string // the rows and the label that each gets
+	stream              tidemill.StreamSpec
+	silence, outOfOrder time.Duration // labels.silence and time.max_out_of_order
+}
+
+// joinsOf returns the join that a statement asks for, and that of an existing pipe.
+func joinsOf(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs join, err error) {
+	if own, err = joinOf(rows.SQL, file); err != nil {
+		return own, theirs, rows.Located(err)
+	}
+	theirs, err = joinOf(pipe.SQL, "pipe "+pipe.Name)
+	return own, theirs, err
+}
+
+func joinOf(statement, file string) (join, error) {
+	stmt, err := sql.TranslatePipe([]byte(statement), file)
+	if err != nil {
+		return join{}, err
+	}
+	doc, err := spec.Parse(stmt.YAML, file)
+	if err != nil {
+		return join{}, stmt.Located(err)
+	}
+	s := doc.Spec
+	labels := fmt.Sprintf("%q %q", s.Stream.Topic, s.Where)
+	for _, item := range stmt.Items {
+		if l := item.Later; l != nil { // the names of columns ignore case
+			labels += fmt.Sprintf(" %q %v ", l.Topic, l.Within) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
+		}
+	}
+	return join{labels, s.Stream, stmt.Silence, s.Time.MaxOutOfOrder}, nil
+}
