@@ -52,6 +52,9 @@ func (f *Feed) Result() Result { return *f.r.res }
 // Begin makes the topic, or adds the columns that it lacks of schema, which that of the next rows is.
 func (f *Feed) Begin(ctx context.Context, schema *arrow.Schema) error {
 	r := f.r
+	if _, err := newDealer(schema, 1, r.cfg.KeyColumn); err != nil { // before the topic is created or changed
+		return err
+	}
 	if !f.begun {
 		if err := r.lookUp(ctx); err != nil {
 			return err

@@ -116,6 +116,27 @@ func (r *runner) same(c file.Chunk) error {
 	return nil
 }
 
+// sameKey refuses an input that was begun under this ID with another key column: rows would be repeated or lost. It checks that the last
+// row in each partition still belongs there.
+func (r *runner) sameKey(deal dealer, c file.Chunk) error {
+	if !r.sums || r.in.hashed { // the key column is part of a hashed identity
+		return nil
+	}
+	for p, m := range r.from {
+		i := m.row - 1 - c.First
+		if m.row == 0 || m.number < 0 || i < 0 || i >= c.Rows.NumRows() {
+			continue
+		}
+		row := c.Rows.NewSlice(i, i+1)
+		byPart, _ := deal.deal(row, m.row-1, make([]int64, len(r.from)))
+		row.Release()
+		if len(byPart[p]) == 0 {
+			return tidemill.Invalid("%s is in topic %q under this ID, partitioned by another key", "give the same --key as before, or another ID", r.in.name, r.cfg.Topic)
+		}
+	}
+	return nil
+}
+
 // ended refuses an input that has fewer rows than are there of it.
 func (r *runner) ended() error {
 	if most := r.furthest(); r.sums && r.seen < most && r.from[0].number >= 0 {

@@ -98,8 +98,15 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		return nil
 	}
 	r.in.settle(&r.cfg, rs)
-	if err := r.prepare(ctx, rs.Schema()); err != nil {
+	if _, err := newDealer(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // before the topic is created
 		return err
+	}
+	// An existing topic is changed only once the input is known not to be refused as another one under the same ID.
+	prepared := r.topic == nil
+	if prepared {
+		if err := r.prepare(ctx, rs.Schema()); err != nil {
+			return err
+		}
 	}
 	if err := r.find(ctx, rs, opts); err != nil {
 		return err
@@ -117,23 +124,29 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 	for {
 		c, err := rs.Next(r.chunk())
 		if err == nil && c.Rows.Schema() != schema && !rows.Same(c.Rows.Schema(), schema) {
-			schema = c.Rows.Schema()
-			if err = r.prepare(ctx, schema); err == nil {
-				deal, err = newDealer(schema, len(r.from), r.cfg.KeyColumn)
-			}
-			if err != nil {
+			schema, prepared = c.Rows.Schema(), false
+			if deal, err = newDealer(schema, len(r.from), r.cfg.KeyColumn); err != nil {
 				c.Rows.Release()
 				return err
 			}
 		}
 		if err == io.EOF {
 			r.progress()
-			return r.ended()
+			if err = r.ended(); err == nil && !prepared {
+				err = r.prepare(ctx, schema)
+			}
+			return err
 		}
 		if err != nil {
 			return err
 		}
 		if err = r.same(c); err == nil {
+			err = r.sameKey(deal, c)
+		}
+		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m mark) bool { return m.row < r.seen }) {
+			prepared, err = true, r.prepare(ctx, schema)
+		}
+		if err == nil {
 			err = file.Within(r.in.name, c, rows.MaxAppend, func(c file.Chunk) error { return r.put(ctx, deal, c) }, r.large)
 		}
 		c.Rows.Release()
