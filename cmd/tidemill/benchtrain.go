@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/upload"
 )
 
 func newBenchTrain(a *app) *cobra.Command {
@@ -145,8 +146,8 @@ func printTrain(w io.Writer, r *bench.TrainResult) {
 
 // readBenchJob reads a job's file, and the model files of its score columns.
 func readBenchJob(cfg *bench.TrainConfig, file string) (err error) {
-	if cfg.Job, err = os.ReadFile(file); err != nil {
-		return patherr.Cause(err)
+	if cfg.Job, err = readWhole(file, "a job file", upload.MaxJobBytes); err != nil {
+		return err
 	}
 	doc, err := spec.Parse(cfg.Job, file)
 	if err != nil {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -49,7 +47,7 @@ model, --topic and --label specify what it predicts.`,
 }
 
 func (a *app) importModel(ctx context.Context, p *peer, path string, o *jobs.Import) error {
-	data, err := readLimited(path, foreign.MaxBytes)
+	data, err := readModel(path)
 	if err != nil {
 		return err
 	}
@@ -99,20 +97,4 @@ func tellImport(w io.Writer, file string, out *jobs.Imported) {
 		against = fmt.Sprintf("version %d, which serves", out.Against)
 	}
 	fmt.Fprintf(w, "\nit is compared with %s, on the rows with a label that come from now on: tidemill versions %s\n", against, out.Model)
-}
-
-// readLimited reads a file of at most so many bytes.
-func readLimited(path string, most int64) ([]byte, error) {
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil, inputFile(path, err)
-	case !info.Mode().IsRegular() || info.Size() > most:
-		return nil, tidemill.Invalid("%s is no file of at most %d MiB", "", path, most>>20)
-	}
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, inputFile(path, err)
-	}
-	return data, nil
 }

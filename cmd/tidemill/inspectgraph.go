@@ -27,9 +27,9 @@ func (a *app) inspectFile(name string) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("a file of %d bytes", info.Size()),
 			Remedy: fmt.Sprintf("give a store's directory, or a graph file, which has at most %d", graphfile.MaxBytes)}
 	}
-	data, err := os.ReadFile(name)
+	data, err := readWhole(name, "a model file", graphfile.MaxBytes)
 	if err != nil {
-		return inputFile(name, err)
+		return err
 	}
 	if foreign.Known(data) && !graphfile.Known(data) {
 		return a.inspectModel(name, data)

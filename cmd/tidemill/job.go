@@ -20,13 +20,14 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
 )
 
 // jobVerbs are the second argument of job, with what they do.
 var jobVerbs = []struct{ name, what string }{
 	{"show", "show the job's status (default)"},
 	{"watch", "follow the job until it ends"},
-	{"wait", "wait until the job reaches --state (default finished), --examples or --champion"},
+	{"wait", "wait for --state (default finished), --examples or --champion; if the job has finished, also for the decision on its last version"},
 	{"pause", "stop training and keep the state"},
 	{"resume", "continue after a pause; bad rows so far are accepted, and --max-bad-rows sets a new limit"},
 	{"finish", "take a last snapshot, then end the job"},
@@ -110,6 +111,11 @@ func newJob(a *app) *cobra.Command {
 			}{{"yaml", yaml}, {"sql", inSQL}} {
 				if f.set && verb != "show" {
 					return tidemill.Invalid("--%s with %s", "it belongs to show", f.name, verb)
+				}
+			}
+			for _, f := range [][2]string{{"state", "wait"}, {"examples", "wait"}, {"champion", "wait"}, {"timeout", "wait"}, {"why", "savepoint"}} {
+				if cmd.Flags().Changed(f[0]) && verb != f[1] {
+					a.say("--%s has no effect with %s: it belongs to %s", f[0], verb, f[1])
 				}
 			}
 			c, err := p.connect()
@@ -197,12 +203,34 @@ func (u *until) validate() error {
 	return nil
 }
 
-// met reports whether st is what was waited for, and never when it cannot become so.
+// met reports whether st is what was waited for, and never when it cannot become so. A job that has finished meets no condition until
+// its last version is judged.
 func (u *until) met(st jobs.Status) (ok, never bool) {
-	ok = (u.state == "" || st.State == u.state) && st.Examples >= u.examples && st.Champion >= u.champion
-	// Decisions on a finished job's last candidates may still come; states and examples not.
-	over := tidemill.JobOver(st.State) && (u.champion == 0 || st.State != tidemill.JobFinished)
-	return ok, over && !ok
+	trained := (u.state == "" || st.State == u.state) && st.Examples >= u.examples
+	ok = trained && st.Champion >= u.champion
+	if st.State == tidemill.JobFinished { // the champion may still change; the state and the examples cannot
+		return ok && (!st.Judging || st.Trouble != ""), !trained
+	}
+	return ok, tidemill.JobOver(st.State) && !ok
+}
+
+// mayChange reports whether a model whose job has ended may still get a champion of at least this number: a version is under test, or
+// the model has a rival. It also reports true if that cannot be found out.
+func (c *cluster) mayChange(ctx context.Context, model string, champion int64) bool {
+	versions, err := c.versions(ctx, model, false)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return true
+	}
+	if slices.ContainsFunc(versions, func(v judge.VersionStatus) bool {
+		return v.Number >= champion && (v.Serves || v.Waits != "" || v.Outside() && v.Decision == tidemill.Held)
+	}) {
+		return true
+	}
+	var all []wire.Contender
+	if err := c.do(ctx, "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return true
+	}
+	return slices.ContainsFunc(all, func(c wire.Contender) bool { return c.Kind == wire.ContenderRival })
 }
 
 // jobFileOf prints a job's file, or the same job in SQL.
@@ -284,6 +312,20 @@ func (a *app) wait(ctx context.Context, c *cluster, name string, u until) error 
 		switch {
 		case ok:
 			return true, nil
+		case st.State == tidemill.JobFinished && !st.Judging && !never:
+			if never = !c.mayChange(wctx, st.Model, u.champion); never {
+				// A decision may have come since st was taken.
+				now, err := about(wctx, c, name, c.jobs.Get)
+				if err != nil {
+					return false, err
+				}
+				st = now
+				if ok, _ := u.met(st); ok {
+					return true, nil
+				}
+			}
+		}
+		switch {
 		case st.State == tidemill.JobPaused && u.state != tidemill.JobPaused:
 			return false, fmt.Errorf("job %q is paused after %d examples, and goes on only when it is resumed: %s", name, st.Examples, orElse(st.Reason, "nobody said why"))
 		case never:
@@ -304,6 +346,8 @@ func (a *app) wait(ctx context.Context, c *cluster, name string, u until) error 
 		return ctx.Err()
 	case wctx.Err() != nil && st.State == "":
 		return fmt.Errorf("nobody said within %s how job %q is: %w", u.timeout, name, context.DeadlineExceeded)
+	case wctx.Err() != nil && st.State == tidemill.JobFinished && st.Judging:
+		return fmt.Errorf("job %q is finished, and its last version is still being judged after %s: %w", name, u.timeout, context.DeadlineExceeded)
 	case wctx.Err() != nil:
 		return fmt.Errorf("job %q is %s after %s, with %d examples, champion %s: %w", name, st.State, u.timeout, st.Examples, version(st.Champion), context.DeadlineExceeded)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,10 +16,12 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/internal/upload"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -44,6 +47,7 @@ serves until Ctrl-C and keeps its data.
 A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
 or shuffled. Running the command again on the same table trains nothing twice. If the table has
 grown, only the new rows are trained. A table with different rows creates new versions of the model.
+Another --label, --task or --ignore trains anew. Ctrl-C stops training; the same command continues.
 
 A job file is written next to the first input file. Edit it to change any inferred setting.
 
@@ -101,9 +105,12 @@ type learner struct {
 	exit bool
 	bare bool // no job file is written
 	own  bool // this command is the node
+	// submitted: this command has started the job, and did not find it running.
+	submitted bool
 	// named: somebody has chosen the model's name, and asks for new versions of it.
 	named bool
-	known int64 // rows of other tables that the model had learned before
+	task  string // what the label is: --task, or else inferred from the table
+	known int64  // rows of other tables that the model had learned before
 	log   string
 
 	table *tableload.Table
@@ -133,9 +140,14 @@ func (l *learner) run(ctx context.Context) error {
 // check finds what no model can learn, before anything is stored.
 func (l *learner) check() error {
 	t := l.table
-	if err := t.Check(&tidemill.LabelSpec{Column: l.job.label, Type: l.job.task}); err != nil {
+	if err := l.checkFlags(); err != nil {
 		return err
 	}
+	label := tidemill.LabelSpec{Column: l.job.label, Type: l.job.task}
+	if err := t.Check(&label); err != nil {
+		return err
+	}
+	l.task = cmp.Or(label.Type, tidemill.Binary)
 	if t.Order.By == "" {
 		return nil
 	}
@@ -162,6 +174,22 @@ func (l *learner) check() error {
 		}
 	}
 	return nil
+}
+
+// checkFlags refuses the flags that the node would refuse only after the table is stored.
+func (l *learner) checkFlags() error {
+	if tasks := []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}; l.job.task != "" && !slices.Contains(tasks, l.job.task) {
+		return tidemill.Invalid("unknown task %q", "use binary, regression or multiclass", l.job.task)
+	}
+	for _, column := range l.job.ignore {
+		if err := l.table.CheckColumn(column); err != nil {
+			return err
+		}
+	}
+	if l.job.model == "" {
+		return nil
+	}
+	return snapshot.CheckName("model", l.job.model)
 }
 
 // running reports whether a node answers.
@@ -248,6 +276,10 @@ func (l *learner) learn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	topics, err := stream.Topics(ctx)
+	if err != nil {
+		return err
+	}
 	b := newBar(l.a.err)
 	err = l.table.Put(ctx, stream, l.job.topic, have, func(p produce.Progress) { b.show(-1, fmt.Sprintf("storing: %s rows", count(have+p.Rows+p.Skipped))) })
 	b.done()
@@ -255,14 +287,33 @@ func (l *learner) learn(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	st, before, err := l.submit(ctx, c, have)
+	st, before, err := l.submit(ctx, c, stream, have)
+	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.job.topic) { // the topic was created for this job
+		if derr := stream.Delete(ctx, l.job.topic); derr != nil {
+			l.a.say("topic %s could not be deleted again: %v", l.job.topic, derr)
+		}
+	}
 	if err != nil {
 		return err
 	}
 	if st, err = l.follow(ctx, c, st); err != nil {
+		if ctx.Err() != nil && l.submitted && !l.own { // a node of this command ends with it
+			l.stopJob(ctx, c, st.Job)
+		}
 		return err
 	}
 	return l.tell(ctx, c, st, float64(st.Examples-before)/time.Since(began).Seconds())
+}
+
+// stopJob ends the job of an interrupted command with a last snapshot, from which the same command continues.
+func (l *learner) stopJob(ctx context.Context, c *cluster, job string) {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
+	defer stop()
+	if _, err := c.jobs.Finish(ctx, job); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid: it has ended already
+		l.a.say("job %s may still be training (%v); end it with: tidemill job %s cancel", job, err, job)
+		return
+	}
+	l.a.say("job %s is stopped; what was learned is kept, and the same command continues", job)
 }
 
 // place finds the topic that holds the table, or the beginning of it, and returns how many of its rows are there. A topic of
@@ -291,94 +342,6 @@ func (l *learner) place(ctx context.Context, stream source.Stream) (have int64, 
 			return have, err
 		}
 	}
-}
-
-// submit starts the job, or takes up the one that has learned from these rows before. before is how many rows it had learned.
-func (l *learner) submit(ctx context.Context, c *cluster, have int64) (st jobs.Status, before int64, err error) {
-	job := &jobs.Submission{File: "the job", UntilEnd: true}
-	asked := l.job.model
-	for i := 0; ; i++ {
-		name := asked
-		if i > 0 {
-			name = nameOf(asked + "-" + l.job.label)
-		}
-		if i > 1 {
-			name = fmt.Sprintf("%s-%d", name, i)
-		}
-		was, err := about(ctx, c, name, c.jobs.Get)
-		if errors.Is(err, tidemill.ErrNotFound) {
-			l.job.model = name
-			break
-		}
-		if err != nil {
-			return st, 0, err
-		}
-		if !l.same(was) {
-			if !l.predicts(was) || !tidemill.JobOver(was.State) || !l.named && was.Topic == l.job.topic {
-				continue // of another label, still learning from elsewhere, or of the same rows with other columns
-			}
-			l.job.model = name
-			l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, from other rows than before: its versions go on", name))
-			if was.Snapshot > 0 && l.reads(was) {
-				job.From.Name, job.From.Yes = fmt.Sprintf("%s/%d", name, was.Snapshot), true
-				l.job.from, before, l.known = "earliest", was.Examples, was.Examples
-			}
-			break
-		}
-		l.job.model = name
-		switch {
-		case !tidemill.JobOver(was.State):
-			return was, was.Examples, nil
-		case was.State == tidemill.JobFinished && have == l.table.Rows() && was.Cut.Rows() == have:
-			l.notes = append(l.notes, "nothing is new: this is what was learned from these rows before")
-			return was, was.Examples, nil
-		case was.State == tidemill.JobFinished && was.Snapshot > 0 && was.Cut.Rows() == have:
-			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
-			l.notes = append(l.notes, fmt.Sprintf("the table has grown: %s rows were learned before, and %s are new", count(have), count(l.table.Rows()-have)))
-		}
-		break
-	}
-	if l.named && l.job.model != asked {
-		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, or still learns: this one is %s", asked, l.job.model))
-	}
-	job.YAML = l.job.yaml()
-	sub, err := c.submit(ctx, job)
-	return sub.Status, before, err
-}
-
-// predicts reports whether a job's label is the column that this command names.
-func (l *learner) predicts(st jobs.Status) bool {
-	return st.Choice != nil && slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.job.label })
-}
-
-// reads reports whether the table has the columns that a job learned from, and no others.
-func (l *learner) reads(st jobs.Status) bool {
-	n := 0
-	for _, u := range st.Choice.Columns {
-		if u.As == tidemill.AsCount {
-			continue
-		}
-		if n++; !l.table.Schema().HasField(u.Name) || slices.Contains(l.job.ignore, u.Name) && u.As != tidemill.AsLeftOut {
-			return false
-		}
-	}
-	return n == l.table.Schema().NumFields()
-}
-
-// same reports whether a job learns the same label from the same topic, with the same columns left out.
-func (l *learner) same(st jobs.Status) bool {
-	if st.Topic != l.job.topic || st.Choice == nil {
-		return false
-	}
-	for _, u := range st.Choice.Columns {
-		if (u.As == tidemill.AsLabel) != (u.Name == l.job.label) {
-			return false
-		}
-		if slices.Contains(l.job.ignore, u.Name) && u.As != tidemill.AsLeftOut {
-			return false
-		}
-	}
-	return true
 }
 
 // follow shows how the job goes, until it is over and its last version is decided on.
@@ -428,8 +391,8 @@ func jobFileName(data, model string) string {
 		if i > 1 {
 			name = filepath.Join(dir, fmt.Sprintf("%s.job-%d.yaml", model, i))
 		}
-		was, err := os.ReadFile(name)
-		if err != nil || strings.HasPrefix(string(was), jobFileHead) {
+		was, err := readWhole(name, "a job file", upload.MaxJobBytes)
+		if _, serr := os.Stat(name); serr != nil || err == nil && strings.HasPrefix(string(was), jobFileHead) {
 			return name
 		}
 	}

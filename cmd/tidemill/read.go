@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -80,9 +79,9 @@ const skipped = "skip"
 
 // readSchema reads lines NAME: TYPE.
 func readSchema(name string) ([]file.ColumnType, error) {
-	data, err := os.ReadFile(name)
+	data, err := readWhole(name, "a schema file", maxSchemaBytes)
 	if err != nil {
-		return nil, inputFile(name, err)
+		return nil, err
 	}
 	var out []file.ColumnType
 	lines := map[string]int{}

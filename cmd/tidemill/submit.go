@@ -187,6 +187,13 @@ func (a *app) submitPipe(ctx context.Context, p *peer, data []byte, file string,
 
 // submit starts a job.
 func (c *cluster) submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
+	if sql.LabelsLater(job.YAML, job.File) { // no time limit: with an end, the job starts once its pipe has written all rows
+		st, err := whileNotReady(ctx, readyTimeout, func() (jobs.SubmitStatus, error) { return c.jobs.Submit(ctx, job) })
+		if err != nil {
+			err = c.explain(ctx, err)
+		}
+		return st, err
+	}
 	return asked(ctx, c, func(ctx context.Context) (jobs.SubmitStatus, error) { return c.jobs.Submit(ctx, job) })
 }
 
@@ -247,25 +254,15 @@ func readGraph(doc *spec.Document, specFile string) ([]byte, error) {
 		return nil, bad(fmt.Sprintf("graph file %s: %v", name, patherr.Cause(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
 	case info.IsDir():
 		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel is", name), "make a graph file with tidemill.keras.export")
+	case !info.Mode().IsRegular():
+		return nil, bad(fmt.Sprintf("%s is not a regular file", name), "make a graph file with tidemill.keras.export")
 	case info.Size() > graphfile.MaxBytes:
 		return nil, bad(fmt.Sprintf("%s has %d bytes", name, info.Size()), fmt.Sprintf("a graph file has at most %d", graphfile.MaxBytes))
 	}
-	data, err := os.ReadFile(name)
+	data, err := readWhole(name, "a graph file", graphfile.MaxBytes)
 	if err != nil {
-		return nil, inputFile(name, err)
+		return nil, err
 	}
 	_, err = graphfile.Decode(data, name)
 	return data, err
-}
-
-// readInput reads a file whole, or the standard input for "-".
-func readInput(stdin io.Reader, name string) ([]byte, error) {
-	if name == "-" {
-		return io.ReadAll(stdin)
-	}
-	data, err := os.ReadFile(name)
-	if err != nil {
-		return nil, inputFile(name, err)
-	}
-	return data, nil
 }

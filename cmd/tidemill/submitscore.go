@@ -39,9 +39,9 @@ func modelFiles(doc *spec.Document, specFile string) ([]modelFile, error) {
 		case !info.Mode().IsRegular() || info.Size() > foreign.MaxBytes:
 			return nil, bad(fmt.Sprintf("%s is no file of at most %d MiB", path, foreign.MaxBytes>>20), "")
 		}
-		data, err := os.ReadFile(path)
+		data, err := readModel(path)
 		if err != nil {
-			return nil, inputFile(path, err)
+			return nil, err
 		}
 		if _, err := foreign.Read(data); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)

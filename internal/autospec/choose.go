@@ -35,6 +35,18 @@ const (
 	perNumber   = 4 // inputs that a number becomes
 )
 
+// These reasons in a Choice mark what the job has asked for, as opposed to what was inferred. They are stored with jobs, so they must not change.
+const (
+	whyIgnored = "the job ignores it"
+	whyGiven   = ", as the job says"
+)
+
+// Ignored reports whether a column was left out because the job asked for that.
+func Ignored(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLeftOut && u.Why == whyIgnored }
+
+// TaskGiven reports whether the job has set the label's type.
+func TaskGiven(c *tidemill.Choice) bool { return strings.HasSuffix(c.Label, whyGiven) }
+
 // Choose fills in what s leaves open: the label's type and classes, an architecture, and features of every column that can
 // help, with s.Choice, which says why. labels counts the label's values, where more rows than the sample's were looked at; nil: the sample's are
 // counted. With an empty sample the schema alone decides. The error wraps tidemill.ErrInvalid and says which part of the spec
@@ -62,8 +74,12 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 	}
 	c.rows = labels.rows + labels.missing
 	open := s.Label.Type == "" && s.Label.AtLeast == nil && len(s.Label.Classes)+len(s.Label.Positive)+len(s.Label.Negative) == 0
+	given := s.Label.Type != ""
 	if err := c.label(target, labels); err != nil {
 		return err
+	}
+	if given && !TaskGiven(c.choice) {
+		c.choice.Label += whyGiven
 	}
 	if open {
 		c.keep(labels.Former)
@@ -79,7 +95,7 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 			c.use(f.Name, tidemill.AsWeight, "how much each row counts")
 			continue
 		case slices.Contains(s.Ignore, f.Name):
-			c.use(f.Name, tidemill.AsLeftOut, "the job ignores it")
+			c.use(f.Name, tidemill.AsLeftOut, whyIgnored)
 			continue
 		}
 		col := read(f, parts)

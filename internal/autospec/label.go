@@ -224,7 +224,7 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 	case s.AtLeast != nil:
 		c.choice.Label = fmt.Sprintf("yes or no (binary): positive from %s on", short(*s.AtLeast))
 	default:
-		c.choice.Label = fmt.Sprintf("%s, as the job says", s.Type)
+		c.choice.Label = s.Type + whyGiven
 	}
 	return nil
 }

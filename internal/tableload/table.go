@@ -98,7 +98,7 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	size := 0
 	take := func(schema *arrow.Schema, rec arrow.RecordBatch) error {
 		if !schema.HasField(cfg.Label) {
-			return t.noLabel(schema)
+			return t.noColumn(schema, cfg.Label)
 		}
 		t.labels.Add(rec)
 		t.order.Add(rec)
@@ -139,16 +139,24 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	return t, nil
 }
 
-func (t *Table) noLabel(schema *arrow.Schema) error {
+// CheckColumn refuses a name that is not a column of the table.
+func (t *Table) CheckColumn(name string) error {
+	if t.schema.HasField(name) {
+		return nil
+	}
+	return t.noColumn(t.schema, name)
+}
+
+func (t *Table) noColumn(schema *arrow.Schema, name string) error {
 	var names []string
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
 	}
 	remedy := fmt.Sprintf("its columns are %s", joined(names))
-	if near := tidemill.Nearest(t.cfg.Label, names); near != "" {
+	if near := tidemill.Nearest(name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)
 	}
-	return &tidemill.InputError{Place: tidemill.Place{File: t.cfg.Files[0]}, What: fmt.Sprintf("there is no column %q", t.cfg.Label), Remedy: remedy}
+	return &tidemill.InputError{Place: tidemill.Place{File: t.cfg.Files[0]}, What: fmt.Sprintf("there is no column %q", name), Remedy: remedy}
 }
 
 // joined lists the first of many names.

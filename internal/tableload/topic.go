@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -37,7 +38,7 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 	switch {
 	case info.Partitions != 1 || info.First.Rows() > 0 || have > t.rows:
 		return 0, false, nil
-	case rows.Compatible(info.Schema, t.schema) != nil:
+	case rows.Compatible(info.Schema, t.schema) != nil, !t.SameTypes(info.Schema):
 		return 0, false, nil
 	case have == 0:
 		return 0, true, nil
@@ -81,6 +82,26 @@ func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) 
 		return 0, false, err
 	}
 	return have, true, nil
+}
+
+// SameTypes reports whether the columns that the table shares with schema have the same types. Whole numbers and decimals count as the
+// same, since further rows may turn one into the other, unless the configuration sets the column's type.
+func (t *Table) SameTypes(schema *arrow.Schema) bool {
+	for _, f := range t.schema.Fields() {
+		at := schema.FieldIndices(f.Name)
+		if len(at) == 0 {
+			continue
+		}
+		other := schema.Field(at[0]).Type
+		if rows.TypeName(other) == rows.TypeName(f.Type) {
+			continue
+		}
+		set := slices.ContainsFunc(t.cfg.Read.Columns, func(c file.ColumnType) bool { return c.Name == f.Name })
+		if set || !rows.Widens(other, f.Type) && !rows.Widens(f.Type, other) {
+			return false
+		}
+	}
+	return true
 }
 
 // Put adds the rows from the one of number have on to a topic, which it makes if there is none. Interrupted, it goes on when
