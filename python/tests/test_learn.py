@@ -114,3 +114,12 @@ def test_the_command_goes_on_with_it(client: tidemill.Client, command: Callable[
     assert "code" in command("job", model.model, "--yaml")
     grown = client.learn(pd.concat([flowers(2000), flowers(1000, seed=3)]), label="code", model="trees-by-name")
     assert (grown.model, grown.rows) == (model.model, 3000)
+
+
+def test_changed_settings_make_another_model(client: tidemill.Client) -> None:
+    frame = flowers(600, seed=7)
+    leaky = client.learn(frame, label="tall")
+    honest = client.learn(frame, label="tall", ignore=["kind", "code"])
+    assert honest.model != leaky.model
+    assert honest.columns["kind"] == "left out"
+    assert client.learn(frame, label="tall", ignore=["code", "kind"]).model == honest.model

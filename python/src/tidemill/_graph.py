@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
+from ._files import MODEL_LIMIT, read_whole
 from ._jobs import Jobs
 from .errors import InvalidError, Problem
 from .spec import Document, JobSpec, Spec
-
-LIMIT = 512 << 20  # bytes
 
 
 def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
@@ -29,9 +28,7 @@ def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
     try:
         if path.is_dir():
             raise bad(f"{file} is a folder, such as a SavedModel is (make a graph file with tidemill.keras.export)")
-        if path.stat().st_size > LIMIT:
-            raise bad(f"{file} has more than {LIMIT >> 20} MiB")
-        data = path.read_bytes()
+        data = read_whole(path, MODEL_LIMIT)
     except OSError as e:
         raise bad(f"graph file {file}: {e.strerror} (make it with tidemill.keras.export)") from e
     return jobs.upload(data, file)
@@ -46,9 +43,7 @@ def models_of(jobs: Jobs, doc: Document, folder: Path) -> dict[str, str]:
     for file in jobs.needs(doc.text, doc.file).get("files", []):
         path = folder / file
         try:
-            if path.stat().st_size > LIMIT:
-                raise InvalidError(f"columns: {file} has more than {LIMIT >> 20} MiB", [])
-            sent[file] = jobs.upload(path.read_bytes(), file)
+            sent[file] = jobs.upload(read_whole(path, MODEL_LIMIT), file)
         except OSError as e:
             text = f"model file {file}: {e.strerror}"
             raise InvalidError(f"columns: {text}", [Problem(text, "columns")]) from e

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import hashlib
 import queue
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -66,9 +67,11 @@ class Jobs:
 
     def call(self, m: tuple[str, Any, Any], request: Any, verb: str, **args: str) -> Any:
         """Makes a call; `verb` and `args` are the command that does the same."""
+        # A model with late labels and an end starts only once its pipe has written all rows, which can take any time.
+        unlimited = m is SUBMIT and re.search(r"\bexists\s*\(", args["yaml"], re.IGNORECASE) is not None
         if not self.old:
             try:
-                return plain(self.line().call(m, request))
+                return plain(self.line().call(m, request, unlimited=unlimited))
             except MissingError:
                 self.old = True
         return self.command(verb, **args)

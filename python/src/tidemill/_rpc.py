@@ -163,16 +163,17 @@ class Line:
                 self.channel = channel(self.address, self.tls)
             return self.channel
 
-    def call(self, m: tuple[str, Any, Any], request: Any) -> Any:
-        """Calls a method: its name, and what writes requests and reads answers."""
+    def call(self, m: tuple[str, Any, Any], request: Any, *, unlimited: bool = False) -> Any:
+        """Calls a method: its name, and what writes requests and reads answers. `unlimited` lifts the time limit."""
+        timeout = None if unlimited else CALL_TIMEOUT
         before = self.channel
         used = self.open()
         try:
-            return calling(method(used, m), request, self.who, self.address)
+            return calling(method(used, m), request, self.who, self.address, timeout)
         except UnavailableError as e:
             if before is None or not e.absent:
                 raise
-            return calling(method(self.open(used), m), request, self.who, self.address)
+            return calling(method(self.open(used), m), request, self.who, self.address, timeout)
 
     async def call_async(self, m: tuple[str, Any, Any], request: Any) -> Any:
         """Is `call` for the caller's event loop, which has a channel of its own."""
@@ -243,7 +244,7 @@ def retrying(call: Callable[[], T]) -> T:
             time.sleep(wait)
 
 
-def calling(method: Callable[..., T], request: Any, who: str, address: str, timeout: float = CALL_TIMEOUT) -> T:
+def calling(method: Callable[..., T], request: Any, who: str, address: str, timeout: float | None = CALL_TIMEOUT) -> T:
     def once() -> T:
         try:
             return method(request, timeout=timeout, metadata=(("tidemill-protocol", PROTOCOLS),))

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import errno
 import getpass
+import io
 import json
 import os
 import threading
@@ -24,6 +26,7 @@ import pyarrow as pa
 
 from . import _rpc
 from ._address import TLS, Addresses, announced, resolve, sign_in, stamp
+from ._files import JOB_LIMIT, read_whole
 from ._graph import graph_of, models_of
 from ._jobs import Jobs
 from ._loop import Loop
@@ -568,8 +571,13 @@ def read_spec(spec: Spec | os.PathLike[str]) -> tuple[Spec, str, Path]:
     if isinstance(spec, os.PathLike) or (isinstance(spec, str) and looks_like_path(spec)):
         path = Path(spec)
         try:
-            return path.read_text(), path.name, path.parent
+            text = io.TextIOWrapper(io.BytesIO(read_whole(path, JOB_LIMIT)), encoding="utf-8").read()
+            return text, path.name, path.parent
+        except UnicodeDecodeError as e:
+            raise InvalidError(f"{path.name} is not text in UTF-8 (give a job in YAML or SQL)") from e
         except OSError as e:
+            if e.errno == errno.EFBIG:
+                raise InvalidError(f"{path.name}: {e.strerror} (give a job in YAML or SQL)") from e
             raise NotFoundError(f"{path.name}: {e.strerror}") from e
     return spec, "spec", Path()
 

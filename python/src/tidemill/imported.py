@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from ._files import MODEL_LIMIT, read_whole
 from .errors import InvalidError
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def import_model(
     if isinstance(source, (str, os.PathLike)):
         path = Path(source)
         try:
-            file, data = path.name, path.read_bytes()
+            file, data = path.name, read_whole(path, MODEL_LIMIT)
         except OSError as e:
             raise InvalidError(f"{path}: {e.strerror}") from e
     else:

@@ -160,8 +160,9 @@ class Job:
     def wait(self, state: str = "", *, examples: int = 0, champion: int = 0, timeout: float | None = None) -> JobStatus:
         """Waits until the job is in a state (finished, unless another condition is given), has
         trained so many examples, or a version, this one or a later one, serves and is loaded where
-        this client asks for predictions. A job that will never be that is a JobFailedError, and so
-        is one that is not by `timeout` seconds."""
+        this client asks for predictions. If the job has finished, this also waits for the decision on
+        its last version. It raises JobFailedError if the job will never meet the condition, or has not
+        met it after `timeout` seconds."""
         if state and state not in STATES:
             raise InvalidError(f"unknown state {state!r} (use {', '.join(STATES)})")
         if not state and not examples and not champion:
@@ -175,10 +176,11 @@ class Job:
         st = self.status()
         while True:
             met = (not state or st.state == state) and st.examples >= examples and st.champion >= champion
-            if met and (not champion or self._answers(st.model, st.champion)):
+            judged = st.state != FINISHED or not st.judging or bool(st.trouble)
+            if met and judged and (not champion or self._answers(st.model, st.champion)):
                 return st
             how = f"job {self.name!r} is {st.state} with {st.examples:,} examples, champion {st.champion or '–'}"
-            why = f": {st.reason}" if st.reason else ""
+            why = f": {st.reason}" if st.reason else "" if judged else ": its last version is still being judged"
             # Decisions on a finished job's last candidates may still come; states and examples not.
             if not met and st.ended and (not champion or st.state != FINISHED):
                 raise JobFailedError(f"{how}, and will not be what was waited for{why}")

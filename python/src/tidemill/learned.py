@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import json
 import re
 import subprocess
@@ -139,8 +140,7 @@ def learn(
     table = table.select(schema.filled(table.schema).names)
     if label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no value at all, so there is nothing to learn")
-    # Another table is another model, unless the caller names one.
-    model = model or f"{re.sub(r'[^A-Za-z0-9_.-]+', '-', label).strip('-._')[:60] or 'model'}-{identity.of_table(table)[:8]}"
+    model = model or name_of(table, label, task, ignore, seed)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
@@ -148,6 +148,15 @@ def learn(
         done.columns.update(dict.fromkeys(odd, "left out"))
         done.notes.extend(f"left out: {why}" for why in odd.values())
         return done
+
+
+def name_of(table: pa.Table, label: str, task: str, ignore: Sequence[str], seed: int) -> str:
+    """Names a model that the caller has not named. Another table or other settings give another model: under the same name,
+    a version that was trained with the old settings could keep serving."""
+    name = f"{re.sub(r'[^A-Za-z0-9_.-]+', '-', label).strip('-._')[:60] or 'model'}-{identity.of_table(table)[:8]}"
+    if task or ignore or seed != 1:
+        name += "-" + hashlib.sha256(json.dumps([task, sorted(set(ignore)), int(seed)]).encode()).hexdigest()[:6]
+    return name
 
 
 def run(
