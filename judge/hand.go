@@ -81,8 +81,12 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 		err error
 	}
 	done := make(chan answer, 1)
+	abandoned := ctx.Err
 	a := ask{o.Model, task{
 		do: func(ctx context.Context, r *run) error {
+			if abandoned() != nil { // the caller gave up while the order waited for its turn
+				return nil
+			}
 			rec, err := r.byHand(ctx, o)
 			done <- answer{rec, err}
 			if errors.Is(err, tidemill.ErrFenced) {
