@@ -111,9 +111,12 @@ func (j *Judge) Followed(ctx context.Context, model string) error {
 	}
 }
 
+// followCheck is how often Follow checks that the job still trains, and that the deltas it has sent are still current.
+const followCheck = time.Second
+
 // Follow calls f with what changes of a model, for as long as a job trains it. The first Delta has all that changed since
 // some moment before the version that serves; each of the others what came after the one before. It returns an error of f, that of ctx,
-// or tidemill.ErrNotFound where no job trains the model.
+// tidemill.ErrNotFound where no job trains the model, or tidemill.ErrConflict once a new follower could not get the state that f has.
 func (j *Judge) Follow(ctx context.Context, model string, f func(*delta.Delta) error) error {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return err
@@ -133,7 +136,7 @@ func (j *Judge) Follow(ctx context.Context, model string, f func(*delta.Delta) e
 	d.signal()
 	d.mu.Unlock()
 	defer d.leave()
-	look := time.NewTicker(idleEvery)
+	look := time.NewTicker(followCheck)
 	defer look.Stop()
 	for sent := int64(0); ; {
 		d.mu.Lock()
@@ -156,10 +159,20 @@ func (j *Judge) Follow(ctx context.Context, model string, f func(*delta.Delta) e
 			if err := trained(); err != nil {
 				return err
 			}
+			if sent > 0 && d.withdrawn() {
+				return fmt.Errorf("the deltas of model %s were discarded: %w", model, tidemill.ErrConflict)
+			}
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
+}
+
+// withdrawn reports whether the desk no longer has any delta that may be passed on.
+func (d *desk) withdrawn() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.pieces) == 0 || d.pieces[0].last > d.passed
 }
 
 // leave forgets a follower, and with the last one what it costs memory to follow.

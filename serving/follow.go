@@ -19,6 +19,9 @@ import (
 const (
 	followAgain = 200 * time.Millisecond // after a gap, or a lost connection
 	followRest  = 30 * time.Second       // where no job trains the model
+	// deltasLast is how long a replica answers with deltas after it lost their source. A replica that starts in that time cannot get them,
+	// so all replicas then return to the stored version. It is long enough for another trainer to take over.
+	deltasLast = 10 * time.Second
 )
 
 // errGap: a delta does not go on from anything that is here.
@@ -26,8 +29,8 @@ var errGap = fmt.Errorf("a delta follows another state than those here: %w", tid
 
 // arrival is a delta on its way to the goroutine that follows the model.
 type arrival struct {
-	*delta.Delta
-	done chan error // capacity 1
+	*delta.Delta            // nil: the source of deltas is lost
+	done         chan error // capacity 1
 }
 
 // keepUp begins or ends the following of deltas, whichever rec, the champion record that is in force, asks for.
@@ -49,27 +52,29 @@ func (s *Server) keepUp(ctx context.Context, m *served, rec *tidemill.Champion) 
 
 // receive hands deltas to the goroutine that follows the model until ctx ends.
 func (s *Server) receive(ctx context.Context, m *served) {
+	deliver := func(d *delta.Delta) error {
+		a := arrival{d, make(chan error, 1)}
+		select {
+		case m.deltas <- a:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		select {
+		case err := <-a.done:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	complain := ""
 	for ctx.Err() == nil {
-		err := s.cfg.Deltas(ctx, m.name, func(d *delta.Delta) error {
-			a := arrival{d, make(chan error, 1)}
-			select {
-			case m.deltas <- a:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-			select {
-			case err := <-a.done:
-				return err
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		})
-		if ctx.Err() != nil {
+		err := s.cfg.Deltas(ctx, m.name, deliver)
+		if ctx.Err() != nil || deliver(nil) != nil {
 			return
 		}
 		wait := followAgain
-		if errors.Is(err, tidemill.ErrNotFound) {
+		// A trainer that has just started may not know the job yet, so a replica that has deltas to lose keeps asking.
+		if errors.Is(err, tidemill.ErrNotFound) && !m.updated() {
 			wait = followRest
 		}
 		if text := fmt.Sprint(err); text != complain {
@@ -85,6 +90,37 @@ func (s *Server) receive(ctx context.Context, m *served) {
 	}
 }
 
+// arrive applies a delta. If d is nil, it starts the time after which the applied deltas expire; the next delta that fits stops it.
+func (s *Server) arrive(ctx context.Context, m *served, d *delta.Delta) error {
+	if d == nil {
+		if m.expiry == nil && m.updated() {
+			m.expiry = time.After(deltasLast)
+		}
+		return nil
+	}
+	err := s.apply(ctx, m, d)
+	if err == nil {
+		m.expiry = nil
+	}
+	return err
+}
+
+// expire discards the applied deltas, so that the stored version answers.
+func (s *Server) expire(m *served) {
+	m.expiry = nil
+	if v := m.stored(); v != nil {
+		m.flip(v)
+		s.log.Info("live updates have ended; the stored version answers", "model", m.name, "version", v.number)
+		s.tellFresh(m, v)
+	}
+}
+
+// updated reports whether the champion answers with deltas.
+func (m *served) updated() bool {
+	v := m.champion.Load()
+	return v != nil && v.generation != 0
+}
+
 // apply lays a delta over what serves, or over the version below that, and has it answer if it knows more.
 func (s *Server) apply(ctx context.Context, m *served, d *delta.Delta) error {
 	now := m.champion.Load() // nobody else changes it
@@ -98,7 +134,9 @@ func (s *Server) apply(ctx context.Context, m *served, d *delta.Delta) error {
 	if !d.Follows(over.generation, over.cut()) {
 		over = m.under // the job went back to a cut
 	}
-	if over == nil || !d.Follows(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() {
+	// A job that went back may reach the same cut with other weights. They replace those here, because replicas that start get them.
+	retrained := now.generation != 0 && d.Generation > now.generation && d.Cut.Rows() == now.cut().Rows()
+	if over == nil || !d.Follows(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() && !retrained {
 		return errGap
 	}
 	start := s.cfg.Now()

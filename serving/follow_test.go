@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -165,4 +166,75 @@ func TestFollow(t *testing.T) {
 		t.Fatal(err)
 	}
 	check("", 8, 9, "900")
+}
+
+// A replica answers as one that has just started would: it discards deltas whose source is gone, and takes those of a job that
+// trained the same rows again.
+func TestDeltasExpireWithoutTheirSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var offer atomic.Pointer[delta.Delta] // sent to each follower; nil: no job trains the model
+		hangUp := make(chan struct{})
+		w := start(t, Config{Deltas: func(ctx context.Context, _ string, f func(*delta.Delta) error) error {
+			d := offer.Load()
+			if d == nil {
+				return tidemill.ErrNotFound
+			}
+			if err := f(d); err != nil {
+				return err
+			}
+			select {
+			case <-hangUp:
+			case <-ctx.Done():
+			}
+			return tidemill.ErrUnavailable
+		}})
+		rows := predicttest.Rows(5, 9)
+		defer rows.Release()
+		after := func(wait time.Duration, like int64, cut string) {
+			t.Helper()
+			time.Sleep(wait)
+			synctest.Wait()
+			m, err := predict.Load(followedFiles(t, like))
+			if err != nil {
+				t.Fatal(err)
+			}
+			want, err := m.NewScorer().Predict(nil, rows)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if a, err := w.server.Call(t.Context(), typed("m", rows)); err != nil || a.Version != 1 || a.Cut != cut || !slices.Equal(a.Values, want) {
+				t.Fatalf("got %+v, %v; want version 1 at cut %q with %v", a, err, cut, want)
+			}
+		}
+		change := func(d *delta.Delta) {
+			offer.Store(d)
+			hangUp <- struct{}{}
+		}
+		offer.Store(deltaTo(t, 1, 3))
+		w.write(followedFiles(t, 1))
+		w.crown("m", 1)
+		after(time.Minute, 3, "300")
+
+		change(nil) // a short gap changes nothing
+		after(deltasLast/2, 3, "300")
+		offer.Store(deltaTo(t, 1, 3))
+		after(time.Minute, 3, "300")
+
+		again := deltaTo(t, 1, 4) // other weights at the same cut
+		again.Generation, again.Cut = 2, tidemill.Cut{300}
+		change(again)
+		after(time.Second, 4, "300")
+
+		behind := deltaTo(t, 1, 2) // the job went back and has not caught up
+		behind.Generation = 3
+		change(behind)
+		after(deltasLast/2, 4, "300")
+		after(deltasLast, 2, "200")
+
+		change(nil)
+		after(deltasLast+time.Second, 1, "")
+		if got := w.server.model("m").versions(); !slices.Equal(got, []int64{1}) {
+			t.Errorf("versions %v are loaded", got)
+		}
+	})
 }

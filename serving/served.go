@@ -32,6 +32,7 @@ type served struct {
 	unfollow context.CancelFunc // ends the following of deltas; nil: nobody follows them
 	applied  *tidemill.Champion // the record in force; nil: none yet
 	deltas   chan arrival
+	expiry   <-chan time.Time // fires when the applied deltas are to be discarded; nil while their source answers
 
 	mu     sync.Mutex       // guards under, kept, labels and past
 	under  *version         // what the champion lies over, where deltas have come since; else nil

@@ -102,7 +102,10 @@ func (s *Server) follow(ctx context.Context, m *served) {
 		case <-m.hint:
 			told = true
 		case d := <-m.deltas:
-			d.done <- s.apply(ctx, m, d.Delta)
+			d.done <- s.arrive(ctx, m, d.Delta)
+			continue
+		case <-m.expiry:
+			s.expire(m)
 			continue
 		}
 		err := s.catchUp(ctx, m, chain, &core, false)
