@@ -195,7 +195,7 @@ func (a *app) features(ctx context.Context, doc *spec.Document, l *rowLog, forma
 	return a.result(t.out, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s rows", output, count(t.out.Rows))
 		if len(t.out.Made) > 0 {
-			fmt.Fprintf(w, " with %s", strings.Join(t.out.Made, ", "))
+			fmt.Fprintf(w, " with %s", cell(strings.Join(t.out.Made, ", ")))
 		}
 		fmt.Fprintln(w)
 		for _, n := range t.out.Notes {

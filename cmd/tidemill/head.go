@@ -58,7 +58,7 @@ func (a *app) head(ctx context.Context, t source.Topic, info source.Info, n int)
 	}
 	names := make([]string, 0, info.Schema.NumFields())
 	for _, f := range info.Schema.Fields() {
-		names = append(names, strings.ReplaceAll(f.Name, " ", "\\u00a0")) // a table's header is cut at spaces
+		names = append(names, strings.ReplaceAll(cell(f.Name), " ", "\\u00a0")) // a table's header is cut at spaces
 	}
 	table(a.out, strings.Join(names, " "), shown)
 	if len(shown) == 0 {

@@ -205,7 +205,7 @@ func (a *app) produce(ctx context.Context, stream source.Stream, cfg produce.Con
 	return a.result(out, func(w io.Writer) {
 		fmt.Fprintf(w, "topic %s, partitions: %d\n", out.Topic, out.Partitions)
 		for _, c := range out.Schema {
-			fmt.Fprintf(w, "  %s: %s\n", c.Name, c.Type)
+			fmt.Fprintf(w, "  %s: %s\n", cell(c.Name), cell(c.Type))
 		}
 		fmt.Fprintf(w, "%s rows produced, %s were there already, %s malformed, in %.1f s\n", count(res.Rows), count(res.Skipped), count(res.Bad), out.Seconds)
 	})

@@ -3,6 +3,7 @@ package file
 import (
 	"encoding/csv"
 	"io"
+	"regexp"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -25,7 +26,7 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 	case f == CSV:
 		c := &csvWriter{w: csv.NewWriter(w)}
 		for _, field := range schema.Fields() {
-			c.line = append(c.line, field.Name)
+			c.line = append(c.line, inert(field.Name))
 		}
 		return c, c.w.Write(c.line)
 	case f == Arrow:
@@ -36,7 +37,8 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 	return nil, tidemill.Invalid("tables are not written as %q", "use parquet, arrow or csv", f)
 }
 
-// csvWriter writes what reading a csv takes for the same values: nothing for a null, times as RFC 3339.
+// csvWriter writes what reading a csv takes for the same values: nothing for a null, times as RFC 3339. The exception is text
+// that a spreadsheet would evaluate; see inert.
 type csvWriter struct {
 	w    *csv.Writer
 	line []string
@@ -46,7 +48,9 @@ type csvWriter struct {
 func (c *csvWriter) Write(rec arrow.RecordBatch) error {
 	for i := range int(rec.NumRows()) {
 		for k, col := range rec.Columns() {
-			c.line[k] = c.text(col, i)
+			if c.line[k] = c.text(col, i); !arrow.IsFloating(col.DataType().ID()) { // -Inf stays a number
+				c.line[k] = inert(c.line[k])
+			}
 		}
 		if err := c.w.Write(c.line); err != nil {
 			return err
@@ -67,6 +71,17 @@ func (c *csvWriter) text(col arrow.Array, i int) string {
 	}
 	c.cell = rows.AppendJSONValue(c.cell[:0], col, i)
 	return strings.Trim(string(c.cell), `"`)
+}
+
+// signedNumber matches text that starts like a formula and that a spreadsheet reads as a number.
+var signedNumber = regexp.MustCompile(`^ *[-+]([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)? *$`)
+
+// inert puts an apostrophe before text that a spreadsheet could take for a formula. Some spreadsheets skip leading spaces.
+func inert(text string) string {
+	if s := strings.TrimLeft(text, " "); s == "" || !strings.Contains("=+-@\t\r\n", s[:1]) || signedNumber.MatchString(text) {
+		return text
+	}
+	return "'" + text
 }
 
 func (c *csvWriter) Close() error {
