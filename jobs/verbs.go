@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 )
 
-// Verbs of Command, with the arguments they take.
+// Verbs of Command, with the arguments they take. A node accepts a verb only if it has an entry in internal/node/calls.go.
 const (
 	VerbSubmit    = "submit"    // yaml, file, until_end, from, yes, graph, rival_of
 	VerbNeeds     = "needs"     // yaml, file: which files a spec needs beside itself
@@ -38,7 +38,9 @@ const (
 	VerbDeleteSavepoint = "delete-savepoint" // label
 )
 
-// Reads reports whether a verb only looks.
+// Reads reports whether a verb changes nothing.
+//
+// Deprecated: Nodes no longer use it, and it returns false for verbs that are added later.
 func Reads(verb string) bool {
 	switch verb {
 	case VerbJobs, VerbJob, VerbSpec, VerbMembers, VerbVersions, VerbExplain, VerbRivals, VerbEvents, VerbSavepoints, history.VerbJudged, history.VerbMatters, history.VerbLearned:

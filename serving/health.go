@@ -1,6 +1,10 @@
 package serving
 
 import (
+	"context"
+	"maps"
+	"strings"
+
 	"google.golang.org/grpc"
 	_ "google.golang.org/grpc/encoding/gzip" // clients may compress
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -16,11 +20,47 @@ func (c counting) RegisterService(d *grpc.ServiceDesc, impl any) {
 	c.Server.RegisterService(rpc.Counted(d), impl)
 }
 
+// scopedHealth answers about the service "model/NAME" only to callers that may probe that model.
+type scopedHealth struct {
+	healthpb.HealthServer
+	s *Server
+}
+
+func (h scopedHealth) may(ctx context.Context, service string) error {
+	if model, ok := strings.CutPrefix(service, "model/"); ok {
+		return h.s.may(ctx, Probe, model)
+	}
+	return nil
+}
+
+// Check implements healthpb.HealthServer.
+func (h scopedHealth) Check(ctx context.Context, m *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+	if err := h.may(ctx, m.GetService()); err != nil {
+		return nil, err
+	}
+	return h.HealthServer.Check(ctx, m)
+}
+
+// Watch implements healthpb.HealthServer.
+func (h scopedHealth) Watch(m *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
+	if err := h.may(stream.Context(), m.GetService()); err != nil {
+		return err
+	}
+	return h.HealthServer.Watch(m, stream)
+}
+
+// List implements healthpb.HealthServer.
+func (h scopedHealth) List(ctx context.Context, m *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
+	list, err := h.HealthServer.List(ctx, m)
+	maps.DeleteFunc(list.GetStatuses(), func(service string, _ *healthpb.HealthCheckResponse) bool { return h.may(ctx, service) != nil })
+	return list, err
+}
+
 // Common is what clients of every protocol use: gRPC's own health service, and reflection unless Config.NoReflection.
 func (s *Server) Common() Protocol {
 	p := Protocol{Methods: Methods(&healthpb.Health_ServiceDesc, Probe)}
 	p.Register = func(g *grpc.Server) {
-		healthpb.RegisterHealthServer(counting{g}, s.health)
+		healthpb.RegisterHealthServer(counting{g}, scopedHealth{s.health, s})
 		if !s.cfg.NoReflection {
 			reflection.Register(counting{g})
 		}

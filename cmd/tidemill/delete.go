@@ -162,7 +162,7 @@ func (a *app) deleteTopic(ctx context.Context, p *peer, url, name string, yes bo
 			return err
 		}
 	}
-	if err := stream.Delete(ctx, name); err != nil {
+	if err := p.deleteTopic(ctx, stream, info); err != nil {
 		return err
 	}
 	gone.Deleted = true

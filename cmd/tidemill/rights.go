@@ -2,8 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rights"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source"
@@ -30,4 +35,56 @@ func (p *peer) openTopics(ctx context.Context, url string) (stream source.Stream
 		return nil, nil, err
 	}
 	return topics.NewClient(c.conn), c.close, nil
+}
+
+// audited changes a topic of stream through the node, which records that in its audit log. It calls direct instead if the node cannot
+// make the change: it is down, uses another stream, has no role that may change topics, or is of an earlier release.
+func (p *peer) audited(ctx context.Context, stream source.Stream, topic source.Info, byNode func(*topics.Client) error, direct func() error) error {
+	if node, ok := stream.(*topics.Client); ok {
+		return byNode(node)
+	}
+	c, err := p.connect()
+	if err != nil { // --data-dir names no node
+		return direct()
+	}
+	defer c.close()
+	node := topics.NewClient(c.conn)
+	if !hasTopic(ctx, node, topic) {
+		return direct()
+	}
+	if err := byNode(node); !errors.Is(err, tidemill.ErrDenied) && status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	return direct()
+}
+
+// hasTopic reports whether a node answers, and has this very topic.
+func hasTopic(ctx context.Context, node *topics.Client, topic source.Info) bool {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	t, err := node.Open(ctx, topic.Name)
+	if err != nil {
+		return false
+	}
+	defer t.Close()
+	info, err := t.Info(ctx)
+	return err == nil && info.Identity == topic.Identity
+}
+
+// deleteTopic deletes a topic of stream; see audited.
+func (p *peer) deleteTopic(ctx context.Context, stream source.Stream, topic source.Info) error {
+	return p.audited(ctx, stream, topic,
+		func(node *topics.Client) error { return node.Delete(ctx, topic.Name) },
+		func() error { return stream.Delete(ctx, topic.Name) })
+}
+
+// configureTopic applies settings to a topic of stream; see audited.
+func (p *peer) configureTopic(ctx context.Context, stream source.Stream, t source.Topic, s topics.Settings) error {
+	topic, err := t.Info(ctx)
+	if err != nil {
+		return err
+	}
+	return p.audited(ctx, stream, topic,
+		func(node *topics.Client) error { return node.Configure(ctx, topic.Name, s) },
+		func() error { return s.Apply(ctx, stream, topic.Name) })
 }

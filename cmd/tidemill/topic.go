@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/topics"
 )
 
 // topicInfo is what topic prints.
@@ -154,18 +155,13 @@ func (a *app) topic(ctx context.Context, p *peer, url, name string, partitions, 
 		return err
 	}
 	defer t.Close()
-	if partitions > 0 {
-		if err := t.Grow(ctx, partitions); err != nil {
+	if partitions > 0 || keep != nil {
+		if err := p.configureTopic(ctx, stream, t, topics.Settings{Partitions: partitions, Keep: keep}); err != nil {
 			return err
 		}
 	}
 	var kept source.Keep
 	if k, ok := stream.(source.Keeper); ok {
-		if keep != nil {
-			if err := k.SetKeep(ctx, name, *keep); err != nil {
-				return err
-			}
-		}
 		if kept, err = k.Keep(ctx, name); err != nil {
 			return err
 		}
@@ -202,7 +198,7 @@ func showTopic(w io.Writer, info source.Info, kept source.Keep) {
 		fmt.Fprintln(w, "  its oldest rows go when others need room")
 	}
 	for _, c := range columns(info.Schema) {
-		fmt.Fprintf(w, "  column %s: %s\n", c.Name, c.Type)
+		fmt.Fprintf(w, "  column %s: %s\n", cell(c.Name), cell(c.Type))
 	}
 }
 

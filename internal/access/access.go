@@ -239,7 +239,24 @@ func (f *File) read() error {
 
 // Check is Allowed by the rules as they are now.
 func (f *File) Check(ctx context.Context, verb, model string) error {
+	return Allowed(f.current(), CallerOf(ctx), verb, model)
+}
+
+// TokenName returns the name of the first rule that has the caller's token, or "" if there is none.
+func (f *File) TokenName(ctx context.Context) string {
+	c := CallerOf(ctx)
+	for _, r := range f.current() {
+		if r.Token != "" && r.is(c) {
+			return r.Name
+		}
+	}
+	return ""
+}
+
+// current returns the rules, after reading the file again if it has changed.
+func (f *File) current() []Rule {
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	if now := time.Now(); now.Sub(f.looked) >= time.Second {
 		f.looked = now
 		if info, err := os.Stat(f.path); err != nil || !info.ModTime().Equal(f.stamp.ModTime()) || info.Size() != f.stamp.Size() {
@@ -248,7 +265,5 @@ func (f *File) Check(ctx context.Context, verb, model string) error {
 			}
 		}
 	}
-	rules := f.rules
-	f.mu.Unlock()
-	return Allowed(rules, CallerOf(ctx), verb, model)
+	return f.rules
 }

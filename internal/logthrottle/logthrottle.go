@@ -1,5 +1,6 @@
 // Package logthrottle rate-limits repeated warnings and errors. Of identical messages, one per
-// minute is logged, with the number of repeats. All other records pass unchanged.
+// minute is logged, with the number of repeats. Other records pass unchanged, unless
+// their context is marked with Frequent.
 package logthrottle
 
 import (
@@ -21,6 +22,11 @@ const (
 func New(next slog.Handler) slog.Handler {
 	return &handler{next: next, said: &memory{lines: map[string]*line{}}}
 }
+
+type frequent struct{}
+
+// Frequent returns a context whose records are rate-limited at any level.
+func Frequent(ctx context.Context) context.Context { return context.WithValue(ctx, frequent{}, true) }
 
 type handler struct {
 	next slog.Handler
@@ -47,7 +53,7 @@ var varies = regexp.MustCompile(`:[0-9]{4,5}\b|(?i:request ?id|host ?id)[:=] ?[^
 
 // Handle implements slog.Handler.
 func (h *handler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < slog.LevelWarn {
+	if r.Level < slog.LevelWarn && ctx.Value(frequent{}) == nil {
 		return h.next.Handle(ctx, r)
 	}
 	var text strings.Builder

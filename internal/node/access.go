@@ -1,19 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
-	"strconv"
-	"time"
-
-	"google.golang.org/grpc/peer"
 
 	"github.com/tidemill/tidemill/internal/access"
 	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/jobs/api"
-	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -68,15 +62,18 @@ func (n *Node) authorize(s *serving.Server) func(context.Context, string) error 
 	}
 }
 
-// mayRoute decides on a route over HTTP, as authorize does.
-func (n *Node) mayRoute(r *http.Request, v serving.Verb) error {
-	if n.access != nil {
-		return n.ruled(r.Context(), v, "")
+// mayRoute decides on an HTTP route of a prediction protocol, as authorize does, and on the model in its path. It logs refusals.
+func (n *Node) mayRoute(r *http.Request, v serving.Verb) (err error) {
+	switch model := r.PathValue("model"); {
+	case n.access != nil:
+		err = n.ruled(r.Context(), v, model)
+	case n.predictionRights(r.TLS, v) != nil:
+		err = cmp.Or(n.mayPredict(r.Context(), v, ""), n.mayPredict(r.Context(), v, model))
+	default:
+		err = n.hasRole(r, n.clients(v))
 	}
-	if n.predictionRights(r.TLS, v) != nil {
-		return n.mayPredict(r.Context(), v, "")
-	}
-	return rpc.Policy{Plain: !n.cfg.Security.TLS()}.CheckTLS(r.TLS, r.URL.Path, n.clients(v))
+	n.auditRequest(r, err)
+	return err
 }
 
 // identified notes who sends a request, for the rules or for rights.
@@ -91,40 +88,4 @@ func (n *Node) identified(h http.Handler) http.Handler {
 		}
 		h.ServeHTTP(w, r.WithContext(access.WithRequest(r.Context(), r)))
 	})
-}
-
-// harmless are the commands that change nothing.
-var harmless = map[string]bool{
-	jobs.VerbNeeds: true, jobs.VerbJobs: true, jobs.VerbJob: true, jobs.VerbSpec: true, jobs.VerbMembers: true, jobs.VerbVersions: true,
-	jobs.VerbExplain: true, jobs.VerbSavepoints: true, jobs.VerbUpload: true,
-}
-
-// auditOrder logs what somebody has told a job.
-func (n *Node) auditOrder(ctx context.Context, o api.Order, took time.Duration, err error) {
-	n.audit(ctx, o.Name, o.Verb, map[string]string{"by": o.By, "why": o.Why}, time.Now().Add(-took), err)
-}
-
-// auditVersion logs what somebody said about the versions of a model by a call of its own. Nodes pass such calls on: each of them logs it,
-// with who asked there.
-func (n *Node) auditVersion(ctx context.Context, verb string, l judge.Label, began time.Time, err *error) {
-	n.audit(ctx, "", verb, map[string]string{"model": l.Model, "version": strconv.FormatInt(l.Version, 10), "name": l.Name, "by": l.By, "why": l.Why}, began, *err)
-}
-
-// audit logs a command that may have changed something: who gave it, from where, and what became of it.
-func (n *Node) audit(ctx context.Context, job, verb string, args map[string]string, began time.Time, err error) {
-	if harmless[verb] {
-		return
-	}
-	from, roles := "this process", []string(nil)
-	if p, ok := peer.FromContext(ctx); ok {
-		from, roles = p.Addr.String(), rpc.PeerRoles(ctx)
-		if state := rpc.PeerTLS(ctx); len(rpc.StateRights(state)) > 0 {
-			roles = append(roles, state.PeerCertificates[0].Subject.CommonName)
-		}
-	}
-	outcome := "done"
-	if err != nil {
-		outcome = err.Error()
-	}
-	n.log.Info("audit: a command", "verb", verb, "job", job, "model", args["model"], "version", args["version"], "name", args["name"], "by", args["by"], "why", args["why"], "from", from, "certificate", roles, "outcome", outcome, "took", time.Since(began))
 }

@@ -2,15 +2,18 @@ package node
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -28,11 +31,13 @@ func TestAccessByToken(t *testing.T) {
 	shop, shopKept := access.NewToken()
 	ops, opsKept := access.NewToken()
 	asks, asksKept := access.NewToken()
+	all, allKept := access.NewToken()
 	file := filepath.Join(t.TempDir(), "access.jsonl")
 	rules := `{"name": "shop", "token": "` + shopKept + `", "models": ["m"], "may": ["predict", "describe"]}
 {"name": "asks", "token": "` + asksKept + `", "models": ["m"], "may": ["predict"]}
 {"name": "ops", "token": "` + opsKept + `", "may": ["watch"]}
-{"name": "probes", "may": ["probe"]}
+{"name": "all of m", "token": "` + allKept + `", "models": ["m"], "may": ["probe", "describe", "predict", "watch"]}
+{"name": "probes", "models": ["m"], "may": ["probe"]}
 `
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
 		t.Fatal(err)
@@ -121,5 +126,50 @@ func TestAccessByToken(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(context.Background(), "authorization", "Bearer "+shop)
 	if err := conn.Invoke(ctx, "/inference.GRPCInferenceService/ServerMetadata", &emptypb.Empty{}, &emptypb.Empty{}); err != nil {
 		t.Error(err)
+	}
+	t.Run("scope", func(t *testing.T) { scopeOnEveryRoute(t, n, conn, all) })
+}
+
+// scopeOnEveryRoute checks that a token for the model m is refused on each route about the model "other", and that no other route names it.
+func scopeOnEveryRoute(t *testing.T, n *Node, conn *grpc.ClientConn, token string) {
+	var all [][2]string
+	for pattern := range n.routes() {
+		all = append(all, [2]string{http.MethodGet, pattern})
+	}
+	for _, p := range protocols(n.Serving()) {
+		for _, r := range p.Routes {
+			all = append(all, [2]string{r.Method, r.Path})
+		}
+	}
+	web := &http.Transport{DisableKeepAlives: true}
+	for _, route := range all {
+		for _, model := range []string{"m", "other"} {
+			path := strings.NewReplacer("{model}", model, "{model...}", model, "{version}", "1", "{label}", "champion", "{verb}", "predict", "{$}", "").Replace(route[1])
+			r, err := http.NewRequestWithContext(t.Context(), route[0], "http://"+n.Info().HTTP+path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Header.Set("Authorization", "Bearer "+token)
+			resp, err := web.RoundTrip(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, err := io.ReadAll(resp.Body)
+			resp.Body.Close()
+			foreign := strings.Contains(path, "other")
+			if err != nil || foreign != (resp.StatusCode == http.StatusForbidden) || !foreign && regexp.MustCompile(`["/]other["/]`).Match(body) {
+				t.Errorf("%s %s: %d %.2000s, %v", route[0], path, resp.StatusCode, body, err)
+			}
+			if path == metricsRoute && !strings.Contains(string(body), `model="m"`) {
+				t.Errorf("the metrics lack the token's own model:\n%s", body)
+			}
+		}
+	}
+	health, ctx := healthpb.NewHealthClient(conn), metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token)
+	if list, err := health.List(ctx, &healthpb.HealthListRequest{}); err != nil || list.GetStatuses()["model/m"] == nil || list.GetStatuses()["model/other"] != nil {
+		t.Errorf("the health list: %v, %v", list, err)
+	}
+	if _, err := health.Check(ctx, &healthpb.HealthCheckRequest{Service: "model/other"}); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("the health of another model: %v", err)
 	}
 }

@@ -33,16 +33,9 @@ const (
 	errNoStore  silence = "the object store does not answer; start the node that carries it again, or see whether this machine reaches the service that --store names. What serves goes on answering"
 )
 
-// looks are the calls that change nothing.
-var looks = map[string]bool{
-	"/tidemill.trainer.v1.Jobs/List": true, "/tidemill.trainer.v1.Jobs/Get": true, "/tidemill.trainer.v1.Jobs/Spec": true, "/tidemill.trainer.v1.Jobs/Events": true,
-	"/tidemill.trainer.v1.Jobs/Savepoints": true, "/tidemill.trainer.v1.Jobs/Members": true,
-	"/tidemill.judge.v1.Judge/Versions": true, "/tidemill.judge.v1.Judge/Explain": true,
-}
-
 // attend is for rpc.ServerConfig.
 func (n *Node) attend(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
-	if !looks[method] {
+	if callTable[method].effect != readOnly {
 		return answer(ctx)
 	}
 	return answered(ctx, n, answer)

@@ -8,74 +8,26 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/rights"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// need decides whether a set of rights allows one request message.
+// need decides whether a set of rights allows one request message. The node that a caller reaches checks the rights; it then
+// forwards the call with its own certificate.
 type need func(s rights.Set, m any) error
 
-// needs lists the methods that rights can allow. All others need a role (policy.go). The node that a caller reaches checks the
-// rights; it then forwards the call with its own certificate.
-func needs() map[string]need {
-	const (
-		jobsAPI   = "/tidemill.trainer.v1.Jobs/"
-		judgeAPI  = "/tidemill.judge.v1.Judge/"
-		topicsAPI = "/tidemill.topics.v1.Topics/"
-	)
-	filtered := func(rights.Set, any) error { return nil } // see Reply
-	anyJob := func(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }
-	return map[string]need{
-		commandMethod: mayCommand,
-
-		jobsAPI + "Submit":          maySubmit,
-		jobsAPI + "Import":          mayImport,
-		jobsAPI + "Needs":           anyJob,
-		jobsAPI + "Upload":          anyJob,
-		jobsAPI + "List":            filtered,
-		jobsAPI + "Get":             onJob(rights.View),
-		jobsAPI + "Watch":           onJob(rights.View),
-		jobsAPI + "Spec":            onJob(rights.View),
-		jobsAPI + "Events":          onJob(rights.View),
-		jobsAPI + "Savepoints":      onJob(rights.View),
-		jobsAPI + "Pause":           onJob(rights.Manage),
-		jobsAPI + "Resume":          onJob(rights.Manage),
-		jobsAPI + "Stop":            onJob(rights.Manage),
-		jobsAPI + "Replay":          onJob(rights.Manage),
-		jobsAPI + "Savepoint":       onJob(rights.Manage),
-		jobsAPI + "DeleteSavepoint": onJob(rights.Manage),
-		jobsAPI + "Delete":          on(rights.Manage, (*trainerpb.DeleteOrder).GetName),
-
-		judgeAPI + "Versions": onModel(rights.View),
-		judgeAPI + "Explain":  onModel(rights.View),
-		judgeAPI + "Watch":    onModel(rights.View),
-		judgeAPI + "Promote":  onModel(rights.Manage),
-		judgeAPI + "Rollback": onModel(rights.Manage),
-		judgeAPI + "Label":    onModel(rights.Manage),
-
-		topicsAPI + "List":     filtered,
-		topicsAPI + "Describe": typed(func(s rights.Set, m *topicspb.TopicRequest) error { return mayDescribe(s, m.GetTopic()) }),
-		topicsAPI + "Delete":   onTopic(rights.Delete),
-		topicsAPI + "Create":   onTopic(rights.Produce),
-		topicsAPI + "Evolve":   onTopic(rights.Produce),
-		topicsAPI + "Append":   onTopic(rights.Produce),
-		topicsAPI + "LastKey":  onTopic(rights.Produce),
-		topicsAPI + "Produce": typed(func(s rights.Set, m *topicspb.Rows) error {
-			if m.GetInput() == nil { // rows for the topic that the first message has named
-				return nil
-			}
-			return s.Check(rights.Produce, m.GetInput().GetTopic())
-		}),
-	}
-}
-
 const roleAdmin = "the role " + rpc.RoleAdmin
+
+// filtered allows a call whose reply is filtered; see limited.Reply.
+func filtered(rights.Set, any) error { return nil }
+
+func managesAnyJob(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }
+
+func adminOnly(s rights.Set, _ any) error { return s.Lacks(roleAdmin) }
 
 // typed refuses messages of another type than M.
 func typed[M any](f func(rights.Set, M) error) need {
@@ -102,6 +54,18 @@ type (
 func onJob(verb string) need   { return on(verb, namesJob.GetJob) }
 func onModel(verb string) need { return on(verb, namesModel.GetModel) }
 func onTopic(verb string) need { return on(verb, namesTopic.GetTopic) }
+
+// onModelArg needs verb on the argument "model" of a command.
+func onModelArg(verb string) need {
+	return on(verb, func(m *trainerpb.CommandRequest) string { return m.GetArgs()["model"] })
+}
+
+func mayProduce(s rights.Set, m *topicspb.Rows) error {
+	if m.GetInput() == nil { // rows for the topic that the first message has named
+		return nil
+	}
+	return s.Check(rights.Produce, m.GetInput().GetTopic())
+}
 
 // mayDescribe allows a topic's columns and offsets with any right to the topic.
 func mayDescribe(s rights.Set, topic string) error {
@@ -146,39 +110,21 @@ func mayImport(s rights.Set, m any) error {
 	return onTopic(rights.Train)(s, m)
 }
 
-// mayCommand allows the verbs of Command that current clients use. They send the others as typed calls.
-func mayCommand(s rights.Set, m any) error {
-	return typed(func(s rights.Set, m *trainerpb.CommandRequest) error {
-		switch m.GetVerb() {
-		case jobs.VerbJobs: // see Reply
-			return nil
-		case jobs.VerbJob, jobs.VerbSpec, jobs.VerbEvents, jobs.VerbSavepoints, history.VerbLearned:
-			return s.Check(rights.View, m.GetJob())
-		case judge.VerbVersions, judge.VerbExplain, judge.VerbRivals, history.VerbJudged, history.VerbMatters:
-			return s.Check(rights.View, m.GetArgs()["model"])
-		case judge.VerbPromote, judge.VerbRollback, judge.VerbLabel:
-			return s.Check(rights.Manage, m.GetArgs()["model"])
-		}
-		return s.Lacks(roleAdmin)
-	})(s, m)
-}
-
 // limits returns the Limit of calls that roles do not allow. A caller without rights keeps that refusal.
 func limits() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
-	all := needs()
 	return func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
 		s := rpc.StateRights(rpc.PeerTLS(ctx))
-		if len(s) == 0 || all[method] == nil {
+		if len(s) == 0 || callTable[method].need == nil {
 			return nil, refusal
 		}
-		return &limited{rights: s, need: all[method]}, nil
+		return &limited{rights: s, method: method}, nil
 	}
 }
 
 // limited is one call that rights allow.
 type limited struct {
 	rights    rights.Set
-	need      need
+	method    string
 	listsJobs bool // it is a Command with that verb
 }
 
@@ -187,7 +133,10 @@ func (l *limited) Request(m any) error {
 	if c, ok := m.(*trainerpb.CommandRequest); ok {
 		l.listsJobs = c.GetVerb() == jobs.VerbJobs
 	}
-	return l.need(l.rights, m)
+	if need := entryOf(l.method, m).need; need != nil {
+		return need(l.rights, m)
+	}
+	return adminOnly(l.rights, m)
 }
 
 // Reply implements rpc.Limit: lists keep the entries that the caller has a right to.

@@ -294,8 +294,7 @@ func (s standInJudge) Explain(ctx context.Context, model string, version int64) 
 	return j.Explain(ctx, model, version)
 }
 
-func (s standInJudge) ByHand(ctx context.Context, o judge.Order) (c tidemill.Champion, err error) {
-	defer s.n.auditVersion(ctx, o.Kind, judge.Label{Model: o.Model, Version: o.Version, By: o.By, Why: o.Why}, time.Now(), &err)
+func (s standInJudge) ByHand(ctx context.Context, o judge.Order) (tidemill.Champion, error) {
 	j, err := s.one(ctx)
 	if err != nil {
 		return tidemill.Champion{}, err
@@ -303,8 +302,7 @@ func (s standInJudge) ByHand(ctx context.Context, o judge.Order) (c tidemill.Cha
 	return j.ByHand(ctx, o)
 }
 
-func (s standInJudge) Label(ctx context.Context, l judge.Label) (all map[string]int64, err error) {
-	defer s.n.auditVersion(ctx, judge.VerbLabel, l, time.Now(), &err)
+func (s standInJudge) Label(ctx context.Context, l judge.Label) (map[string]int64, error) {
 	j, err := s.one(ctx)
 	if err != nil {
 		return nil, err
@@ -487,19 +485,14 @@ func (s standInTrainer) Connect(ctx context.Context, member string) (wire.Link, 
 
 // Command carries out a command, here or at the leader. What is about versions needs no trainer.
 func (s standInTrainer) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	began, given := time.Now(), args["forwarded"] == ""
 	carryOut := func(ctx context.Context) ([]byte, error) { return s.command(ctx, job, verb, args) }
-	var out []byte
-	var err error
-	if jobs.Reads(verb) {
-		out, err = answered(ctx, s.n, carryOut)
-	} else {
-		out, err = carryOut(ctx)
+	switch e, ok := callTable[verbKey+verb]; {
+	case !ok:
+		return nil, tidemill.Invalid("unknown command %q", "", verb)
+	case e.effect == readOnly:
+		return answered(ctx, s.n, carryOut)
 	}
-	if given { // else the node that it was given to has noted it
-		s.n.audit(ctx, job, verb, args, began, err)
-	}
-	return out, err
+	return carryOut(ctx)
 }
 
 func (s standInTrainer) command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {

@@ -3,11 +3,10 @@ package node
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"path"
+	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/access"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/serving/kserve"
@@ -16,69 +15,15 @@ import (
 	"github.com/tidemill/tidemill/serving/tfs"
 )
 
-// policy says who may call what between nodes. What is not here is refused to everybody, and a
-// test walks all methods there are: one that is added comes with its line. A certificate without a fitting role may have rights (grpc_rights.go).
+// policy returns the roles of the gRPC methods in the table of calls. A caller without one of them may have rights (grpc_rights.go).
 func (n *Node) policy() rpc.Policy {
-	return rpc.Policy{
-		Plain: !n.cfg.Security.TLS(),
-		Allow: map[string][]string{
-			"/tidemill.store.v1.Store/Put":    {RolePS, RoleTrainer, RoleStream},                                         // see mayWrite
-			"/tidemill.store.v1.Store/Get":    {RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, // see mayRead; rebuild reads
-			"/tidemill.store.v1.Store/List":   {RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin},
-			"/tidemill.store.v1.Store/Stat":   {RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin},
-			"/tidemill.store.v1.Store/Delete": {RoleTrainer},
-
-			"/tidemill.ps.v1.PS/Pull":      {RoleWorker},
-			"/tidemill.ps.v1.PS/Push":      {RoleWorker},
-			"/tidemill.ps.v1.PS/PullParts": {RoleWorker},
-			"/tidemill.ps.v1.PS/PushParts": {RoleWorker},
-			"/tidemill.ps.v1.PS/Fence":     {RoleWorker},
-			"/tidemill.ps.v1.PS/Snapshot":  {RoleTrainer},
-			"/tidemill.ps.v1.PS/Changes":   {RoleTrainer},
-			"/tidemill.ps.v1.PS/Status":    {RoleTrainer},
-			"/tidemill.ps.v1.PS/Adopt":     {RoleTrainer},
-			"/tidemill.ps.v1.PS/Copy":      {RolePS},
-
-			"/tidemill.trainer.v1.Trainer/Link": {RoleWorker},
-			commandMethod:                       {rpc.RoleAdmin, RoleTrainer}, // trainers pass commands on to the leader
-
-			"/tidemill.trainer.v1.Jobs/Submit":          {rpc.RoleAdmin, RoleTrainer}, // nodes pass on to the leader what they are told
-			"/tidemill.trainer.v1.Jobs/Import":          {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Needs":           {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Upload":          {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/List":            {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Get":             {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Watch":           {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Spec":            {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Events":          {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Pause":           {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Resume":          {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Stop":            {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Delete":          {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Replay":          {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Savepoint":       {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Savepoints":      {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/DeleteSavepoint": {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.trainer.v1.Jobs/Members":         {rpc.RoleAdmin, RoleTrainer},
-
-			"/tidemill.topics.v1.Topics/List":     {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/Describe": {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/Delete":   {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/Produce":  {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/Create":   {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/Evolve":   {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/Append":   {rpc.RoleAdmin},
-			"/tidemill.topics.v1.Topics/LastKey":  {rpc.RoleAdmin},
-
-			"/tidemill.judge.v1.Judge/Versions": {rpc.RoleAdmin, RoleTrainer}, // nodes pass on what they are asked
-			"/tidemill.judge.v1.Judge/Explain":  {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.judge.v1.Judge/Promote":  {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.judge.v1.Judge/Rollback": {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.judge.v1.Judge/Watch":    {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.judge.v1.Judge/Label":    {rpc.RoleAdmin, RoleTrainer},
-			"/tidemill.judge.v1.Judge/Follow":   {RoleServing},
-		},
+	p := rpc.Policy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
+	for key, e := range callTable {
+		if strings.HasPrefix(key, "/") {
+			p.Allow[key] = e.roles
+		}
 	}
+	return p
 }
 
 // protocols are those of the clients who ask for predictions. Each declares what it answers: what is in none of them is refused.
@@ -118,6 +63,7 @@ func (n *Node) admit(s *serving.Server) func(context.Context, string) (context.C
 			return ctx, nil // there is no such method, which gRPC says best
 		}
 		if err := authorize(ctx, method); err != nil {
+			n.auditCall(ctx, rpc.Finished{Method: method, Err: err})
 			return ctx, err
 		}
 		if predicts[method] {
@@ -160,22 +106,6 @@ func writers(name string) []string {
 		return []string{RoleTrainer, RolePS}
 	}
 	return []string{RoleTrainer}
-}
-
-// guard lets through who has one of the roles that a request needs.
-func (n *Node) guard(h http.Handler, roles func(*http.Request) []string) http.Handler {
-	p := rpc.Policy{Plain: !n.cfg.Security.TLS()}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		err := p.CheckTLS(r.TLS, r.URL.Path, roles(r))
-		if n.access != nil {
-			err = n.access.Check(r.Context(), access.Watch, "")
-		}
-		if err != nil {
-			serving.Refuse(w, err)
-			return
-		}
-		h.ServeHTTP(w, r)
-	})
 }
 
 // relay refuses to pass a command on under the name of a node that may not give commands.

@@ -65,7 +65,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 		}
 		roles, ok := rules[m]
 		if !ok || len(roles) == 0 {
-			t.Errorf("%s has no rule; say in policy.go who may call it", m)
+			t.Errorf("%s has no rule; add its entry to calls.go", m)
 		}
 		for _, r := range roles {
 			if !slices.Contains(rpc.Roles(), r) && !(r == rpc.Anyone && probes(m)) {
@@ -275,6 +275,8 @@ func routes(n *Node) map[[2]string][]string {
 		{http.MethodGet, "/page/state"}:      append(clients, RoleTrainer),
 		{http.MethodGet, "/page/script.js"}:  append(clients, RoleTrainer),
 		{http.MethodGet, "/page/versions/m"}: admins,
+		{http.MethodGet, "/page/charts/m"}:   admins,
+		{http.MethodGet, "/page/matters/m"}:  admins,
 	}
 	if !n.cfg.has(RoleServing) {
 		return all

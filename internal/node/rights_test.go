@@ -64,13 +64,36 @@ func naming(t *testing.T, method, name string) proto.Message {
 // Each method that rights can allow accepts the caller's own names, and refuses others.
 func TestEveryNeedChecksItsName(t *testing.T) {
 	nameless := map[string]bool{"List": true, "Needs": true, "Upload": true}
-	for method, need := range needs() {
+	for method, e := range callTable {
+		if !strings.HasPrefix(method, "/") || e.need == nil {
+			continue
+		}
+		need := func(s rights.Set, m any) error { return (&limited{rights: s, method: method}).Request(m) }
 		if err := need(everythingOn("shop-*"), naming(t, method, "shop-a")); err != nil {
 			t.Errorf("%s: %v", method, err)
 		}
 		err := need(everythingOn("shop-*"), naming(t, method, "bank"))
 		if !nameless[method[strings.LastIndex(method, "/")+1:]] && (!errors.Is(err, tidemill.ErrDenied) || !strings.Contains(err.Error(), ":bank,")) {
 			t.Errorf("%s of another team: %v", method, err)
+		}
+	}
+}
+
+// Each verb that rights can allow checks its name, and needs the right to manage if it changes state.
+func TestEveryVerbChecksItsName(t *testing.T) {
+	for _, verb := range append(verbs(t), "unknown") {
+		ask := func(s rights.Set, name string) error {
+			return (&limited{rights: s, method: commandMethod}).Request(&trainerpb.CommandRequest{Verb: verb, Job: name, Args: map[string]string{"model": name}})
+		}
+		e := callTable[verbKey+verb]
+		if err := ask(everythingOn("shop-*"), "shop-a"); (err == nil) != (e.need != nil) {
+			t.Errorf("%s: %v", verb, err)
+		}
+		if err := ask(everythingOn("shop-*"), "bank"); verb != "jobs" && !errors.Is(err, tidemill.ErrDenied) {
+			t.Errorf("%s of another team: %v", verb, err)
+		}
+		if err := ask(rights.Set{{Verb: rights.View, Pattern: "*"}}, "shop-a"); e.effect != readOnly && !errors.Is(err, tidemill.ErrDenied) {
+			t.Errorf("%s with the right to view: %v", verb, err)
 		}
 	}
 }
@@ -107,7 +130,7 @@ func TestRightsOfASubmission(t *testing.T) {
 }
 
 func TestListOfJobsByCommandIsFiltered(t *testing.T) {
-	l := &limited{rights: everythingOn("shop*"), need: mayCommand}
+	l := &limited{rights: everythingOn("shop*"), method: commandMethod}
 	reply := &trainerpb.CommandReply{Json: []byte(`[{"job":"bank"},{"job":"shop","examples":3}]`)}
 	if err := errors.Join(l.Request(&trainerpb.CommandRequest{Verb: "jobs"}), l.Reply(reply)); err != nil || string(reply.GetJson()) != `[{"job":"shop","examples":3}]` {
 		t.Errorf("%s: %v", reply.GetJson(), err)

@@ -60,6 +60,8 @@ type readOnlyTopic struct{ source.Topic }
 
 func (readOnlyTopic) Evolve(context.Context, *arrow.Schema) error { return errOtherNode }
 
+func (readOnlyTopic) Grow(context.Context, int) error { return errOtherNode }
+
 func (readOnlyTopic) Append(context.Context, int, arrow.RecordBatch, string) (tidemill.Range, error) {
 	return tidemill.Range{}, errOtherNode
 }

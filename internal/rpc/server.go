@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -33,6 +34,17 @@ type Metrics interface {
 	Call(method string, code codes.Code, took time.Duration)
 }
 
+// Finished is a call that has ended.
+type Finished struct {
+	Method string
+	// Request is the caller's first message. It is nil if a streaming call ended before one was read.
+	Request any
+	// Reply is the answer of a successful call that does not stream, and otherwise nil.
+	Reply any
+	Took  time.Duration
+	Err   error
+}
+
 // ServerConfig says how a server behaves.
 type ServerConfig struct {
 	// Credentials come from Security.ServerCredentials; nil is plain text.
@@ -49,6 +61,8 @@ type ServerConfig struct {
 	MaxAge time.Duration
 	// Attend, when given, has each call answered that has one answer. It may end the context of answer.
 	Attend func(ctx context.Context, fullMethod string, answer func(context.Context) (any, error)) (any, error)
+	// Done, when given, is called after each call, including refused ones. It must not keep the messages.
+	Done func(ctx context.Context, call Finished)
 	// Protocols are the versions of the cluster's protocol that this process speaks; callers who
 	// speak none of them are refused with tidemill.ErrInvalid. The zero value asks nobody.
 	Protocols tidemill.Protocols
@@ -112,6 +126,25 @@ type guard struct{ cfg ServerConfig }
 func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	start := time.Now()
 	defer func() { err = g.finish(ctx, info.FullMethod, start, recover(), err) }()
+	call := Finished{Method: info.FullMethod, Request: req, Err: errPanicked}
+	defer g.done(ctx, &call, start)
+	if resp, call.Err = g.answer(ctx, req, info, handler); call.Err == nil {
+		call.Reply = resp
+	}
+	return resp, call.Err
+}
+
+// errPanicked is the outcome of a call whose handler did not return.
+var errPanicked = errors.New(internal)
+
+func (g *guard) done(ctx context.Context, call *Finished, start time.Time) {
+	if g.cfg.Done != nil {
+		call.Took = time.Since(start)
+		g.cfg.Done(ctx, *call)
+	}
+}
+
+func (g *guard) answer(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	limit, err := g.authorize(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err
@@ -128,14 +161,39 @@ func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 func (g *guard) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	start := time.Now()
 	defer func() { err = g.finish(ss.Context(), info.FullMethod, start, recover(), err) }()
+	recorded := &recordedStream{ServerStream: ss}
+	call := Finished{Method: info.FullMethod, Err: errPanicked}
+	defer func() {
+		if first := recorded.first.Load(); first != nil {
+			call.Request = *first
+		}
+		g.done(ss.Context(), &call, start)
+	}()
 	limit, err := g.authorize(ss.Context(), info.FullMethod)
-	if err != nil {
-		return err
+	switch {
+	case err != nil:
+		call.Err = err
+	case limit != nil:
+		call.Err = handler(srv, limitedStream{recorded, limit})
+	default:
+		call.Err = handler(srv, recorded)
 	}
-	if limit != nil {
-		ss = limitedStream{ss, limit}
+	return call.Err
+}
+
+// recordedStream keeps the first message that it receives.
+type recordedStream struct {
+	grpc.ServerStream
+	first atomic.Pointer[any] // a handler may receive in a goroutine that outlives it
+}
+
+func (s *recordedStream) RecvMsg(m any) error {
+	err := s.ServerStream.RecvMsg(m)
+	if err == nil && s.first.Load() == nil {
+		first := m
+		s.first.Store(&first)
 	}
-	return handler(srv, ss)
+	return err
 }
 
 func (g *guard) authorize(ctx context.Context, method string) (limit Limit, err error) {

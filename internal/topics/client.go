@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -17,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 )
 
-// Client is a producer's view of a node's stream: it creates, describes, fills and deletes topics. It cannot read rows or change
+// Client is a producer's view of a node's stream: it creates, describes, fills and deletes topics. Its topics cannot read rows or change
 // partitions and retention; those methods return tidemill.ErrDenied.
 type Client struct{ node topicspb.TopicsClient }
 
@@ -57,6 +58,16 @@ func (c *Client) Topics(ctx context.Context) ([]string, error) {
 // Delete implements source.Stream.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	_, err := c.node.Delete(ctx, &topicspb.TopicRequest{Topic: name})
+	return err
+}
+
+// Configure has the node apply settings to a topic.
+func (c *Client) Configure(ctx context.Context, name string, s Settings) error {
+	m := &topicspb.Settings{Topic: name, Partitions: int32(min(s.Partitions, math.MaxInt32))}
+	if k := s.Keep; k != nil {
+		m.Retention = &topicspb.Retention{AgeNs: int64(k.Age), Bytes: k.Bytes, Room: k.Room}
+	}
+	_, err := c.node.Configure(ctx, m)
 	return err
 }
 

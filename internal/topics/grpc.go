@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -60,6 +61,15 @@ func (s *grpcService) Delete(ctx context.Context, m *topicspb.TopicRequest) (*to
 		return nil, err
 	}
 	return &topicspb.Deleted{}, s.stream.Delete(ctx, m.GetTopic())
+}
+
+// Configure implements topicspb.TopicsServer.
+func (s *grpcService) Configure(ctx context.Context, m *topicspb.Settings) (*topicspb.Configured, error) {
+	set := Settings{Partitions: int(m.GetPartitions())}
+	if r := m.GetRetention(); r != nil {
+		set.Keep = &source.Keep{Age: time.Duration(r.GetAgeNs()), Bytes: r.GetBytes(), Room: r.GetRoom()}
+	}
+	return &topicspb.Configured{}, set.Apply(ctx, s.stream, m.GetTopic())
 }
 
 // Produce implements topicspb.TopicsServer.

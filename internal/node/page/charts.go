@@ -30,7 +30,8 @@ const (
 const freshMatters = 10 * time.Minute
 
 // matters answers with what each column is worth to a model. Only who asks for it has it measured.
-func (p *Page) matters(w http.ResponseWriter, r *http.Request, model string) {
+func (p *Page) matters(w http.ResponseWriter, r *http.Request) {
+	model := r.PathValue("model")
 	m, err := p.history(r.Context(), model)
 	if err != nil {
 		fail(w, http.StatusServiceUnavailable, said(err))
@@ -83,7 +84,8 @@ func widthOf(r *http.Request) float64 {
 }
 
 // charts answers with the charts of a model, for a place of ?width= pixels and times that are ?offset= minutes ahead of UTC.
-func (p *Page) charts(w http.ResponseWriter, r *http.Request, model string) {
+func (p *Page) charts(w http.ResponseWriter, r *http.Request) {
+	model := r.PathValue("model")
 	offset, _ := strconv.Atoi(r.FormValue("offset")) // "": UTC
 	m, err := p.history(r.Context(), model)
 	if err != nil {

@@ -32,7 +32,7 @@ type Config struct {
 	Command link.Commander
 	// Serving is the node's own; nil: it does not serve.
 	Serving *serving.Server
-	// Sees says what the sender of a request may see.
+	// Sees says which parts of /page/state the sender of a request may see.
 	Sees func(*http.Request) Rights
 }
 
@@ -47,7 +47,12 @@ type Node struct {
 type Rights struct {
 	Jobs        bool // jobs, versions, members, rows
 	Predictions bool // models, and what they answer
+	// Model reports whether a model or pipe is shown. Nil: all are.
+	Model func(name string) bool
 }
+
+// hides reports whether a model or pipe is outside the caller's scope.
+func (r Rights) hides(name string) bool { return r.Model != nil && !r.Model(name) }
 
 //go:embed static
 var static embed.FS
@@ -74,54 +79,63 @@ func New(cfg Config) *Page {
 	return &Page{cfg: cfg, versions: map[string]*memo[[]judge.VersionStatus]{}, past: map[string]*past{}, stories: map[string]*memo[*history.Model]{}, worth: map[string]*memo[history.Matters]{}}
 }
 
-// ServeHTTP implements http.Handler.
-func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h := w.Header()
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cache-Control", "no-cache")
-	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		h.Set("Allow", "GET, HEAD")
-		fail(w, http.StatusMethodNotAllowed, "GET is expected")
-		return
+// Routes returns the page's handlers by their http.ServeMux patterns. The caller decides who may use each route.
+func (p *Page) Routes() map[string]http.HandlerFunc {
+	routes := map[string]http.HandlerFunc{
+		"/{$}":                      index,
+		"/page/":                    asset,
+		"/page/state":               func(w http.ResponseWriter, r *http.Request) { answer(w, p.state(r.Context(), p.cfg.Sees(r))) },
+		"/page/versions/{model...}": p.listVersions,
+		"/page/charts/{model...}":   p.charts,
+		"/page/matters/{model...}":  p.matters,
 	}
-	switch rest, below := strings.CutPrefix(r.URL.Path, "/page/"); {
-	case r.URL.Path == "/":
-		h.Set("Content-Security-Policy", policy)
-		file(w, "index.html")
-	case below && rest == "state":
-		answer(w, p.state(r.Context(), p.cfg.Sees(r)))
-	case below && strings.HasPrefix(rest, "versions/"):
-		if !p.cfg.Sees(r).Jobs {
-			fail(w, http.StatusForbidden, notForClients)
+	for pattern, h := range routes {
+		routes[pattern] = readOnly(h)
+	}
+	return routes
+}
+
+// readOnly sets the headers that all answers have, and refuses methods other than GET and HEAD.
+func readOnly(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Cache-Control", "no-cache")
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			h.Set("Allow", "GET, HEAD")
+			fail(w, http.StatusMethodNotAllowed, "GET is expected")
 			return
 		}
-		all, err := p.story(r.Context(), strings.TrimPrefix(rest, "versions/"))
-		if err != nil {
-			fail(w, http.StatusServiceUnavailable, said(err))
-			return
-		}
-		answer(w, all)
-	case below && strings.HasPrefix(rest, "charts/"):
-		if !p.cfg.Sees(r).Jobs {
-			fail(w, http.StatusForbidden, notForClients)
-			return
-		}
-		p.charts(w, r, strings.TrimPrefix(rest, "charts/"))
-	case below && strings.HasPrefix(rest, "matters/"):
-		if !p.cfg.Sees(r).Jobs {
-			fail(w, http.StatusForbidden, notForClients)
-			return
-		}
-		p.matters(w, r, strings.TrimPrefix(rest, "matters/"))
-	case below && rest == "charts.css":
+		next(w, r)
+	}
+}
+
+func index(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Security-Policy", policy)
+	file(w, "index.html")
+}
+
+// asset answers with a style sheet or a script.
+func asset(w http.ResponseWriter, r *http.Request) {
+	switch name := strings.TrimPrefix(r.URL.Path, "/page/"); name {
+	case "charts.css":
 		w.Header().Set("Content-Type", "text/css; charset=utf-8")
-		_, _ = io.WriteString(w, chart.CSS) // whoever has gone needs no answer
-	case below && (rest == "style.css" || rest == "script.js" || rest == "charts.js"):
-		file(w, rest)
+		_, _ = io.WriteString(w, chart.CSS) // fails only if the client has gone
+	case "style.css", "script.js", "charts.js":
+		file(w, name)
 	default:
 		fail(w, http.StatusNotFound, "no such page")
 	}
+}
+
+func (p *Page) listVersions(w http.ResponseWriter, r *http.Request) {
+	all, err := p.story(r.Context(), r.PathValue("model"))
+	if err != nil {
+		fail(w, http.StatusServiceUnavailable, said(err))
+		return
+	}
+	answer(w, all)
 }
 
 func file(w http.ResponseWriter, name string) {

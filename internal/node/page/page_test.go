@@ -74,10 +74,13 @@ func newCluster() *cluster {
 	}
 }
 
-func get(t *testing.T, h http.Handler, path string, into any) (code int, body string) {
+func get(t *testing.T, p *Page, path string, into any) (code int, body string) {
 	t.Helper()
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+	mux, w := http.NewServeMux(), httptest.NewRecorder()
+	for pattern, h := range p.Routes() {
+		mux.Handle(pattern, h)
+	}
+	mux.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 	body = w.Body.String()
 	if into != nil {
 		if err := json.Unmarshal([]byte(body), into); err != nil {
@@ -141,8 +144,22 @@ func TestStateKeepsToRights(t *testing.T) {
 	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.asked) != 0 {
 		t.Errorf("a client is told %s", body)
 	}
-	if code, body := get(t, p, "/page/versions/clicks", nil); code != http.StatusForbidden || len(c.asked) != 0 {
-		t.Errorf("a client is told of versions: %d %s", code, body)
+}
+
+// The state names no model outside the caller's scope, and filtering it does not change what other callers see.
+func TestStateKeepsToScope(t *testing.T) {
+	c := newCluster()
+	c.jobs = append(c.jobs, jobs.Status{Job: "shop", Model: "shop", State: tidemill.JobRunning})
+	c.contenders = []wire.Contender{{Model: "churn", Kind: wire.ContenderImport}}
+	rights := Rights{Jobs: true, Model: func(name string) bool { return name == "shop" }}
+	p := New(Config{Command: c, Sees: func(*http.Request) Rights { return rights }})
+	var st State
+	if _, body := get(t, p, "/page/state", &st); strings.Contains(body, "clicks") || strings.Contains(body, "churn") || len(st.Models) != 1 {
+		t.Errorf("a caller limited to shop gets %s", body)
+	}
+	rights.Model = nil
+	if _, body := get(t, p, "/page/state", &st); len(st.Models) != 3 || st.Models[0].Name != "clicks" {
+		t.Errorf("a caller without limits gets %s", body)
 	}
 }
 
@@ -230,13 +247,12 @@ func TestPaceTellsWhenRowsAreTrained(t *testing.T) {
 	}
 }
 
-// Charts show what the cluster knows now, whoever asks within some seconds costs nothing more, and only those see them who may see jobs.
+// Charts show what the cluster knows now, and further requests within some seconds are answered from a cache.
 func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // answers are cached by the clock
 		c := newCluster()
 		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
-		rights := Rights{Jobs: true}
-		p := New(Config{Command: c, Sees: func(*http.Request) Rights { return rights }})
+		p := New(Config{Command: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
 			if code != http.StatusOK || !strings.Contains(body, "Version 4 has a loss of 0.2 on the newest 500 rows") || !strings.Contains(body, "43 rows are waiting") {
@@ -257,10 +273,6 @@ func TestCharts(t *testing.T) {
 		if code, _ := get(t, p, "/page/charts/..%2Fx", nil); code != http.StatusServiceUnavailable {
 			t.Errorf("a name that none can be: %d", code)
 		}
-		rights = Rights{Predictions: true}
-		if code, _ := get(t, p, "/page/charts/clicks", nil); code != http.StatusForbidden {
-			t.Errorf("for a client: %d", code)
-		}
 	})
 }
 
@@ -277,7 +289,7 @@ func TestPageStandsAlone(t *testing.T) {
 			t.Errorf("%s refers to another place", path)
 		}
 	}
-	if code, _ := get(t, p, "/page/../../secret", nil); code != http.StatusNotFound {
+	if code, _ := get(t, p, "/page/..%2F..%2Fsecret", nil); code != http.StatusNotFound {
 		t.Errorf("another file: %d", code)
 	}
 }

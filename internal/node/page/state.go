@@ -104,6 +104,7 @@ func (p *Page) state(ctx context.Context, rights Rights) *State {
 		if err != nil {
 			st.Wrong = append(st.Wrong, unreachable(err))
 		}
+		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.hides(ofJob(&j).Name) })
 		if members, err := p.who.get("", freshJobs, func() ([]wire.Session, error) {
 			return ask[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
 		}); err == nil {
@@ -124,13 +125,16 @@ func (p *Page) state(ctx context.Context, rights Rights) *State {
 		st.Wrong = append(st.Wrong, troubles(&all[i], &m)...)
 	}
 	if rights.Jobs {
-		p.addContenders(ctx, st)
+		p.addContenders(ctx, st, rights)
 	}
 	s := p.cfg.Serving
 	if s == nil || !rights.Predictions {
 		return st
 	}
 	for _, name := range s.Models(ctx) {
+		if rights.hides(name) {
+			continue
+		}
 		m := st.model(name)
 		p.served(ctx, m, rights)
 		st.Wrong = append(st.Wrong, served(m, s.Trouble(name))...)
@@ -149,11 +153,14 @@ func (st *State) model(name string) *Model {
 }
 
 // addContenders gives each model its contenders. A cluster that cannot be asked was reported with the jobs.
-func (p *Page) addContenders(ctx context.Context, st *State) {
+func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 	all, _ := p.contenders.get("", freshJobs, func() ([]wire.Contender, error) {
 		return ask[[]wire.Contender](ctx, p.cfg.Command, jobs.VerbRivals, nil)
 	})
 	for _, c := range all {
+		if rights.hides(c.Model) {
+			continue
+		}
 		m := st.model(c.Model)
 		if m.Contenders = append(m.Contenders, c); c.Serves && m.State == "" {
 			m.Serves = fmt.Sprintf("version %d", c.Version)

@@ -275,6 +275,162 @@ func (*Deleted) Descriptor() ([]byte, []int) {
 	return file_topics_proto_rawDescGZIP(), []int{4}
 }
 
+type Settings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partitions    int32                  `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"` // the new number, which cannot be lower; 0: unchanged
+	Retention     *Retention             `protobuf:"bytes,3,opt,name=retention,proto3" json:"retention,omitempty"`    // absent: unchanged
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Settings) Reset() {
+	*x = Settings{}
+	mi := &file_topics_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Settings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Settings) ProtoMessage() {}
+
+func (x *Settings) ProtoReflect() protoreflect.Message {
+	mi := &file_topics_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Settings.ProtoReflect.Descriptor instead.
+func (*Settings) Descriptor() ([]byte, []int) {
+	return file_topics_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Settings) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Settings) GetPartitions() int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *Settings) GetRetention() *Retention {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+type Retention struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AgeNs         int64                  `protobuf:"varint,1,opt,name=age_ns,json=ageNs,proto3" json:"age_ns,omitempty"` // older rows are deleted; 0: no limit
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`              // the oldest rows beyond this size are deleted; 0: no limit
+	Room          bool                   `protobuf:"varint,3,opt,name=room,proto3" json:"room,omitempty"`                // the oldest rows are deleted when the stream needs space, even if no job has read them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retention) Reset() {
+	*x = Retention{}
+	mi := &file_topics_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retention) ProtoMessage() {}
+
+func (x *Retention) ProtoReflect() protoreflect.Message {
+	mi := &file_topics_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retention.ProtoReflect.Descriptor instead.
+func (*Retention) Descriptor() ([]byte, []int) {
+	return file_topics_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Retention) GetAgeNs() int64 {
+	if x != nil {
+		return x.AgeNs
+	}
+	return 0
+}
+
+func (x *Retention) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Retention) GetRoom() bool {
+	if x != nil {
+		return x.Room
+	}
+	return false
+}
+
+type Configured struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Configured) Reset() {
+	*x = Configured{}
+	mi := &file_topics_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Configured) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Configured) ProtoMessage() {}
+
+func (x *Configured) ProtoReflect() protoreflect.Message {
+	mi := &file_topics_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Configured.ProtoReflect.Descriptor instead.
+func (*Configured) Descriptor() ([]byte, []int) {
+	return file_topics_proto_rawDescGZIP(), []int{7}
+}
+
 type Input struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Topic      string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`            // made when there is none
@@ -290,7 +446,7 @@ type Input struct {
 
 func (x *Input) Reset() {
 	*x = Input{}
-	mi := &file_topics_proto_msgTypes[5]
+	mi := &file_topics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -302,7 +458,7 @@ func (x *Input) String() string {
 func (*Input) ProtoMessage() {}
 
 func (x *Input) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[5]
+	mi := &file_topics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -315,7 +471,7 @@ func (x *Input) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Input.ProtoReflect.Descriptor instead.
 func (*Input) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{5}
+	return file_topics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Input) GetTopic() string {
@@ -363,7 +519,7 @@ type Rows struct {
 
 func (x *Rows) Reset() {
 	*x = Rows{}
-	mi := &file_topics_proto_msgTypes[6]
+	mi := &file_topics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +531,7 @@ func (x *Rows) String() string {
 func (*Rows) ProtoMessage() {}
 
 func (x *Rows) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[6]
+	mi := &file_topics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +544,7 @@ func (x *Rows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rows.ProtoReflect.Descriptor instead.
 func (*Rows) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{6}
+	return file_topics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Rows) GetInput() *Input {
@@ -418,7 +574,7 @@ type Stored struct {
 
 func (x *Stored) Reset() {
 	*x = Stored{}
-	mi := &file_topics_proto_msgTypes[7]
+	mi := &file_topics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +586,7 @@ func (x *Stored) String() string {
 func (*Stored) ProtoMessage() {}
 
 func (x *Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[7]
+	mi := &file_topics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +599,7 @@ func (x *Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stored.ProtoReflect.Descriptor instead.
 func (*Stored) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{7}
+	return file_topics_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Stored) GetRows() int64 {
@@ -485,7 +641,7 @@ type Shape struct {
 
 func (x *Shape) Reset() {
 	*x = Shape{}
-	mi := &file_topics_proto_msgTypes[8]
+	mi := &file_topics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +653,7 @@ func (x *Shape) String() string {
 func (*Shape) ProtoMessage() {}
 
 func (x *Shape) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[8]
+	mi := &file_topics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +666,7 @@ func (x *Shape) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shape.ProtoReflect.Descriptor instead.
 func (*Shape) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{8}
+	return file_topics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Shape) GetTopic() string {
@@ -542,7 +698,7 @@ type Shaped struct {
 
 func (x *Shaped) Reset() {
 	*x = Shaped{}
-	mi := &file_topics_proto_msgTypes[9]
+	mi := &file_topics_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +710,7 @@ func (x *Shaped) String() string {
 func (*Shaped) ProtoMessage() {}
 
 func (x *Shaped) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[9]
+	mi := &file_topics_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +723,7 @@ func (x *Shaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shaped.ProtoReflect.Descriptor instead.
 func (*Shaped) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{9}
+	return file_topics_proto_rawDescGZIP(), []int{12}
 }
 
 type Batch struct {
@@ -583,7 +739,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_topics_proto_msgTypes[10]
+	mi := &file_topics_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +751,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[10]
+	mi := &file_topics_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +764,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{10}
+	return file_topics_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Batch) GetTopic() string {
@@ -657,7 +813,7 @@ type Appended struct {
 
 func (x *Appended) Reset() {
 	*x = Appended{}
-	mi := &file_topics_proto_msgTypes[11]
+	mi := &file_topics_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +825,7 @@ func (x *Appended) String() string {
 func (*Appended) ProtoMessage() {}
 
 func (x *Appended) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[11]
+	mi := &file_topics_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +838,7 @@ func (x *Appended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appended.ProtoReflect.Descriptor instead.
 func (*Appended) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{11}
+	return file_topics_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Appended) GetFirst() int64 {
@@ -710,7 +866,7 @@ type KeyRequest struct {
 
 func (x *KeyRequest) Reset() {
 	*x = KeyRequest{}
-	mi := &file_topics_proto_msgTypes[12]
+	mi := &file_topics_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +878,7 @@ func (x *KeyRequest) String() string {
 func (*KeyRequest) ProtoMessage() {}
 
 func (x *KeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[12]
+	mi := &file_topics_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +891,7 @@ func (x *KeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRequest.ProtoReflect.Descriptor instead.
 func (*KeyRequest) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{12}
+	return file_topics_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *KeyRequest) GetTopic() string {
@@ -768,7 +924,7 @@ type Key struct {
 
 func (x *Key) Reset() {
 	*x = Key{}
-	mi := &file_topics_proto_msgTypes[13]
+	mi := &file_topics_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +936,7 @@ func (x *Key) String() string {
 func (*Key) ProtoMessage() {}
 
 func (x *Key) ProtoReflect() protoreflect.Message {
-	mi := &file_topics_proto_msgTypes[13]
+	mi := &file_topics_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +949,7 @@ func (x *Key) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Key.ProtoReflect.Descriptor instead.
 func (*Key) Descriptor() ([]byte, []int) {
-	return file_topics_proto_rawDescGZIP(), []int{13}
+	return file_topics_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Key) GetKey() string {
@@ -823,7 +979,19 @@ const file_topics_proto_rawDesc = "" +
 	"\x05first\x18\x05 \x03(\x03R\x05first\x12\x12\n" +
 	"\x04next\x18\x06 \x03(\x03R\x04next\x12\x16\n" +
 	"\x06former\x18\a \x03(\x05R\x06former\"\t\n" +
-	"\aDeleted\"w\n" +
+	"\aDeleted\"}\n" +
+	"\bSettings\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x01(\x05R\n" +
+	"partitions\x12;\n" +
+	"\tretention\x18\x03 \x01(\v2\x1d.tidemill.topics.v1.RetentionR\tretention\"L\n" +
+	"\tRetention\x12\x15\n" +
+	"\x06age_ns\x18\x01 \x01(\x03R\x05ageNs\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
+	"\x04room\x18\x03 \x01(\bR\x04room\"\f\n" +
+	"\n" +
+	"Configured\"w\n" +
 	"\x05Input\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -862,11 +1030,12 @@ const file_topics_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\tR\x06prefix\"\x17\n" +
 	"\x03Key\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key2\xb0\x04\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key2\xfb\x04\n" +
 	"\x06Topics\x12F\n" +
 	"\x04List\x12\x1f.tidemill.topics.v1.ListRequest\x1a\x1d.tidemill.topics.v1.TopicList\x12G\n" +
 	"\bDescribe\x12 .tidemill.topics.v1.TopicRequest\x1a\x19.tidemill.topics.v1.Topic\x12G\n" +
-	"\x06Delete\x12 .tidemill.topics.v1.TopicRequest\x1a\x1b.tidemill.topics.v1.Deleted\x12C\n" +
+	"\x06Delete\x12 .tidemill.topics.v1.TopicRequest\x1a\x1b.tidemill.topics.v1.Deleted\x12I\n" +
+	"\tConfigure\x12\x1c.tidemill.topics.v1.Settings\x1a\x1e.tidemill.topics.v1.Configured\x12C\n" +
 	"\aProduce\x12\x18.tidemill.topics.v1.Rows\x1a\x1a.tidemill.topics.v1.Stored(\x010\x01\x12?\n" +
 	"\x06Create\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12?\n" +
 	"\x06Evolve\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12A\n" +
@@ -885,46 +1054,52 @@ func file_topics_proto_rawDescGZIP() []byte {
 	return file_topics_proto_rawDescData
 }
 
-var file_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_topics_proto_goTypes = []any{
 	(*ListRequest)(nil),  // 0: tidemill.topics.v1.ListRequest
 	(*TopicList)(nil),    // 1: tidemill.topics.v1.TopicList
 	(*TopicRequest)(nil), // 2: tidemill.topics.v1.TopicRequest
 	(*Topic)(nil),        // 3: tidemill.topics.v1.Topic
 	(*Deleted)(nil),      // 4: tidemill.topics.v1.Deleted
-	(*Input)(nil),        // 5: tidemill.topics.v1.Input
-	(*Rows)(nil),         // 6: tidemill.topics.v1.Rows
-	(*Stored)(nil),       // 7: tidemill.topics.v1.Stored
-	(*Shape)(nil),        // 8: tidemill.topics.v1.Shape
-	(*Shaped)(nil),       // 9: tidemill.topics.v1.Shaped
-	(*Batch)(nil),        // 10: tidemill.topics.v1.Batch
-	(*Appended)(nil),     // 11: tidemill.topics.v1.Appended
-	(*KeyRequest)(nil),   // 12: tidemill.topics.v1.KeyRequest
-	(*Key)(nil),          // 13: tidemill.topics.v1.Key
+	(*Settings)(nil),     // 5: tidemill.topics.v1.Settings
+	(*Retention)(nil),    // 6: tidemill.topics.v1.Retention
+	(*Configured)(nil),   // 7: tidemill.topics.v1.Configured
+	(*Input)(nil),        // 8: tidemill.topics.v1.Input
+	(*Rows)(nil),         // 9: tidemill.topics.v1.Rows
+	(*Stored)(nil),       // 10: tidemill.topics.v1.Stored
+	(*Shape)(nil),        // 11: tidemill.topics.v1.Shape
+	(*Shaped)(nil),       // 12: tidemill.topics.v1.Shaped
+	(*Batch)(nil),        // 13: tidemill.topics.v1.Batch
+	(*Appended)(nil),     // 14: tidemill.topics.v1.Appended
+	(*KeyRequest)(nil),   // 15: tidemill.topics.v1.KeyRequest
+	(*Key)(nil),          // 16: tidemill.topics.v1.Key
 }
 var file_topics_proto_depIdxs = []int32{
-	5,  // 0: tidemill.topics.v1.Rows.input:type_name -> tidemill.topics.v1.Input
-	0,  // 1: tidemill.topics.v1.Topics.List:input_type -> tidemill.topics.v1.ListRequest
-	2,  // 2: tidemill.topics.v1.Topics.Describe:input_type -> tidemill.topics.v1.TopicRequest
-	2,  // 3: tidemill.topics.v1.Topics.Delete:input_type -> tidemill.topics.v1.TopicRequest
-	6,  // 4: tidemill.topics.v1.Topics.Produce:input_type -> tidemill.topics.v1.Rows
-	8,  // 5: tidemill.topics.v1.Topics.Create:input_type -> tidemill.topics.v1.Shape
-	8,  // 6: tidemill.topics.v1.Topics.Evolve:input_type -> tidemill.topics.v1.Shape
-	10, // 7: tidemill.topics.v1.Topics.Append:input_type -> tidemill.topics.v1.Batch
-	12, // 8: tidemill.topics.v1.Topics.LastKey:input_type -> tidemill.topics.v1.KeyRequest
-	1,  // 9: tidemill.topics.v1.Topics.List:output_type -> tidemill.topics.v1.TopicList
-	3,  // 10: tidemill.topics.v1.Topics.Describe:output_type -> tidemill.topics.v1.Topic
-	4,  // 11: tidemill.topics.v1.Topics.Delete:output_type -> tidemill.topics.v1.Deleted
-	7,  // 12: tidemill.topics.v1.Topics.Produce:output_type -> tidemill.topics.v1.Stored
-	9,  // 13: tidemill.topics.v1.Topics.Create:output_type -> tidemill.topics.v1.Shaped
-	9,  // 14: tidemill.topics.v1.Topics.Evolve:output_type -> tidemill.topics.v1.Shaped
-	11, // 15: tidemill.topics.v1.Topics.Append:output_type -> tidemill.topics.v1.Appended
-	13, // 16: tidemill.topics.v1.Topics.LastKey:output_type -> tidemill.topics.v1.Key
-	9,  // [9:17] is the sub-list for method output_type
-	1,  // [1:9] is the sub-list for method input_type
-	1,  // [1:1] is the sub-list for extension type_name
-	1,  // [1:1] is the sub-list for extension extendee
-	0,  // [0:1] is the sub-list for field type_name
+	6,  // 0: tidemill.topics.v1.Settings.retention:type_name -> tidemill.topics.v1.Retention
+	8,  // 1: tidemill.topics.v1.Rows.input:type_name -> tidemill.topics.v1.Input
+	0,  // 2: tidemill.topics.v1.Topics.List:input_type -> tidemill.topics.v1.ListRequest
+	2,  // 3: tidemill.topics.v1.Topics.Describe:input_type -> tidemill.topics.v1.TopicRequest
+	2,  // 4: tidemill.topics.v1.Topics.Delete:input_type -> tidemill.topics.v1.TopicRequest
+	5,  // 5: tidemill.topics.v1.Topics.Configure:input_type -> tidemill.topics.v1.Settings
+	9,  // 6: tidemill.topics.v1.Topics.Produce:input_type -> tidemill.topics.v1.Rows
+	11, // 7: tidemill.topics.v1.Topics.Create:input_type -> tidemill.topics.v1.Shape
+	11, // 8: tidemill.topics.v1.Topics.Evolve:input_type -> tidemill.topics.v1.Shape
+	13, // 9: tidemill.topics.v1.Topics.Append:input_type -> tidemill.topics.v1.Batch
+	15, // 10: tidemill.topics.v1.Topics.LastKey:input_type -> tidemill.topics.v1.KeyRequest
+	1,  // 11: tidemill.topics.v1.Topics.List:output_type -> tidemill.topics.v1.TopicList
+	3,  // 12: tidemill.topics.v1.Topics.Describe:output_type -> tidemill.topics.v1.Topic
+	4,  // 13: tidemill.topics.v1.Topics.Delete:output_type -> tidemill.topics.v1.Deleted
+	7,  // 14: tidemill.topics.v1.Topics.Configure:output_type -> tidemill.topics.v1.Configured
+	10, // 15: tidemill.topics.v1.Topics.Produce:output_type -> tidemill.topics.v1.Stored
+	12, // 16: tidemill.topics.v1.Topics.Create:output_type -> tidemill.topics.v1.Shaped
+	12, // 17: tidemill.topics.v1.Topics.Evolve:output_type -> tidemill.topics.v1.Shaped
+	14, // 18: tidemill.topics.v1.Topics.Append:output_type -> tidemill.topics.v1.Appended
+	16, // 19: tidemill.topics.v1.Topics.LastKey:output_type -> tidemill.topics.v1.Key
+	11, // [11:20] is the sub-list for method output_type
+	2,  // [2:11] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_topics_proto_init() }
@@ -938,7 +1113,7 @@ func file_topics_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_topics_proto_rawDesc), len(file_topics_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

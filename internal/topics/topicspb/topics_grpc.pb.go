@@ -21,14 +21,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Topics_List_FullMethodName     = "/tidemill.topics.v1.Topics/List"
-	Topics_Describe_FullMethodName = "/tidemill.topics.v1.Topics/Describe"
-	Topics_Delete_FullMethodName   = "/tidemill.topics.v1.Topics/Delete"
-	Topics_Produce_FullMethodName  = "/tidemill.topics.v1.Topics/Produce"
-	Topics_Create_FullMethodName   = "/tidemill.topics.v1.Topics/Create"
-	Topics_Evolve_FullMethodName   = "/tidemill.topics.v1.Topics/Evolve"
-	Topics_Append_FullMethodName   = "/tidemill.topics.v1.Topics/Append"
-	Topics_LastKey_FullMethodName  = "/tidemill.topics.v1.Topics/LastKey"
+	Topics_List_FullMethodName      = "/tidemill.topics.v1.Topics/List"
+	Topics_Describe_FullMethodName  = "/tidemill.topics.v1.Topics/Describe"
+	Topics_Delete_FullMethodName    = "/tidemill.topics.v1.Topics/Delete"
+	Topics_Configure_FullMethodName = "/tidemill.topics.v1.Topics/Configure"
+	Topics_Produce_FullMethodName   = "/tidemill.topics.v1.Topics/Produce"
+	Topics_Create_FullMethodName    = "/tidemill.topics.v1.Topics/Create"
+	Topics_Evolve_FullMethodName    = "/tidemill.topics.v1.Topics/Evolve"
+	Topics_Append_FullMethodName    = "/tidemill.topics.v1.Topics/Append"
+	Topics_LastKey_FullMethodName   = "/tidemill.topics.v1.Topics/LastKey"
 )
 
 // TopicsClient is the client API for Topics service.
@@ -41,6 +42,8 @@ type TopicsClient interface {
 	Describe(ctx context.Context, in *TopicRequest, opts ...grpc.CallOption) (*Topic, error)
 	// Delete removes a topic with all its rows, whoever reads it.
 	Delete(ctx context.Context, in *TopicRequest, opts ...grpc.CallOption) (*Deleted, error)
+	// Configure adds partitions to a topic, or sets its retention.
+	Configure(ctx context.Context, in *Settings, opts ...grpc.CallOption) (*Configured, error)
 	// Produce adds the rows of one input, in order. The first message says which and where to; each of the others brings rows, and is
 	// answered once they are stored.
 	Produce(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Rows, Stored], error)
@@ -86,6 +89,16 @@ func (c *topicsClient) Delete(ctx context.Context, in *TopicRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Deleted)
 	err := c.cc.Invoke(ctx, Topics_Delete_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) Configure(ctx context.Context, in *Settings, opts ...grpc.CallOption) (*Configured, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Configured)
+	err := c.cc.Invoke(ctx, Topics_Configure_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -155,6 +168,8 @@ type TopicsServer interface {
 	Describe(context.Context, *TopicRequest) (*Topic, error)
 	// Delete removes a topic with all its rows, whoever reads it.
 	Delete(context.Context, *TopicRequest) (*Deleted, error)
+	// Configure adds partitions to a topic, or sets its retention.
+	Configure(context.Context, *Settings) (*Configured, error)
 	// Produce adds the rows of one input, in order. The first message says which and where to; each of the others brings rows, and is
 	// answered once they are stored.
 	Produce(grpc.BidiStreamingServer[Rows, Stored]) error
@@ -184,6 +199,9 @@ func (UnimplementedTopicsServer) Describe(context.Context, *TopicRequest) (*Topi
 }
 func (UnimplementedTopicsServer) Delete(context.Context, *TopicRequest) (*Deleted, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
+}
+func (UnimplementedTopicsServer) Configure(context.Context, *Settings) (*Configured, error) {
+	return nil, status.Error(codes.Unimplemented, "method Configure not implemented")
 }
 func (UnimplementedTopicsServer) Produce(grpc.BidiStreamingServer[Rows, Stored]) error {
 	return status.Error(codes.Unimplemented, "method Produce not implemented")
@@ -271,6 +289,24 @@ func _Topics_Delete_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TopicsServer).Delete(ctx, req.(*TopicRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_Configure_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Settings)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).Configure(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_Configure_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).Configure(ctx, req.(*Settings))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -372,6 +408,10 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Delete",
 			Handler:    _Topics_Delete_Handler,
+		},
+		{
+			MethodName: "Configure",
+			Handler:    _Topics_Configure_Handler,
 		},
 		{
 			MethodName: "Create",

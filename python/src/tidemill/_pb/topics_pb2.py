@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.DescriptorPool().AddSerializedFile(b'\n\x0ctopics.proto\x12\x12tidemill.topics.v1\"\r\n\x0bListRequest\"\x1b\n\tTopicList\x12\x0e\n\x06topics\x18\x01 \x03(\t\"\x1d\n\x0cTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"y\n\x05Topic\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x10\n\x08identity\x18\x03 \x01(\t\x12\x0e\n\x06schema\x18\x04 \x01(\x0c\x12\r\n\x05\x66irst\x18\x05 \x03(\x03\x12\x0c\n\x04next\x18\x06 \x03(\x03\x12\x0e\n\x06\x66ormer\x18\x07 \x03(\x05\"\t\n\x07\x44\x65leted\"S\n\x05Input\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\n\n\x02id\x18\x04 \x01(\t\x12\x0e\n\x06\x66ormer\x18\x05 \x01(\t\">\n\x04Rows\x12(\n\x05input\x18\x01 \x01(\x0b\x32\x19.tidemill.topics.v1.Input\x12\x0c\n\x04rows\x18\x02 \x01(\x0c\"F\n\x06Stored\x12\x0c\n\x04rows\x18\x01 \x01(\x03\x12\x0f\n\x07skipped\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ppends\x18\x03 \x01(\x03\x12\x0c\n\x04next\x18\x04 \x03(\x03\":\n\x05Shape\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x0e\n\x06schema\x18\x03 \x01(\x0c\"\x08\n\x06Shaped\"S\n\x05\x42\x61tch\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x0c\n\x04rows\x18\x04 \x01(\x0c\x12\r\n\x05write\x18\x05 \x01(\t\"\'\n\x08\x41ppended\x12\r\n\x05\x66irst\x18\x01 \x01(\x03\x12\x0c\n\x04next\x18\x02 \x01(\x03\">\n\nKeyRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06prefix\x18\x03 \x01(\t\"\x12\n\x03Key\x12\x0b\n\x03key\x18\x01 \x01(\t2\xb0\x04\n\x06Topics\x12\x46\n\x04List\x12\x1f.tidemill.topics.v1.ListRequest\x1a\x1d.tidemill.topics.v1.TopicList\x12G\n\x08\x44\x65scribe\x12 .tidemill.topics.v1.TopicRequest\x1a\x19.tidemill.topics.v1.Topic\x12G\n\x06\x44\x65lete\x12 .tidemill.topics.v1.TopicRequest\x1a\x1b.tidemill.topics.v1.Deleted\x12\x43\n\x07Produce\x12\x18.tidemill.topics.v1.Rows\x1a\x1a.tidemill.topics.v1.Stored(\x01\x30\x01\x12?\n\x06\x43reate\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12?\n\x06\x45volve\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12\x41\n\x06\x41ppend\x12\x19.tidemill.topics.v1.Batch\x1a\x1c.tidemill.topics.v1.Appended\x12\x42\n\x07LastKey\x12\x1e.tidemill.topics.v1.KeyRequest\x1a\x17.tidemill.topics.v1.KeyB7Z5github.com/tidemill/tidemill/internal/topics/topicspbb\x06proto3')
+DESCRIPTOR = _descriptor_pool.DescriptorPool().AddSerializedFile(b'\n\x0ctopics.proto\x12\x12tidemill.topics.v1\"\r\n\x0bListRequest\"\x1b\n\tTopicList\x12\x0e\n\x06topics\x18\x01 \x03(\t\"\x1d\n\x0cTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"y\n\x05Topic\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x10\n\x08identity\x18\x03 \x01(\t\x12\x0e\n\x06schema\x18\x04 \x01(\x0c\x12\r\n\x05\x66irst\x18\x05 \x03(\x03\x12\x0c\n\x04next\x18\x06 \x03(\x03\x12\x0e\n\x06\x66ormer\x18\x07 \x03(\x05\"\t\n\x07\x44\x65leted\"_\n\x08Settings\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x30\n\tretention\x18\x03 \x01(\x0b\x32\x1d.tidemill.topics.v1.Retention\"8\n\tRetention\x12\x0e\n\x06\x61ge_ns\x18\x01 \x01(\x03\x12\r\n\x05\x62ytes\x18\x02 \x01(\x03\x12\x0c\n\x04room\x18\x03 \x01(\x08\"\x0c\n\nConfigured\"S\n\x05Input\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\n\n\x02id\x18\x04 \x01(\t\x12\x0e\n\x06\x66ormer\x18\x05 \x01(\t\">\n\x04Rows\x12(\n\x05input\x18\x01 \x01(\x0b\x32\x19.tidemill.topics.v1.Input\x12\x0c\n\x04rows\x18\x02 \x01(\x0c\"F\n\x06Stored\x12\x0c\n\x04rows\x18\x01 \x01(\x03\x12\x0f\n\x07skipped\x18\x02 \x01(\x03\x12\x0f\n\x07\x61ppends\x18\x03 \x01(\x03\x12\x0c\n\x04next\x18\x04 \x03(\x03\":\n\x05Shape\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\x05\x12\x0e\n\x06schema\x18\x03 \x01(\x0c\"\x08\n\x06Shaped\"S\n\x05\x42\x61tch\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x0c\n\x04rows\x18\x04 \x01(\x0c\x12\r\n\x05write\x18\x05 \x01(\t\"\'\n\x08\x41ppended\x12\r\n\x05\x66irst\x18\x01 \x01(\x03\x12\x0c\n\x04next\x18\x02 \x01(\x03\">\n\nKeyRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x0e\n\x06prefix\x18\x03 \x01(\t\"\x12\n\x03Key\x12\x0b\n\x03key\x18\x01 \x01(\t2\xfb\x04\n\x06Topics\x12\x46\n\x04List\x12\x1f.tidemill.topics.v1.ListRequest\x1a\x1d.tidemill.topics.v1.TopicList\x12G\n\x08\x44\x65scribe\x12 .tidemill.topics.v1.TopicRequest\x1a\x19.tidemill.topics.v1.Topic\x12G\n\x06\x44\x65lete\x12 .tidemill.topics.v1.TopicRequest\x1a\x1b.tidemill.topics.v1.Deleted\x12I\n\tConfigure\x12\x1c.tidemill.topics.v1.Settings\x1a\x1e.tidemill.topics.v1.Configured\x12\x43\n\x07Produce\x12\x18.tidemill.topics.v1.Rows\x1a\x1a.tidemill.topics.v1.Stored(\x01\x30\x01\x12?\n\x06\x43reate\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12?\n\x06\x45volve\x12\x19.tidemill.topics.v1.Shape\x1a\x1a.tidemill.topics.v1.Shaped\x12\x41\n\x06\x41ppend\x12\x19.tidemill.topics.v1.Batch\x1a\x1c.tidemill.topics.v1.Appended\x12\x42\n\x07LastKey\x12\x1e.tidemill.topics.v1.KeyRequest\x1a\x17.tidemill.topics.v1.KeyB7Z5github.com/tidemill/tidemill/internal/topics/topicspbb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,24 +42,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TOPIC']._serialized_end=232
   _globals['_DELETED']._serialized_start=234
   _globals['_DELETED']._serialized_end=243
-  _globals['_INPUT']._serialized_start=245
-  _globals['_INPUT']._serialized_end=328
-  _globals['_ROWS']._serialized_start=330
-  _globals['_ROWS']._serialized_end=392
-  _globals['_STORED']._serialized_start=394
-  _globals['_STORED']._serialized_end=464
-  _globals['_SHAPE']._serialized_start=466
-  _globals['_SHAPE']._serialized_end=524
-  _globals['_SHAPED']._serialized_start=526
-  _globals['_SHAPED']._serialized_end=534
-  _globals['_BATCH']._serialized_start=536
-  _globals['_BATCH']._serialized_end=619
-  _globals['_APPENDED']._serialized_start=621
-  _globals['_APPENDED']._serialized_end=660
-  _globals['_KEYREQUEST']._serialized_start=662
-  _globals['_KEYREQUEST']._serialized_end=724
-  _globals['_KEY']._serialized_start=726
-  _globals['_KEY']._serialized_end=744
-  _globals['_TOPICS']._serialized_start=747
-  _globals['_TOPICS']._serialized_end=1307
+  _globals['_SETTINGS']._serialized_start=245
+  _globals['_SETTINGS']._serialized_end=340
+  _globals['_RETENTION']._serialized_start=342
+  _globals['_RETENTION']._serialized_end=398
+  _globals['_CONFIGURED']._serialized_start=400
+  _globals['_CONFIGURED']._serialized_end=412
+  _globals['_INPUT']._serialized_start=414
+  _globals['_INPUT']._serialized_end=497
+  _globals['_ROWS']._serialized_start=499
+  _globals['_ROWS']._serialized_end=561
+  _globals['_STORED']._serialized_start=563
+  _globals['_STORED']._serialized_end=633
+  _globals['_SHAPE']._serialized_start=635
+  _globals['_SHAPE']._serialized_end=693
+  _globals['_SHAPED']._serialized_start=695
+  _globals['_SHAPED']._serialized_end=703
+  _globals['_BATCH']._serialized_start=705
+  _globals['_BATCH']._serialized_end=788
+  _globals['_APPENDED']._serialized_start=790
+  _globals['_APPENDED']._serialized_end=829
+  _globals['_KEYREQUEST']._serialized_start=831
+  _globals['_KEYREQUEST']._serialized_end=893
+  _globals['_KEY']._serialized_start=895
+  _globals['_KEY']._serialized_end=913
+  _globals['_TOPICS']._serialized_start=916
+  _globals['_TOPICS']._serialized_end=1551
 # @@protoc_insertion_point(module_scope)

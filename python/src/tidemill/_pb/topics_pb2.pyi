@@ -44,6 +44,30 @@ class Deleted(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class Settings(_message.Message):
+    __slots__ = ("topic", "partitions", "retention")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partitions: int
+    retention: Retention
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., retention: _Optional[_Union[Retention, _Mapping]] = ...) -> None: ...
+
+class Retention(_message.Message):
+    __slots__ = ("age_ns", "bytes", "room")
+    AGE_NS_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    ROOM_FIELD_NUMBER: _ClassVar[int]
+    age_ns: int
+    bytes: int
+    room: bool
+    def __init__(self, age_ns: _Optional[int] = ..., bytes: _Optional[int] = ..., room: bool = ...) -> None: ...
+
+class Configured(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class Input(_message.Message):
     __slots__ = ("topic", "partitions", "key", "id", "former")
     TOPIC_FIELD_NUMBER: _ClassVar[int]

@@ -1,0 +1,167 @@
+package node
+
+import (
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/rights"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/topics/topicspb"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/trainerpb"
+)
+
+// effect says what a call does, and with that how it is audited. Refused calls are logged whatever their effect.
+type effect int
+
+const (
+	changes   effect = iota + 1 // changes jobs, models or topics; every call is logged
+	appends                     // appends rows; logged once a minute for each caller and topic
+	readOnly                    // changes nothing, and fails early if the stream or the store is down; not logged
+	internode                   // traffic between nodes for training and serving; not logged
+)
+
+// entry describes one call: a gRPC method, a verb of the method Command, or an HTTP route.
+type entry struct {
+	effect effect
+	// verb names a method in the audit log. Empty: the log has the key of the entry.
+	verb string
+	// roles may make the call for any name. A verb has the roles of Command.
+	roles []string
+	// need checks a caller that has rights instead of one of the roles. Nil: rights do not allow the call.
+	need need
+}
+
+// Prefixes of the keys of callTable.
+const (
+	storeAPI   = "/tidemill.store.v1.Store/"
+	psAPI      = "/tidemill.ps.v1.PS/"
+	trainerAPI = "/tidemill.trainer.v1.Trainer/"
+	jobsAPI    = "/tidemill.trainer.v1.Jobs/"
+	judgeAPI   = "/tidemill.judge.v1.Judge/"
+	topicsAPI  = "/tidemill.topics.v1.Topics/"
+	verbKey    = "command "
+	routeKey   = "http "
+)
+
+// commandMethod carries the verbs.
+const commandMethod = trainerAPI + "Command"
+
+// Sets of roles that several calls share.
+var (
+	admins    = []string{rpc.RoleAdmin}
+	operators = []string{rpc.RoleAdmin, RoleTrainer} // trainers forward calls to the leader
+	workers   = []string{RoleWorker}
+	trainers  = []string{RoleTrainer}
+	// visitors may open the web page. --open-predictions opens such routes to all clients.
+	visitors = []string{RoleTrainer, rpc.RoleClient, rpc.RoleAdmin}
+)
+
+// callTable is the table from which authorization and the audit log are derived. A call without an entry is refused, and
+// TestEveryCallHasAnEntry fails on it. The prediction protocols declare their calls together with their handlers (serving.Protocol).
+var callTable = map[string]entry{
+	storeAPI + "Put":    {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},                                         // see mayWrite
+	storeAPI + "Get":    {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, nil}, // see mayRead
+	storeAPI + "List":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
+	storeAPI + "Stat":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
+	storeAPI + "Delete": {internode, "", trainers, nil},
+
+	psAPI + "Pull":      {internode, "", workers, nil},
+	psAPI + "Push":      {internode, "", workers, nil},
+	psAPI + "PullParts": {internode, "", workers, nil},
+	psAPI + "PushParts": {internode, "", workers, nil},
+	psAPI + "Fence":     {internode, "", workers, nil},
+	psAPI + "Snapshot":  {internode, "", trainers, nil},
+	psAPI + "Changes":   {internode, "", trainers, nil},
+	psAPI + "Status":    {internode, "", trainers, nil},
+	psAPI + "Adopt":     {internode, "", trainers, nil},
+	psAPI + "Copy":      {internode, "", []string{RolePS}, nil},
+
+	trainerAPI + "Link": {internode, "", workers, nil},
+	commandMethod:       {changes, "", operators, adminOnly}, // applies to unknown verbs; see entryOf
+
+	jobsAPI + "Submit":          {changes, jobs.VerbSubmit, operators, maySubmit},
+	jobsAPI + "Import":          {changes, jobs.VerbImport, operators, mayImport},
+	jobsAPI + "Upload":          {changes, jobs.VerbUpload, operators, managesAnyJob},
+	jobsAPI + "Pause":           {changes, jobs.VerbPause, operators, onJob(rights.Manage)},
+	jobsAPI + "Resume":          {changes, jobs.VerbResume, operators, onJob(rights.Manage)},
+	jobsAPI + "Stop":            {changes, jobs.VerbFinish, operators, onJob(rights.Manage)},
+	jobsAPI + "Replay":          {changes, jobs.VerbReplayDead, operators, onJob(rights.Manage)},
+	jobsAPI + "Savepoint":       {changes, jobs.VerbSavepoint, operators, onJob(rights.Manage)},
+	jobsAPI + "DeleteSavepoint": {changes, jobs.VerbDeleteSavepoint, operators, onJob(rights.Manage)},
+	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, on(rights.Manage, (*trainerpb.DeleteOrder).GetName)},
+	jobsAPI + "Needs":           {readOnly, "", operators, managesAnyJob},
+	jobsAPI + "List":            {readOnly, "", operators, filtered},
+	jobsAPI + "Get":             {readOnly, "", operators, onJob(rights.View)},
+	jobsAPI + "Watch":           {readOnly, "", operators, onJob(rights.View)},
+	jobsAPI + "Spec":            {readOnly, "", operators, onJob(rights.View)},
+	jobsAPI + "Events":          {readOnly, "", operators, onJob(rights.View)},
+	jobsAPI + "Savepoints":      {readOnly, "", operators, onJob(rights.View)},
+	jobsAPI + "Members":         {readOnly, "", operators, nil},
+
+	judgeAPI + "Promote":  {changes, judge.VerbPromote, operators, onModel(rights.Manage)},
+	judgeAPI + "Rollback": {changes, judge.VerbRollback, operators, onModel(rights.Manage)},
+	judgeAPI + "Label":    {changes, judge.VerbLabel, operators, onModel(rights.Manage)},
+	judgeAPI + "Versions": {readOnly, "", operators, onModel(rights.View)},
+	judgeAPI + "Explain":  {readOnly, "", operators, onModel(rights.View)},
+	judgeAPI + "Watch":    {readOnly, "", operators, onModel(rights.View)},
+	judgeAPI + "Follow":   {internode, "", []string{RoleServing}, nil},
+
+	topicsAPI + "Create":    {changes, "create-topic", admins, onTopic(rights.Produce)},
+	topicsAPI + "Evolve":    {changes, "evolve-topic", admins, onTopic(rights.Produce)},
+	topicsAPI + "Delete":    {changes, "delete-topic", operators, onTopic(rights.Delete)},
+	topicsAPI + "Configure": {changes, "configure-topic", operators, nil},
+	topicsAPI + "Append":    {appends, "produce", admins, onTopic(rights.Produce)},
+	topicsAPI + "Produce":   {appends, "produce", admins, typed(mayProduce)},
+	topicsAPI + "List":      {readOnly, "", admins, filtered},
+	topicsAPI + "Describe":  {readOnly, "", operators, typed(func(s rights.Set, m *topicspb.TopicRequest) error { return mayDescribe(s, m.GetTopic()) })},
+	topicsAPI + "LastKey":   {readOnly, "", admins, onTopic(rights.Produce)},
+
+	// Rights allow only the verbs that current clients use. They send the others as typed calls.
+	verbKey + jobs.VerbSubmit:          {effect: changes},
+	verbKey + jobs.VerbImport:          {effect: changes},
+	verbKey + jobs.VerbUpload:          {effect: changes},
+	verbKey + jobs.VerbPause:           {effect: changes},
+	verbKey + jobs.VerbResume:          {effect: changes},
+	verbKey + jobs.VerbCancel:          {effect: changes},
+	verbKey + jobs.VerbFinish:          {effect: changes},
+	verbKey + jobs.VerbReplayDead:      {effect: changes},
+	verbKey + jobs.VerbSavepoint:       {effect: changes},
+	verbKey + jobs.VerbDeleteSavepoint: {effect: changes},
+	verbKey + jobs.VerbDelete:          {effect: changes},
+	verbKey + judge.VerbPromote:        {effect: changes, need: onModelArg(rights.Manage)},
+	verbKey + judge.VerbRollback:       {effect: changes, need: onModelArg(rights.Manage)},
+	verbKey + judge.VerbLabel:          {effect: changes, need: onModelArg(rights.Manage)},
+	verbKey + jobs.VerbNeeds:           {effect: readOnly},
+	verbKey + jobs.VerbMembers:         {effect: readOnly},
+	verbKey + jobs.VerbJobs:            {effect: readOnly, need: filtered},
+	verbKey + jobs.VerbJob:             {effect: readOnly, need: onJob(rights.View)},
+	verbKey + jobs.VerbSpec:            {effect: readOnly, need: onJob(rights.View)},
+	verbKey + jobs.VerbEvents:          {effect: readOnly, need: onJob(rights.View)},
+	verbKey + jobs.VerbSavepoints:      {effect: readOnly, need: onJob(rights.View)},
+	verbKey + history.VerbLearned:      {effect: readOnly, need: onJob(rights.View)},
+	verbKey + judge.VerbVersions:       {effect: readOnly, need: onModelArg(rights.View)},
+	verbKey + judge.VerbExplain:        {effect: readOnly, need: onModelArg(rights.View)},
+	verbKey + judge.VerbRivals:         {effect: readOnly, need: onModelArg(rights.View)},
+	verbKey + history.VerbJudged:       {effect: readOnly, need: onModelArg(rights.View)},
+	verbKey + history.VerbMatters:      {effect: readOnly, need: onModelArg(rights.View)},
+
+	// With an access file, a route that is not open to anyone needs "watch" instead of a role, on its {model} if it has one.
+	routeKey + healthRoute:                 {effect: readOnly, roles: []string{rpc.Anyone}},
+	routeKey + metricsRoute:                {effect: readOnly, roles: rpc.Roles()},
+	routeKey + "/{$}":                      {effect: readOnly, roles: visitors},
+	routeKey + "/page/":                    {effect: readOnly, roles: visitors},
+	routeKey + "/page/state":               {effect: readOnly, roles: visitors},
+	routeKey + "/page/versions/{model...}": {effect: readOnly, roles: operators},
+	routeKey + "/page/charts/{model...}":   {effect: readOnly, roles: operators},
+	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
+}
+
+// entryOf returns the entry for a request message of a gRPC method: that of its verb if it is a known command, else that of the method.
+func entryOf(method string, request any) entry {
+	if c, ok := request.(*trainerpb.CommandRequest); ok {
+		if e, ok := callTable[verbKey+c.GetVerb()]; ok {
+			return e
+		}
+	}
+	return callTable[method]
+}

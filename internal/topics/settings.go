@@ -1,0 +1,42 @@
+package topics
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// Settings are changes to a topic.
+type Settings struct {
+	Partitions int          // the new number; 0: unchanged
+	Keep       *source.Keep // nil: unchanged
+}
+
+// Apply makes the changes to a topic of stream.
+func (s Settings) Apply(ctx context.Context, stream source.Stream, topic string) error {
+	if err := source.CheckName("topic", topic); err != nil {
+		return err
+	}
+	keeper, ok := stream.(source.Keeper)
+	switch {
+	case s.Keep == nil:
+	case !ok:
+		return fmt.Errorf("the retention of topic %q cannot be set through this node: %w", topic, tidemill.ErrDenied)
+	case s.Keep.Age < 0 || s.Keep.Bytes < 0: // before the partitions change
+		return tidemill.Invalid("a negative amount to keep", "use 0 for no limit")
+	}
+	t, err := stream.Open(ctx, topic)
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+	if s.Partitions != 0 {
+		err = t.Grow(ctx, s.Partitions)
+	}
+	if err != nil || s.Keep == nil {
+		return err
+	}
+	return keeper.SetKeep(ctx, topic, *s.Keep)
+}
