@@ -192,7 +192,7 @@ func TestDeltasExpireWithoutTheirSource(t *testing.T) {
 		defer rows.Release()
 		after := func(wait time.Duration, like int64, cut string) {
 			t.Helper()
-			time.Sleep(wait)
+			retry.Sleep(t.Context(), wait)
 			synctest.Wait()
 			m, err := predict.Load(followedFiles(t, like))
 			if err != nil {

@@ -4,10 +4,8 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/rights"
 	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // effect says what a call does, and with that how it is audited. Refused calls are logged whatever their effect.
@@ -88,7 +86,7 @@ var callTable = map[string]entry{
 	jobsAPI + "Replay":          {changes, jobs.VerbReplayDead, operators, onJob(rights.Manage)},
 	jobsAPI + "Savepoint":       {changes, jobs.VerbSavepoint, operators, onJob(rights.Manage)},
 	jobsAPI + "DeleteSavepoint": {changes, jobs.VerbDeleteSavepoint, operators, onJob(rights.Manage)},
-	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, on(rights.Manage, (*trainerpb.DeleteOrder).GetName)},
+	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, on(rights.Manage, hasName.GetName)},
 	jobsAPI + "Needs":           {readOnly, "", operators, managesAnyJob},
 	jobsAPI + "List":            {readOnly, "", operators, filtered},
 	jobsAPI + "Get":             {readOnly, "", operators, onJob(rights.View)},
@@ -113,7 +111,7 @@ var callTable = map[string]entry{
 	topicsAPI + "Append":    {appends, "produce", admins, onTopic(rights.Produce)},
 	topicsAPI + "Produce":   {appends, "produce", admins, typed(mayProduce)},
 	topicsAPI + "List":      {readOnly, "", admins, filtered},
-	topicsAPI + "Describe":  {readOnly, "", operators, typed(func(s rights.Set, m *topicspb.TopicRequest) error { return mayDescribe(s, m.GetTopic()) })},
+	topicsAPI + "Describe":  {readOnly, "", operators, typed(func(s rights.Set, m namesTopic) error { return mayDescribe(s, m.GetTopic()) })},
 	topicsAPI + "LastKey":   {readOnly, "", admins, onTopic(rights.Produce)},
 
 	// Rights allow only the verbs that current clients use. They send the others as typed calls.
@@ -154,14 +152,4 @@ var callTable = map[string]entry{
 	routeKey + "/page/versions/{model...}": {effect: readOnly, roles: operators},
 	routeKey + "/page/charts/{model...}":   {effect: readOnly, roles: operators},
 	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
-}
-
-// entryOf returns the entry for a request message of a gRPC method: that of its verb if it is a known command, else that of the method.
-func entryOf(method string, request any) entry {
-	if c, ok := request.(*trainerpb.CommandRequest); ok {
-		if e, ok := callTable[verbKey+c.GetVerb()]; ok {
-			return e
-		}
-	}
-	return callTable[method]
 }
