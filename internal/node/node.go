@@ -20,7 +20,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"gocloud.dev/blob"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -356,7 +355,7 @@ func (n *Node) rpcHandlers() uint32 {
 // serveRPC starts the server that other nodes and commands talk to.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.policy()
-	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Done: n.auditCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
 		if err != nil {
@@ -374,7 +373,7 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 	ps.Register(srv, standInPS{n})
 	link.Register(srv, standInTrainer{n}, standInTrainer{n})
 	judge.Register(srv, standInJudge{n})
-	api.Register(srv, api.Server{Lead: n.leader, Own: n.Jobs, Done: n.auditOrder})
+	api.Register(srv, api.Server{Lead: n.leader, Own: n.Jobs})
 	topics.Register(srv, n.offeredStream())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil
@@ -385,9 +384,6 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 	if err := n.openAccess(); err != nil {
 		return err
 	}
-	mux := http.NewServeMux()
-	metrics := promhttp.HandlerFor(n.registry, promhttp.HandlerOpts{})
-	mux.Handle("/metrics", n.guard(metrics, func(*http.Request) []string { return rpc.Roles() }))
 	var models http.Handler
 	if n.cfg.has(RoleServing) {
 		events := n.cfg.Serving
@@ -408,14 +404,13 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 		}
 		n.serving = s
 		models = n.crossOrigin(s.Handler(n.mayRoute, protocols(s)...))
-		mux.Handle("/", models)
 		if n.cfg.GRPC != "-" {
 			lis, err := rpc.Listen(n.cfg.orDefault(n.cfg.GRPC, DefaultGRPC), n.cfg.GRPC == "")
 			if err != nil {
 				return err
 			}
 			n.info.GRPC = n.cfg.advertised(lis.Addr())
-			cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.authorize(s), Admit: n.admit(s), MaxAge: n.cfg.MaxConnectionAge}
+			cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.authorize(s), Admit: n.admit(s), Done: n.auditCall, MaxAge: n.cfg.MaxConnectionAge}
 			if n.cfg.Security.TLS() {
 				creds, err := n.cfg.Security.ServerCredentials(rpc.AcceptClientCerts)
 				if err != nil {
@@ -433,21 +428,16 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 		}
 		g.Go(func() error { return n.runServing(ctx, s) })
 		g.Go(func() error { return n.hearChampions(ctx, s) })
-	} else {
-		mux.HandleFunc("GET /v2/health/{which}", n.health)
 	}
 	if n.cfg.HTTP == "-" {
 		return nil
 	}
-	web := n.guard(n.page(), n.pageRoles)
-	mux.Handle("/{$}", front(web, models))
-	mux.Handle("/page/", web)
 	lis, err := rpc.Listen(n.cfg.orDefault(n.cfg.HTTP, DefaultHTTP), n.cfg.HTTP == "")
 	if err != nil {
 		return err
 	}
 	n.info.HTTP = n.cfg.advertised(lis.Addr())
-	hs := webServer(n.hosted(n.identified(mux), lis.Addr()), n.cfg.Security.TLS())
+	hs := webServer(n.hosted(n.identified(n.router(models)), lis.Addr()), n.cfg.Security.TLS())
 	n.aging(hs)
 	if n.cfg.Security.TLS() {
 		tls, err := n.cfg.Security.ServerTLS(rpc.AcceptClientCerts)
