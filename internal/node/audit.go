@@ -1,0 +1,101 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/logthrottle"
+	"github.com/tidemill/tidemill/internal/rpc"
+)
+
+// Limits on what a caller can make the audit log do, in bytes.
+const (
+	maxAuditField = 1000    // of one value in a line
+	maxAuditParse = 2 << 20 // of a job file that is parsed to find the job's name
+)
+
+// auditRecord is one line of the audit log.
+type auditRecord struct {
+	verb                             string
+	job, model, topic, version, name string
+	by, why                          string
+	dry                              bool // the call only reports what it would change
+	from                             string
+	tls                              *tls.ConnectionState
+	took                             time.Duration
+	err                              error
+}
+
+// refused reports whether a call failed for lack of a role, a right or a token.
+func refused(err error) bool {
+	return err != nil && (errors.Is(err, tidemill.ErrDenied) || status.Code(err) == codes.Unauthenticated)
+}
+
+// auditCall logs a finished gRPC call if its entry asks for that, or if it was refused. A forwarded call is logged by each node that
+// it passes, because a caller could claim that its own call was forwarded.
+func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
+	e := entryOf(c.Method, c.Request)
+	if e.effect != changes && e.effect != appends && !refused(c.Err) {
+		return
+	}
+	r := auditRecord{verb: cmp.Or(e.verb, c.Method), tls: rpc.PeerTLS(ctx), took: c.Took, err: c.Err}
+	r.readFields(c.Request)
+	r.readSubject(c.Request, c.Reply)
+	if r.dry && !refused(c.Err) {
+		return
+	}
+	if p, ok := peer.FromContext(ctx); ok {
+		r.from = p.Addr.String()
+	}
+	if e.effect != changes {
+		ctx = logthrottle.Frequent(ctx)
+	}
+	n.audit(ctx, &r)
+}
+
+// auditRequest logs an HTTP request if err refuses it. No route changes state.
+func (n *Node) auditRequest(req *http.Request, err error) {
+	if refused(err) {
+		n.audit(logthrottle.Frequent(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), from: req.RemoteAddr, tls: req.TLS, err: err})
+	}
+}
+
+// audit writes a record to the node's log.
+func (n *Node) audit(ctx context.Context, r *auditRecord) {
+	var certificate []string
+	if r.tls != nil && len(r.tls.VerifiedChains) > 0 {
+		certificate = rpc.StateRoles(*r.tls)
+		if name := r.tls.PeerCertificates[0].Subject.CommonName; len(certificate) != 1 || certificate[0] != name {
+			certificate = append(certificate, name)
+		}
+	}
+	token, outcome := "", "done"
+	if n.access != nil {
+		token = n.access.TokenName(ctx)
+	}
+	if refused(r.err) {
+		outcome = "refused: " + r.err.Error()
+	} else if r.err != nil {
+		outcome = r.err.Error()
+	}
+	n.log.InfoContext(ctx, "audit: a command", "verb", clipped(r.verb), "job", clipped(r.job), "model", clipped(r.model), "topic", clipped(r.topic),
+		"version", clipped(r.version), "name", clipped(r.name), "by", clipped(r.by), "why", clipped(r.why),
+		"from", r.from, "certificate", certificate, "token", token, "outcome", clipped(outcome), "took", r.took)
+}
+
+func clipped(s string) string {
+	if len(s) <= maxAuditField {
+		return s
+	}
+	return strings.ToValidUTF8(s[:maxAuditField], "") + "…"
+}
