@@ -14,9 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Program is what this program writes into records: released ones up to 1 write 0.
-const Program = 2
-
 // Read returns a job's record, or tidemill.ErrNotFound.
 func Read(ctx context.Context, records lease.Store, job string) (tidemill.Assignment, error) {
 	var a tidemill.Assignment

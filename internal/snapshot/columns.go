@@ -14,9 +14,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Format is the highest number of a manifest's format that this package writes: 6 for a job with lanes, 5 where there are
-// tables of pages, 3 where rows have uses, else 2. It also reads format 1, in which every blob belonged to the snapshot that named it.
+// Format is the highest number of a manifest's format that this package writes: 6 for a job with lanes, 5 or WholeSumsFormat where there
+// are tables of pages, 3 where rows have uses, else 2. It also reads format 1, in which every blob belonged to the snapshot that named it.
 const Format = lanesFormat
+
+// WholeSumsFormat is the first format with tables of pages. Its sums are whole numbers of units. A job that began with it keeps it, so
+// that the program which started the job can still continue it.
+const WholeSumsFormat = 4
 
 const (
 	pagesFormat = 5

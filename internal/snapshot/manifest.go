@@ -276,13 +276,24 @@ func SumParts(parts []Part) Digest {
 	return d
 }
 
+// format returns the lowest format that can hold m. The layout does not show whether sums are whole, so the writer says so by setting
+// Format to WholeSumsFormat.
+func (m *Manifest) format() int {
+	n := m.Layout.format()
+	switch {
+	case len(m.Lanes) > 0:
+		return lanesFormat
+	case n == pagesFormat && m.Format == WholeSumsFormat:
+		return WholeSumsFormat
+	}
+	return n
+}
+
 // Encode returns m as a record, with Format set and its checksum in it. Equal manifests give
 // equal bytes. It refuses what Validate refuses, and does not change m.
 func (m *Manifest) Encode() ([]byte, error) {
 	out := *m
-	if out.Format = m.Layout.format(); len(m.Lanes) > 0 {
-		out.Format = lanesFormat
-	}
+	out.Format = m.format()
 	out.Created = m.Created.Round(0).UTC()
 	if err := out.Validate(); err != nil {
 		return nil, err

@@ -77,7 +77,7 @@ func (p *Plan) group(a *Asked, w *answering, k int, pages []float32) {
 				w.keep(p, a, k, m, x, from, to, pages)
 				continue
 			}
-			w.measure(g, m, x, a.groups[k].values[m], from, to, pages)
+			w.measure(g, m, x, &a.groups[k], from, to, pages)
 			w.fill(p, a.made, g, m, from, to)
 		}
 		before, from = before[earlier:], to
@@ -110,9 +110,9 @@ func (w *answering) find(g *group, x *span, own, before []int32, pages []float32
 	}
 }
 
-// measure adds what rows have of measure k to their pages, and makes the totals of its windows. values are nil where every row counts.
-func (w *answering) measure(g *group, k int, x *span, values []float64, from, to int, pages []float32) {
-	m, own := &g.measures[k], int(x.last-x.first)
+// measure adds what rows have of measure k to their pages, and makes the totals of its windows.
+func (w *answering) measure(g *group, k int, x *span, r *reading, from, to int, pages []float32) {
+	m, own, values := &g.measures[k], int(x.last-x.first), r.values[k]
 	tile, windows := int(x.tile-x.last*pageTiles), 0
 	w.cover = w.cover[:0]
 	for i := range g.windows {
@@ -140,7 +140,7 @@ func (w *answering) measure(g *group, k int, x *span, values []float64, from, to
 		if values != nil {
 			one = values[i]
 		}
-		if one == one && !m.add(pages[int(at[own])+m.at:], tile, one) {
+		if one == one && !m.add(pages[int(at[own])+m.at:], tile, one, r.wholeSums) {
 			w.Beyond++
 		}
 		for _, c := range w.cover {

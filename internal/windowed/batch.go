@@ -2,6 +2,7 @@ package windowed
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -31,6 +32,10 @@ func (c *Counts) Add(others Counts) {
 // making is what is read of a batch's rows, and the columns that are made of it.
 type making struct {
 	Counts
+	// WholeSums rounds each summed value to a whole number of units, and limits a tile's sum to 2⁴⁸ units. Jobs whose snapshots have
+	// format 4 need it, because older programs read such sums as integers.
+	WholeSums bool
+
 	times  []int64
 	groups []reading
 	made   []made
@@ -61,6 +66,8 @@ type reading struct {
 	keys   []uint64
 	values [][]float64 // by measure; nil where every row counts
 	raws   []raws      // by measure, of those that keep values
+
+	wholeSums bool // as making.WholeSums
 }
 
 // made is a column in the making: whole numbers or others, and which rows have one.
@@ -147,6 +154,7 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 	}
 	for i := range p.groups {
 		g, r := &p.groups[i], &m.groups[i]
+		r.wholeSums = m.WholeSums
 		var err error
 		if r.keys, err = r.reader.keys(g.by, g.seed, rows); err != nil {
 			return err
@@ -259,7 +267,7 @@ func (g *group) add(page []float32, tile int, r *reading, i int) (beyond int64) 
 				continue
 			}
 		}
-		if !m.add(page[m.at:], tile, x) {
+		if !m.add(page[m.at:], tile, x, r.wholeSums) {
 			beyond++
 		}
 	}
@@ -267,17 +275,21 @@ func (g *group) add(page []float32, tile int, r *reading, i int) (beyond int64) 
 }
 
 // add adds a value to a tile of what a page has of the measure, and reports whether there was room.
-func (m *measure) add(page []float32, tile int, x float64) bool {
+func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool {
 	count := &page[tile]
 	if *count >= maxCount {
 		return false
 	}
 	if m.summed {
 		w := page[pageTiles+2*tile:][:2]
-		s, most := sumOf(w)+x, maxReal
-		if m.whole {
+		most := maxReal
+		switch {
+		case wholeSums:
+			x, most = math.RoundToEven(x), maxExact
+		case m.whole:
 			most = maxWhole
 		}
+		s := sumOf(w) + x
 		if s >= most || s <= -most {
 			return false
 		}

@@ -28,6 +28,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 			l.times[i] = now
 		}
 	}
+	l.WholeSums = len(of) > 0 && of[0].WholeSums
 	if err := p.prepare(&l.making, rows); err != nil {
 		return nil, err
 	}

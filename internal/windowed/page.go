@@ -14,6 +14,8 @@ const (
 	// maxWhole is where a tile's sum of whole numbers stops, so that those of all tiles of a window fit into 64 bits; maxReal that of others,
 	// in units.
 	maxWhole, maxReal = 1 << 56, 1e45
+	// maxExact is the limit below which the two words of a sum hold every whole number.
+	maxExact = 1 << 48
 	// units is how many there are in 1 where a column's numbers are not whole.
 	units = 1 << 16
 	// mostPages is how many pages a row looks at, at most.
@@ -144,7 +146,7 @@ func sumOf(w []float32) float64 { return float64(w[0])*high + float64(w[1]) }
 
 // setSum writes it: whole numbers below 2⁴⁸ as they are, any other to 48 bits, however small or large it is.
 func setSum(w []float32, s float64) {
-	if i := int64(s); float64(i) == s && -1<<48 < i && i < 1<<48 {
+	if i := int64(s); float64(i) == s && -maxExact < i && i < maxExact {
 		w[0], w[1] = float32(i>>24), float32(i&(high-1))
 		return
 	}
