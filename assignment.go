@@ -47,7 +47,8 @@ type Assignment struct {
 	// Pardon is what operators have said about rows put aside.
 	Pardon  Pardon            `json:"pardon,omitzero"`
 	Members map[string]Member `json:"members"` // the owners named above
-	// Program is what the program that wrote the record last calls itself; 0: one that leaves out what it does not know.
+	// Program is 0 if the record was last written by a program that drops unknown fields (commit fa0ba31 or older). It is 1 if a later
+	// program wrote the record and the job keeps the formats of those programs, and 2 otherwise.
 	Program int `json:"program,omitempty"`
 }
 

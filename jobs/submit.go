@@ -238,6 +238,7 @@ func (j *newJob) writeRecord(context.Context) error {
 	j.a = tidemill.Assignment{
 		Job: s.Model, Spec: *s, Schema: schema, Cut: tidemill.Cut(s.Stream.Offsets).Clone(),
 		Identity: j.info.Identity, Lineage: hex.EncodeToString(lineage[:]), Proof: proofAt(s, j.info.Next), RivalOf: j.rivalOf,
+		Program: j.oldest.Program(),
 	}
 	if s.Gate.Lined() {
 		j.a.Proofs = tenths(s, j.info.Next)
@@ -296,7 +297,7 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 // create stores the record of a new job. A job of that name that is over is replaced: the new one is another lineage of the same model.
 // tidemill.ErrExists: one that is not over is there.
 func (svc *Service) create(ctx context.Context, a tidemill.Assignment) error {
-	a.State, a.Program = tidemill.JobSubmitted, jobrecord.Program
+	a.State = tidemill.JobSubmitted
 	value, err := json.Marshal(&a)
 	if err != nil {
 		return err

@@ -55,7 +55,7 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 func (r *run) manifest(e *core.Effect) *snapshot.Manifest {
 	a := r.core.Assignment()
 	m := &snapshot.Manifest{
-		Format: snapshot.Format, Job: r.job, Model: r.spec.Model, Lineage: a.Lineage, Number: e.Number, Generation: a.Generation, Ancestor: r.origin,
+		Job: r.job, Model: r.spec.Model, Lineage: a.Lineage, Number: e.Number, Generation: a.Generation, Ancestor: r.origin,
 		StreamTopic: r.spec.Stream.Topic, StreamIdentity: a.Identity, Origins: slices.Clone(a.Origins), Cut: e.Offsets.Clone(), Round: e.Round,
 		Lanes:    e.Cut[:len(a.Lanes)].Clone(),
 		SpecHash: r.spec.Hash(), Spec: r.spec, Profile: core.ProfileOf(&a, r.model.Engine.Profile()), Schema: a.Schema,
@@ -135,7 +135,7 @@ func (r *run) setParent(m *snapshot.Manifest) {
 }
 
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
-	m.Parent = r.parent.Load()
+	m.Format, m.Parent = r.format(), r.parent.Load()
 	err := retry.Do(ctx, r.log, "commit a snapshot", func() error {
 		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 { // at any other nothing can be rebuilt
 			if err := snapshot.WriteOrder(ctx, r.t.cfg.Bucket, m, span); err != nil {

@@ -79,6 +79,7 @@ type run struct {
 	stores    chan func(ctx context.Context) // the queue
 	wrote     atomic.Uint64                  // revision of the job's record as last written, or as it was taken up
 	wholeKept bool                           // the job's record is kept whole
+	program   int                            // Assignment.Program of the next record, which decides the format of snapshots
 	parent    atomic.Int64                   // the newest snapshot
 	from      int64                          // the snapshot that the job's record named when the run began; 0: none
 	origin    *snapshot.Ancestor             // what the lineage began from
@@ -100,7 +101,7 @@ type run struct {
 
 func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 	r := &run{
-		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, asg: a,
+		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, program: a.Program, asg: a,
 		inbox: make(chan *core.Event, 1024), news: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaTook, 1), rested: make(chan struct{}),
 		ordered: make(chan *core.Event), stopSequencer: func() {},

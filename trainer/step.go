@@ -175,6 +175,7 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 		}
 		from := tidemill.Assignment{Generation: generation, Cut: r.start()}
 		r.setParent(m)
+		r.program = jobrecord.ProgramFrom(r.program, m)
 		if m != nil {
 			r.origin = m.Ancestor
 			from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
@@ -213,7 +214,7 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 			}
 		}
 	}
-	a.Program = jobrecord.Program
+	r.mark(&a)
 	if !r.wholeKept { // before an older program may write the record
 		r.wholeKept = retry.Do(ctx, r.log, "keep the job's record whole", func() error { return jobrecord.KeepWhole(ctx, r.t.cfg.Records, &a) }) == nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -49,6 +50,7 @@ type batcher struct {
 	tables    int      // of the engine; those of pages follow
 	pages     [][]float32
 	early     early
+	wholeSums bool // windowed sums are rounded, as jobrecord.WholeSums says
 }
 
 // prepared is what is known of a batch before its parameters are.
@@ -101,6 +103,7 @@ func newBatcher(o *loop, a *tidemill.Assignment) *batcher {
 	b.onGPU = strings.HasPrefix(b.m.Engine.Profile(), tidemill.OnGPUs)
 	tables, tensors := b.m.Layout.Tables, b.m.Layout.Tensors
 	b.tables = len(b.m.Engine.Tables())
+	b.wholeSums = jobrecord.WholeSums(a)
 	b.pages = make([][]float32, len(tables)-b.tables)
 	b.params.Rows = make([][]float32, b.tables)
 	b.params.Dense = make([][]float32, len(tensors))

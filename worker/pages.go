@@ -37,6 +37,7 @@ func (b *batcher) lacks() bool { return b.m.Memory != nil && !b.paged.filled }
 
 // askPages finds out which pages the rows look at, which all have a time.
 func (b *batcher) askPages() error {
+	b.asked.WholeSums = b.wholeSums
 	if err := b.m.Memory.Ask(&b.asked, b.o.partition, b.rec, len(b.shards)); err != nil {
 		return err
 	}

@@ -79,7 +79,9 @@ func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidem
 	}
 	r := pastReader{m: m, past: &Past{Cut: cut}}
 	for range cut {
-		if r.past.Pages = append(r.past.Pages, plan.Pages(most)); m.Spec.Train.Lanes > 0 {
+		pages := plan.Pages(most)
+		pages.WholeSums = m.Format == snapshot.WholeSumsFormat
+		if r.past.Pages = append(r.past.Pages, pages); m.Spec.Train.Lanes > 0 {
 			break
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -42,6 +43,7 @@ func replay(ctx context.Context, cfg *Config, p *path) (*snapshot.Manifest, erro
 	a := tidemill.Assignment{
 		Job: last.Job, Spec: last.Spec, Schema: last.Schema, Seq: 1, Generation: generation, State: tidemill.JobRunning, Lineage: last.Lineage,
 		Leader: me, Cut: from, Identity: last.StreamIdentity, Origins: last.Origins, Profile: last.Profile, Members: map[string]tidemill.Member{self: me},
+		Program: jobrecord.ProgramFrom(jobrecord.Program, last),
 	}
 	if p.base != nil {
 		a.Snapshot, a.Round, a.Examples = p.base.Number, p.base.Round, p.base.Examples

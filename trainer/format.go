@@ -1,0 +1,32 @@
+package trainer
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// mark sets the Program of a record that is about to be written. Workers read from it whether to round windowed sums.
+func (r *run) mark(a *tidemill.Assignment) {
+	if r.program < jobrecord.Program && r.t.members.ignoreWholeSums(a.Partitions) {
+		r.program = jobrecord.Program
+	}
+	a.Program = max(r.program, jobrecord.FirstProgram)
+}
+
+// format returns the Format that the job's manifests are encoded with.
+func (r *run) format() int {
+	if jobrecord.WholeSums(&tidemill.Assignment{Spec: r.spec, Program: r.program}) {
+		return snapshot.WholeSumsFormat
+	}
+	return snapshot.Format
+}
+
+// ignoreWholeSums reports whether one of the workers writes fractional sums for every job, as the programs of edition 2 do.
+func (m *members) ignoreWholeSums(workers []tidemill.Owner) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(workers, func(o tidemill.Owner) bool { return m.rules[o.Member] == tidemill.RulesTrees })
+}
