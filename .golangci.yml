@@ -69,6 +69,9 @@ linters:
         linters: [errcheck] # h is a hash, which takes everything
       - source: '\b(Stop|Shutdown|unlockDir|in\.close)\('
         linters: [errcheck] # letting go of something on the way out
+      - path: deprecated\.go
+        text: SA1019 # released names refer to each other
+        linters: [staticcheck]
       - path: _unix\.go
         linters: [unconvert] # fields of system calls have other types on other systems
 

@@ -86,6 +86,10 @@ type Facts struct {
 	Prior, Champion, Anchor Rival
 	// Lagging: what serves has fallen behind the constant of late.
 	Lagging bool
+	// Doubted is the former name of Lagging.
+	//
+	// Deprecated: Use Lagging.
+	Doubted bool
 }
 
 // Least numbers of rows and events.
@@ -206,7 +210,7 @@ func floor(spec tidemill.GateSpec) int64 {
 
 // provisional reports whether a candidate may serve before it is proven: nothing proven does that it could harm.
 func (f *Facts) provisional(spec tidemill.GateSpec) bool {
-	return (!f.Champion.There || f.Lagging) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
+	return (!f.Champion.There || f.Lagging || f.Doubted) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
 		f.Prior.lead() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
 }
 

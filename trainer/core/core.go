@@ -72,6 +72,7 @@ type Config struct {
 	Window     int64   // rows granted ahead of what is acknowledged, at least two batches
 	Every      int64   // rows between cuts; 0: only when asked
 	Proofs     []int64 // sums of the offsets at which there is a cut in any case, ascending
+	Proof      int64   // Deprecated: Use Proofs, to which New adds this sum.
 	Partitions int     // the number of partitions, also in a job with lanes
 	Shards     int
 	End        tidemill.Cut       // of a bounded job; nil otherwise
@@ -247,6 +248,10 @@ type Effect struct {
 
 // New returns a core that does not lead yet.
 func New(cfg Config) *Core {
+	if cfg.Proof != 0 {
+		cfg.Proofs, cfg.Proof = append(slices.Clone(cfg.Proofs), cfg.Proof), 0
+		slices.Sort(cfg.Proofs)
+	}
 	cfg.Window = max(cfg.Window, 2*cfg.Batch)
 	return &Core{cfg: cfg, workers: map[string]int{}}
 }
