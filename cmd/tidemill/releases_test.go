@@ -19,11 +19,12 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what this program answers as the answers of the release that wrote a data directory")
 
-// Data directories of earlier releases open: all is as it was, a running job goes on, and every file has its checksum.
+// Data directories of earlier releases open: all is as it was, a running job goes on in the format that it began with, and every file has its checksum.
 // testdata/releases/README.md says what lies there.
 func TestEarlierReleases(t *testing.T) {
 	all, err := filepath.Glob("testdata/releases/*/data.tar.gz")
@@ -37,6 +38,7 @@ func TestEarlierReleases(t *testing.T) {
 
 func openRelease(t *testing.T, dir string) {
 	data := unpack(t, filepath.Join(dir, "data.tar.gz"))
+	began := manifestFormats(t, data)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	out, ready := io.Pipe()
@@ -98,10 +100,38 @@ func openRelease(t *testing.T, dir string) {
 	if code := <-ended; code != exitOK {
 		t.Errorf("the node ended with exit code %d\n%s", code, &log)
 	}
+	now := manifestFormats(t, data)
+	for job, format := range began {
+		if now[job] != format {
+			t.Errorf("job %s began with snapshots of format %d, and now writes format %d", job, format, now[job])
+		}
+	}
 	var said bytes.Buffer
 	if code := run(t.Context(), []string{"inspect", data, "--verify"}, strings.NewReader(""), &said, &said); code != exitOK {
 		t.Errorf("inspect --verify: exit code %d\n%s", code, &said)
 	}
+}
+
+// manifestFormats returns the highest format among the manifests of each job in a data directory.
+func manifestFormats(t *testing.T, data string) map[string]int {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(data, "store/jobs/*/snapshot/*/manifest.json"))
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no manifest in %s: %v", data, err)
+	}
+	formats := map[string]int{}
+	for _, name := range names {
+		record, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := snapshot.DecodeManifest(record)
+		if err != nil {
+			t.Fatal(err)
+		}
+		formats[m.Job] = max(formats[m.Job], m.Format)
+	}
+	return formats
 }
 
 func linesOf(t *testing.T, dir, name string) []string {
