@@ -43,6 +43,7 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			to := roleOf(dir)
 			switch from := roleOf(s.dir); {
 			case to == "" || to == from:
+			case from == "trainer" && path.Base(s.name) == "deprecated.go": // released names whose code has moved to other roles
 			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test): // a service of the first release has links of workers and commands of people
 			case from != "":
 				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/wire", s.name, p, from, to)

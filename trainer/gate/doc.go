@@ -1,0 +1,4 @@
+// Package gate is the former name of the rules that decide which version serves.
+//
+// Deprecated: Use package judge/gate.
+package gate
