@@ -384,6 +384,14 @@ func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a ask, fresh boo
 	all.Go(func() { r.serve(ctx) })
 }
 
+// Busy reports whether this judge is at work on a model. That can last longer than the model's job: the judge scores the remaining rows
+// after the last version has its decision, and may change the champion meanwhile.
+func (j *Judge) Busy(model string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.runs[model] != nil
+}
+
 // leave forgets a run that has nothing left to do, or says that it has.
 func (j *Judge) leave(r *run, left rest) bool {
 	j.mu.Lock()

@@ -407,10 +407,13 @@ func (r *run) finish(ctx context.Context, n *node.Node) error {
 	}
 }
 
-// settle waits until the last champion serves. It asks which that is each time: the last decision may have come while the job ended.
+// judgePatience bounds the wait for the judge, which never leaves a model that has rivals or imports.
+const judgePatience = 30 * time.Second
+
+// settle waits until the judge has scored the last rows, and the last champion serves.
 func (r *run) settle(ctx context.Context, n *node.Node) error {
-	for {
-		if t := n.Jobs(); t != nil {
+	for began := time.Now(); ; {
+		if t, j := n.Jobs(), n.Judge(); t != nil && j != nil && (!j.Busy(r.model) || time.Since(began) > judgePatience) {
 			if st, err := t.Status(ctx, r.model); err == nil && n.Serving().Live(r.model) == st.Champion {
 				return nil
 			}
