@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -194,6 +195,10 @@ func (a *app) produce(ctx context.Context, stream source.Stream, cfg produce.Con
 	}
 	if res.Skipped > 0 && !a.json {
 		a.say("%s rows were left out: they are in %s already, as the first rows of the same input; --id NAME adds them again", count(res.Skipped), cfg.Topic)
+	}
+	if flags := valueFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
+		a.say("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
+			strings.Join(flags, ", "), count(res.Skipped))
 	}
 	out := produced{Result: res, Seconds: time.Since(began).Seconds(), Partitions: len(res.Next)}
 	if t, err := stream.Open(ctx, cfg.Topic); err == nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,6 +28,19 @@ func readFlags(cmd *cobra.Command, o *file.Options) {
 	_ = cmd.RegisterFlagCompletionFunc("decimal", cobra.FixedCompletions([]string{"point", "comma"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst)}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)
+}
+
+// valueFlags returns the flags in o that change the values of rows, but not the identity of the input.
+func valueFlags(o *file.Options) (flags []string) {
+	for name, set := range map[string]bool{
+		"--dates": o.Dates != "", "--decimal": o.Decimal != 0, "--encoding": o.Encoding != "", "--missing": len(o.Missing) > 0, "--schema": len(o.Columns) > 0,
+	} {
+		if set {
+			flags = append(flags, name)
+		}
+	}
+	slices.Sort(flags)
+	return flags
 }
 
 // decimalFlag is a decimal mark by name.

@@ -113,7 +113,7 @@ or --insecure.`,
 	fl.IntVar(&c.Slots, "slots", 0, "concurrent training loops of role worker (default 1)")
 	fl.StringVar(&f.device, "device", "", "cpu disables GPUs on this node; cuda requires a GPU and makes the tensorflow engine use it (default: GPUs are offered to jobs with device: auto or cuda; or $"+tensorflow.DeviceEnvironment+")")
 	fl.StringSliceVar(&c.Models, "models", nil, "models that role serving loads (default all)")
-	fl.StringVar(&f.maxStore, "max-store", "", "disk limit of the embedded stream, such as 20GiB (default 8GiB)")
+	fl.StringVar(&f.maxStore, "max-store", "", "disk limit of the embedded stream, such as 20GiB (default 8GiB); with external NATS, its max_file_store, which metrics report as the limit")
 	fl.StringVar(&f.maxDisk, "max-disk", "", "disk limit of the node, such as 100GiB; near the limit old rows are deleted and new rows refused (default the whole disk)")
 	fl.StringVar(&f.scorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
 	fl.DurationVar(&c.Lease, "lease", 0, "time a node may be silent before others take over its work, 2s to 10m; the node with role stream stores it for the whole cluster (default: the cluster's, at first 3s)")

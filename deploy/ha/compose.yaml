@@ -26,6 +26,7 @@ x-node: &node
     - --join=node-1:7946,node-2:7946,node-3:7946
     - --stream=nats://nats-1:4222,nats://nats-2:4222,nats://nats-3:4222
     - --stream-replicas=3
+    - --max-store=32GiB # as NATS_MAX_STORE
     - --stream-user=tidemill
     - --stream-password-file=/run/secrets/nats-password
     - --store=${TIDEMILL_STORE:-s3://models?endpoint=http://bucket:9000}

@@ -68,7 +68,7 @@ groups:
         expr: max by (job, exported_job) (tidemill_trainer_job_state{state="failed"}) == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} has failed: tidemill job {{ or $labels.exported_job $labels.job }} says why. The alert ends when it is submitted again or deleted."}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} has failed: tidemill job {{ or $labels.exported_job $labels.job }} shows the reason. The alert ends when the job is resumed, submitted again or deleted."}
       - alert: TidemillJobPaused
         expr: max by (job, exported_job) (tidemill_trainer_job_state{state="paused"}) == 1
         for: 5m

@@ -118,7 +118,7 @@ type Config struct {
 	Protocols tidemill.Protocols
 	Slots     int           // of role worker; default 1
 	Models    []string      // of role serving; default all
-	MaxStore  int64         // bytes of the embedded stream; 0: its default
+	MaxStore  int64         // bytes of the embedded stream, 0 for its default; with an external stream, the limit of each server
 	MaxDisk   int64         // bytes of its disk that the node uses; 0: all of it
 	ServePoll time.Duration // how often models are looked at; 0: when a champion is announced
 	serveIdle time.Duration

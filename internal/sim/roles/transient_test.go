@@ -2,6 +2,7 @@ package roles
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -251,7 +252,6 @@ func (k jobKind) train(t *testing.T, disturb func(c *cluster, ps, worker *proces
 // No transient error fails a job of any kind, and a job that another error has failed can be resumed. Both end with the bits of an
 // undisturbed job.
 func TestTransientErrors(t *testing.T) {
-	dropPools := func() { runtime.GC(); runtime.GC() } // pooled channels belong to one bubble
 	dropPools()
 	defer dropPools()
 	repeatable := []error{tidemill.ErrNotReady, tidemill.ErrUnavailable, tidemill.ErrFull, context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded}
@@ -299,3 +299,44 @@ func TestTransientErrors(t *testing.T) {
 		}
 	})
 }
+
+// Resume refuses a failed job whose topic was deleted and made again, and leaves it failed.
+func TestResumeWithoutRows(t *testing.T) {
+	dropPools()
+	defer dropPools()
+	synctest.Test(t, func(t *testing.T) {
+		ctx := context.Background()
+		c := newCluster(t, 1)
+		c.schedule, c.inject = "resume", &injector{queued: map[string][]error{}}
+		defer c.close()
+		defer c.stop()
+		fill := func() {
+			for _, rec := range c.fill() {
+				rec.Release()
+			}
+		}
+		fill()
+		c.inject.queue("pull", tidemill.ErrDenied)
+		for _, role := range []string{"ps", "worker", "trainer"} {
+			c.add(role, role).start()
+		}
+		c.accept(jobName, linear, "")
+		c.await("the failure", func() bool {
+			st, err := c.leader().Status(ctx, jobName)
+			return err == nil && st.State == tidemill.JobFailed && !st.Judging
+		})
+		if err := c.stream.Delete(ctx, "counts"); err != nil {
+			t.Fatal(err)
+		}
+		fill()
+		if _, err := c.leader().Resume(ctx, jobName, ""); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "deleted and made again") {
+			t.Errorf("resume: %v", err)
+		}
+		if a, _ := c.record(); a.State != tidemill.JobFailed {
+			t.Errorf("the job is %s after a refused resume", a.State)
+		}
+	})
+}
+
+// dropPools empties every sync.Pool, because a pooled channel belongs to one synctest bubble.
+func dropPools() { runtime.GC(); runtime.GC() }

@@ -92,6 +92,7 @@ spec:
             {{- if $.Values.ha.enabled }}
             - --stream={{ include "tidemill.natsServers" (list $ "" 4222) }}
             - --stream-replicas=3
+            - --max-store={{ $.Values.ha.nats.maxStore | replace "B" "iB" }}
             - --stream-user=tidemill
             - --stream-password-file=/nats/password
             {{- end }}
