@@ -30,6 +30,7 @@ type measured struct {
 // tells the core.
 func (r *run) measure(ctx context.Context) {
 	var tables growth
+	r.countGrowth(0) // the series exists from the start
 	defer r.countGrowth(0)
 	for ctx.Err() == nil {
 		seen, idle := r.activity.count(), loadEvery

@@ -111,6 +111,9 @@ func (n *liveNode) series() map[string]bool {
 	}
 	all := map[string]bool{}
 	for name, f := range families {
+		if strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_") {
+			continue // the Prometheus client defines these series
+		}
 		if !strings.HasPrefix(name, "tidemill_") {
 			n.t.Errorf("metric %s does not begin with tidemill_", name)
 		}
