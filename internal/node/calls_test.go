@@ -163,6 +163,8 @@ func TestAuditLog(t *testing.T) {
 	lines, log := newAuditLog()
 	cfg.Security, cfg.GossipKey, cfg.Logger = secured(dir, rpc.NodeCert), []byte("0123456789abcdef"), log
 	n, _ := start(t, cfg)
+	// Until it leads, the node may forward a call to itself, and then logs it twice.
+	until(t, "the trainer leads", func() bool { j := n.Jobs(); return j != nil && j.Leads() })
 	type fields = map[string]string
 	job := []byte("{model: churn, stream: {topic: t}, label: {column: y}}")
 	for _, c := range []struct {
