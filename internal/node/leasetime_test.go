@@ -31,12 +31,12 @@ func TestLeaseTimeIsTheClusters(t *testing.T) {
 		records, sessions := leaseStores(t)
 		stream, worker := Config{Roles: AllRoles()}, Config{Roles: []string{RoleWorker}}
 		outside := Config{ID: "a", Roles: AllRoles(), StreamURL: "nats://elsewhere"}
-		agree := func(cfg Config, flag, want time.Duration) *Node { // want 0: the node is refused
+		agree := func(cfg Config, flag, want int) *Node { // in seconds; want 0: the node is refused
 			t.Helper()
-			cfg.Lease = flag * time.Second
+			cfg.Lease = time.Duration(flag) * time.Second
 			n := &Node{cfg: cfg, records: records, sessions: sessions, log: slog.New(slog.DiscardHandler)}
 			err := n.agreeOnLease(t.Context())
-			if want == 0 && (!errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "--lease")) || want != 0 && (err != nil || n.leaseTime.own() != want*time.Second) {
+			if want == 0 && (!errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "--lease")) || want != 0 && (err != nil || n.leaseTime.own() != time.Duration(want)*time.Second) {
 				t.Fatalf("--lease %v gives %v: %v", cfg.Lease, n.leaseTime.own(), err)
 			}
 			return n
