@@ -497,7 +497,7 @@ func showJob(w io.Writer, st jobs.Status) {
 	for _, s := range st.Gate {
 		row("gate", "%s", s)
 	}
-	row("topic", "%s, partitions: %d", st.Topic, len(st.Cut))
+	row("topic", "%s, partitions: %d", st.Topic, max(len(st.Cut), len(st.Partitions))) // there is no cut before the first snapshot
 	if rows, seconds := worst(st.Lag); rows > 0 {
 		row("behind", "%s rows, the oldest for %.0f s", count(rows), seconds)
 	}
