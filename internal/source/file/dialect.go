@@ -290,6 +290,11 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
 	if f := measure(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headed(f.top) && (bytes.Contains(text, []byte("  ")) || f.valued(f.top+1)) {
 		return f
 	}
+	for _, sep := range []byte(separators) {
+		if f := measure(text, whole, Dialect{Separator: sep, Quotes: best.d.Quotes}, maxLine); f.padded() {
+			return refine(text, whole, f, maxLine)
+		}
+	}
 	for _, r := range best.recs {
 		if len(r.fields) > 1 { // the only column may have what separates others
 			best = measure(text, whole, Dialect{Quotes: best.d.Quotes}, maxLine)
@@ -297,6 +302,14 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
 		}
 	}
 	return refine(text, whole, best, maxLine)
+}
+
+// padded reports whether the text has one column, followed in every record by the same number of empty fields. Spreadsheets export
+// unused columns that way.
+func (f *fit) padded() bool {
+	return len(f.recs) > 1 && len(f.recs[0].fields) > 1 && !slices.ContainsFunc(f.recs, func(r record) bool {
+		return r.bad || len(r.fields) != len(f.recs[0].fields) || r.filled > 0 && r.width() > 1
+	})
 }
 
 // refine tries what goes with the separator that was chosen: quotes in a tsv, spaces after separators,

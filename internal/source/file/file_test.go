@@ -80,6 +80,8 @@ func TestText(t *testing.T) {
 			schema: "a:int64 b:float64 c:bool d:utf8 e:timestamp[us, tz=UTC]",
 			rows:   []string{"0: 1|1.5|true|x|2024-01-02T03:04:05Z", "1: -2|3|false|(null)|(null)"}},
 		{name: "left.csv", in: ",,x,y\n,,1,2\n,,3,4\n", schema: "x:int64 y:int64", rows: []string{"0: 1|2", "1: 3|4"}},
+		{name: "one.csv", in: "x,,\n1,,\n3,,\n", schema: "x:int64", rows: []string{"0: 1", "1: 3"}},
+		{name: "semicolons.csv", in: "x;;\n1,5;;\n3;;\n", schema: "x:float64", rows: []string{"0: 1.5", "1: 3"}},
 		{name: "between.csv", in: "x,,z,,y\n1,,a,,2.5\n3,,b,,4\n", schema: "x:int64 z:utf8 y:float64", rows: []string{"0: 1|a|2.5", "1: 3|b|4"}},
 		{name: "around.tsv", in: "\t\t\tx\t\ty\t\t\n\t\t\t1\t\ta\t\t\n\t\t\t2\t\tb\t\t\n", schema: "x:int64 y:utf8", rows: []string{"0: 1|a", "1: 2|b"}},
 		{name: "bom.csv", in: "\xEF\xBB\xBFa,b\r\n1,2\r\n\r\n3,4", schema: "a:int64 b:int64", rows: []string{"0: 1|2", "1: 3|4"}},

@@ -150,11 +150,11 @@ func (t *formats) value(sheet string, column, row int, text string) (string, err
 	}
 	isTime, ok := t.known[style]
 	if !ok {
-		s, err := t.f.GetStyle(style)
-		if err != nil {
+		if s, err := t.f.GetStyle(style); err == nil {
+			isTime = shows(s.NumFmt, s.CustomNumFmt)
+		} else if style != 0 { // a workbook without styles lacks the default one too
 			return "", err
 		}
-		isTime = shows(s.NumFmt, s.CustomNumFmt)
 		t.known[style] = isTime
 	}
 	if !isTime || number < 1 {
