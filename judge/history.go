@@ -46,10 +46,7 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 		h.Seq = crowns[len(crowns)-1].Seq
 	}
 	numbers = numbers[max(0, len(numbers)-history.MostVersions):]
-	decided := map[int64]bool{}
-	for _, c := range crowns {
-		decided[c.Version] = len(numbers) > 0 && c.Version >= numbers[0] // an earlier one may have taken over
-	}
+	decided := map[int64]int64{} // by version: the time from which its decisions are wanted, in Unix microseconds
 	for i, n := range numbers {
 		if n <= after && i < len(numbers)-1 { // the newest one says what is predicted
 			continue
@@ -64,18 +61,25 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 		h.Versions = append(h.Versions, pointOf(m))
 		l := m.Spec.Label
 		h.Label = history.Label{Column: l.Column, Type: l.Type, Positive: evaluate.Positive(l)}
-		decided[n] = true
+		decided[n] = 0
 	}
-	for n, some := range decided {
-		if !some {
-			continue
+	if len(h.Versions) > 0 {
+		began := h.Versions[0].Made * 1000
+		for _, c := range crowns { // an older version may have taken over since the first listed one was made
+			if _, listed := decided[c.Version]; !listed && c.At.UnixMicro() >= began {
+				decided[c.Version] = began
+			}
 		}
+	}
+	for n, from := range decided {
 		all, err := registry.ReadDecisions(ctx, j.cfg.Bucket, model, n)
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 			return nil, err
 		}
 		for i := range all {
-			h.Served = append(h.Served, served(&all[i])...)
+			if all[i].At.UnixMicro() >= from {
+				h.Served = append(h.Served, served(&all[i])...)
+			}
 		}
 	}
 	slices.SortFunc(h.Served, func(a, b history.Served) int { return cmp.Compare(a.At, b.At) })

@@ -46,6 +46,10 @@ func TestHistory(t *testing.T) {
 			must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, n, tidemill.Cut{cut[0] - 20}, cut.Clone())))
 			retry.Sleep(t.Context(), 5*time.Second)
 			if n == 20 {
+				// The losses on these rows are stored with the decision on version 7, which is older than the versions that are asked for.
+				w.append(0, labelled(t, predicttest.Rows(100, 99), truth))
+				cut[0] += 100
+				retry.Sleep(t.Context(), 5*time.Second)
 				_, err := j.ByHand(t.Context(), Order{Kind: gate.KindRollback, Model: "m", Version: 7, By: "somebody", Why: "to see"})
 				must(t, err)
 				retry.Sleep(t.Context(), 5*time.Second)
@@ -75,7 +79,7 @@ func TestHistory(t *testing.T) {
 				t.Errorf("%d rows: %+v", rows, s)
 			}
 		}
-		if rows < 27*300 || rows > 30*300 { // those that came before the first version, and after the last decision
+		if rows < 27*300+100 || rows > 30*300+100 { // those that came before the first version, and after the last decision
 			t.Errorf("%d rows were served", rows)
 		}
 		if c := whole.Changes; len(c) != 1 || c[0].Version != 7 || c[0].By != "somebody" {

@@ -25,7 +25,7 @@ func lined(t *testing.T, number int64, cut, ready tidemill.Cut) *snapshot.Versio
 	t.Helper()
 	f := opinion(t, 1)
 	f.Version.Number, f.Version.Cut, f.Version.Ready = number, cut, ready
-	f.Spec.Gate.Prove = tidemill.ProveLine
+	f.Version.Created, f.Spec.Gate.Prove = time.Now().UTC(), tidemill.ProveLine
 	return f
 }
 
