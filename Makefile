@@ -60,9 +60,11 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-full: ## on a quiet machine: the long run of all tests, more clients, and half an hour on a small disk that is always full
+full: ## on a quiet machine: the long run of all tests, all mutants, more clients, and half an hour on a small disk that is always full
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
 	TIDEMILL_TEST_LONG=1 bash .ci/run guide page python
+	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/sim/roles -schedules 1000
+	go run ./internal/sim/mutants
 	$(MAKE) clients-full full-shap full-disk
 
 full-shap: ## contributions beside those of the package shap, which pip fetches: 300 MB

@@ -51,6 +51,7 @@ type world struct {
 	topic    source.Topic
 	sessions lease.Store
 	records  lease.Store
+	events   Events // of the judges that start from now on
 }
 
 func newWorld(t *testing.T, partitions int, cfg mem.Config) *world {
@@ -86,7 +87,7 @@ func (w *world) trains(state string) {
 
 // judges starts a judge. stop ends it and waits for it.
 func (w *world) judges(id string, peer func(context.Context, tidemill.Member) (Hand, error)) (j *Judge, stop func()) {
-	j = New(Config{Member: tidemill.Member{ID: id}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Peer: peer, Logger: testLog(w.t), ScoreBatch: 512})
+	j = New(Config{Member: tidemill.Member{ID: id}, Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Peer: peer, Logger: testLog(w.t), Events: w.events, ScoreBatch: 512})
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan error, 1)
 	go func() { done <- j.Run(ctx) }()

@@ -16,8 +16,8 @@ import (
 )
 
 // validator makes versions of committed snapshots and carries out what the gate decides on
-// them: what the trainer's validator does around gate.Book, which is the real one, as are the
-// files that it writes. Only losses are made up.
+// them: it models the trainer's offerer and the judge together. gate.Book and the stored
+// files are real; only the losses are made up. Package roles runs the real judge with the default gate.
 type validator struct {
 	t     *trainerNode
 	book  *gate.Book

@@ -5,7 +5,7 @@ package main
 type mutant struct {
 	name  string
 	edits []edit
-	args  []string // of the schedules: those that concern it
+	args  []string // select the schedules, or with roles the test
 	// roles: what is broken lies outside the cores, and whole roles must notice.
 	roles bool
 }
@@ -174,7 +174,25 @@ var mutants = []mutant{
 		`		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1`, `		_ = lane`}}, nil, false},
 	{"second partition is not merged", []edit{{"trainer/core/plan.go",
 		`order.FirstLanes(&c.asg) != nil {`, `len(order.FirstLanes(&c.asg)) < 0 {`}}, nil, false},
+	{"gate: publishes without evidence", []edit{{"judge/gate/line.go",
+		`tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`}}, gateTest, true},
+	{"gate: a restart loses the count of rows", []edit{{"judge/gate/line.go",
+		`		l.s = *s
+`, `		l.s = *s
+		l.s.Judged /= 2
+`}}, gateTest, true},
+	{"gate: the baseline never gives way again", []edit{{"judge/gate/linerows.go",
+		`debtShare * s.Debt`, `1e9 * s.Debt`}}, gateTest, true},
+	{"gate: a worse challenger takes over", []edit{{"judge/gate/challenger.go",
+		`		own := nats(losses[row])`, `		own := nats(losses[row]) / 4`}}, gateTest, true},
+	{"gate: rows are scored by the first version for good", []edit{{"judge/line.go",
+		`	l.heads = append(l.heads, head{now, from})`, `	if len(l.heads) == 0 {
+		l.heads = append(l.heads, head{now, from})
+	}`}}, gateTest, true},
 }
+
+// gateTest selects the test that runs the default gate.
+var gateTest = []string{"-test.run", "TestGateUnderFaults"}
 
 // quick are the variants that CI proves each time.
 var quick = []string{"acknowledge before apply", "successor without fence", "commit without all parts", "optimizer step per push"}

@@ -15,5 +15,7 @@
 // never one that was not published. Where the store has lost what it had acknowledged, the job may
 // fail instead, if it says that something stored is corrupt.
 //
+// TestGateUnderFaults runs the default gate on a live stream whose label changes its meaning, beside a worse rival.
+//
 // TestScale runs the same roles without faults, on up to a thousand nodes, and counts their messages.
 package roles
