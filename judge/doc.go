@@ -9,16 +9,18 @@
 // (wire.Judging) reports what the candidates wait for and the first row that the stream must
 // retain. A process that takes over a model needs only the store.
 //
-//	judge.go    which models this process judges, and when
-//	run.go      the loop for one model, from versions to decisions
+//	judge.go    follows jobs and members, and starts runs; scan.go finds models without a judge
+//	run.go      the loop for one model, and the interface of the two policies
 //	recover.go  restores a run's state from the store
-//	score.go    scores the rows after the cuts
-//	rival.go    scores rival jobs and copies their versions; rivalrows.go has their windowed columns
-//	quality.go  measures imports, labelled versions and rivals on the newest rows
-//	standin.go  chooses a replacement for a withdrawn version
-//	hand.go     promote and rollback
-//	label.go    version labels
-//	status.go   lists and explains versions
+//	hand.go     promote and rollback; label.go has version labels
+//	status.go   lists and explains versions; report.go publishes a run's status
+//
+//	internal/line    the policy of the default gate
+//	internal/book    the policy that tests each version separately
+//	internal/rows    reads the topic
+//	internal/models  holds versions in memory
+//	internal/record  writes decisions and champion records
+//	internal/relay   passes live updates on to replicas
 //
 // Judging does not require a running job. While a job runs, its champion is monitored on incoming
 // rows. After the job has ended, its last candidates are judged on the available rows, and again

@@ -16,11 +16,12 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// Order is that a version is to serve because somebody says so.
+// Order is a promote or rollback by an operator.
 type Order struct {
-	Kind    string // gate.KindPromote or gate.KindRollback
-	Model   string
-	Version int64 // 0, of a rollback: the newest champion before the one that serves; of a promote: the newest version of the line, and those after it
+	Kind  string // gate.KindPromote or gate.KindRollback
+	Model string
+	// Version 0 means the previous champion in a rollback. In a promote it means the newest version, and returns control to the gate.
+	Version int64
 	By, Why string
 }
 
@@ -29,8 +30,8 @@ type Hand interface {
 	ByHand(ctx context.Context, o Order) (tidemill.Champion, error)
 }
 
-// ByHand implements Hand, whoever judges the model, and whether or not a job trains it. The process that judges it does it; where
-// nobody does, this one.
+// ByHand implements Hand. It forwards the order to the process that judges the model. If there is none, this process takes the model.
+// The model needs no job.
 func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return tidemill.Champion{}, err
@@ -52,11 +53,11 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 		if err == nil || ctx.Err() != nil || !errors.Is(err, tidemill.ErrNotReady) && !errors.Is(err, tidemill.ErrUnavailable) {
 			return rec, err
 		}
-		// The judge before has just let go of it, or will have when its lease runs out.
+		// The previous judge has just released the model, or its lease has yet to expire.
 	}
 }
 
-// order has an order carried out by whoever judges the model at the moment.
+// order is one attempt of ByHand.
 func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 	none := tidemill.Champion{}
 	late := func() error {
@@ -82,7 +83,7 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 	}
 	done := make(chan answer, 1)
 	abandoned := ctx.Err
-	a := ask{o.Model, task{
+	a := request{o.Model, task{
 		do: func(ctx context.Context, r *run) error {
 			if abandoned() != nil { // the caller gave up while the order waited for its turn
 				return nil
@@ -90,17 +91,17 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 			rec, err := r.byHand(ctx, o)
 			done <- answer{rec, err}
 			if errors.Is(err, tidemill.ErrFenced) {
-				return err // somebody else publishes: look again at what serves
+				return err // another judge has published, so the run restarts
 			}
 			return nil
 		},
 		drop: func() {
-			done <- answer{err: fmt.Errorf("model %s is judged by somebody else by now: %w", o.Model, tidemill.ErrNotReady)}
+			done <- answer{err: fmt.Errorf("model %s has another judge by now: %w", o.Model, tidemill.ErrNotReady)}
 		},
 	}}
-	if !j.pass(a) {
+	if !j.deliver(a) {
 		select {
-		case j.asked <- a:
+		case j.requests <- a:
 		case <-ctx.Done():
 			return none, late()
 		}
@@ -113,16 +114,16 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 	}
 }
 
-// byHand makes a version serve because somebody says so.
+// byHand carries out an order.
 func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if o.Version == 0 {
 		return r.release(ctx, o)
 	}
-	cut, mech, err := r.examineStored(ctx, o.Version, o.By)
+	cut, mech, err := r.admit(ctx, o.Version, o.By)
 	if err != nil {
 		return tidemill.Champion{}, err
 	}
-	outs, err := r.decide(ctx, gate.ByHand{Version: o.Version, Cut: cut, Kind: o.Kind, By: o.By, Why: o.Why, Mechanics: mech})
+	outs, err := r.policy.Step(ctx, gate.ByHand{Version: o.Version, Cut: cut, Kind: o.Kind, By: o.By, Why: o.Why, Mechanics: mech})
 	if err != nil {
 		return tidemill.Champion{}, err
 	}
@@ -139,19 +140,16 @@ func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 
 // release has the newest version of the line serve, and the gate decide from then on.
 func (r *run) release(ctx context.Context, o Order) (tidemill.Champion, error) {
-	if r.line == nil {
-		return tidemill.Champion{}, tidemill.Invalid("promote needs a version: the gate of model %s has each version prove itself (gate.prove)", "name one of `tidemill versions "+o.Model+"`", o.Model)
-	}
-	outs, err := r.decide(ctx, gate.Release{By: o.By, Why: o.Why})
+	outs, err := r.policy.Step(ctx, gate.Release{By: o.By, Why: o.Why})
 	if err != nil {
 		return tidemill.Champion{}, err
 	}
 	return *outs[len(outs)-1].Champion, nil
 }
 
-// examineStored holds a version that is to serve without a test, in the name of by, and loads and
-// examines it. It returns its cut as the gate sees it.
-func (r *run) examineStored(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
+// admit prepares a version to serve without a test. It protects the version from retention in the name of by, loads and checks it, and
+// returns its cut in the judged topic.
+func (r *run) admit(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
 	b := r.j.cfg.Bucket
 	if err := registry.HoldVersion(ctx, b, r.model, version, by, time.Now()); err != nil {
 		return nil, gate.Mechanics{}, err
@@ -160,11 +158,7 @@ func (r *run) examineStored(ctx context.Context, version int64, by string) (tide
 	if err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	mech, m := examine(files, r.j.cfg.Isolator)
-	if m != nil {
-		r.scoreWith(version, m)
-	}
-	return r.cutOf(&files.Version, &files.Spec), mech, nil
+	return r.rows.CutOf(&files.Version, &files.Spec), r.models.Admit(files), nil
 }
 
 // predecessor returns the newest champion before the one that serves whose files are intact.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 
@@ -13,21 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/judge/gate"
 )
-
-// withServed adds to the evidence of a decision how what served did since the decision before: the history of a model is made of it.
-func (r *run) withServed(evidence []tidemill.Check) []tidemill.Check {
-	l, some := r.rule.Tell()
-	if !some {
-		return evidence
-	}
-	return append(slices.Clip(evidence), tidemill.Check{
-		Name: history.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the previous decision, served predictions had a mean loss of %.4g over %d rows; a constant prediction had %.4g", l.Loss, l.Rows, l.Constant),
-		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
-	})
-}
 
 // history answers history.VerbJudged.
 func (j *Judge) history(ctx context.Context, model string, args map[string]string) (*history.Judged, error) {
@@ -48,12 +33,12 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 	numbers = numbers[max(0, len(numbers)-history.MostVersions):]
 	decided := map[int64]int64{} // by version: the time from which its decisions are wanted, in Unix microseconds
 	for i, n := range numbers {
-		if n <= after && i < len(numbers)-1 { // the newest one says what is predicted
+		if n <= after && i < len(numbers)-1 { // the newest one supplies the label
 			continue
 		}
 		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, n)
 		if errors.Is(err, tidemill.ErrNotFound) {
-			continue // it has just been joined with others
+			continue // it has just been compacted
 		}
 		if err != nil {
 			return nil, err
@@ -86,7 +71,7 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 	return h, nil
 }
 
-// pointOf says what a version knew when it was made.
+// pointOf returns a version's entry in the history.
 func pointOf(m *snapshot.VersionManifest) history.Version {
 	v := &m.Version
 	out := history.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark}
@@ -106,8 +91,8 @@ func served(d *tidemill.Decision) []history.Served {
 	return nil
 }
 
-// versionsAfter returns the numbers of a model's versions after one, and at least the newest. Where that one is there the next ones are looked
-// up; a list takes a look at each file of each version.
+// versionsAfter returns the numbers of a model's versions from a known one on, and at least the newest. It probes the following numbers if it
+// can, because a listing visits every file of every version.
 func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([]int64, error) {
 	if after > 0 {
 		newer, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, after-1)
@@ -118,7 +103,7 @@ func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([
 	return registry.ListVersions(ctx, j.cfg.Bucket, model)
 }
 
-// crownsSince returns what crowns does by looking up the records after a known one; none, and that one has gone.
+// crownsSince is crowns without a search for the last record. It returns none if record after is gone, or too many follow it.
 func crownsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tidemill.Champion, err error) {
 	for n := after; n > 0 && len(out) <= history.MostChanges; n++ {
 		rec, err := registry.ReadChampion(ctx, c, n)
@@ -135,7 +120,8 @@ func crownsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tid
 	return nil, nil // there are too many: the newest ones count
 }
 
-// crowns returns the newest records of what served, oldest first, from the last one up to number after on; first: nothing served before.
+// crowns returns the newest champion records, oldest first, back to the last one at or before number after. first reports that the
+// model has no earlier record.
 func (j *Judge) crowns(ctx context.Context, model string, after int64) (out []tidemill.Champion, first bool, err error) {
 	c, err := registry.Champions(j.cfg.Bucket, model)
 	if err != nil {
@@ -169,7 +155,7 @@ func (j *Judge) crowns(ctx context.Context, model string, after int64) (out []ti
 	return out, n == 0, nil
 }
 
-// changes leaves out of records of what served those by which the next version went on from the one before it.
+// changes returns the champion records other than those in which a version simply succeeds its predecessor.
 func changes(crowns []tidemill.Champion, first bool) []history.Change {
 	out := []history.Change{}
 	for i, c := range crowns {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"iter"
 	"log/slog"
 	"maps"
 	"slices"
@@ -18,16 +17,16 @@ import (
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/ram"
-	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/internal/relay"
 )
 
 // Config of a Judge.
 type Config struct {
 	Member   tidemill.Member
-	Records  lease.Store // of jobs; they are only read
+	Records  lease.Store // the records of jobs, which are only read
 	Sessions lease.Store // with a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
@@ -40,84 +39,84 @@ type Config struct {
 	// ScoreBatch is how many rows are scored at a time; default 256.
 	ScoreBatch int
 
-	free func() (int64, bool) // bytes of memory; nil: ram.Free
+	free func() (int64, bool) // returns the free memory in bytes; nil means ram.Free
 }
 
 // Events are called when something notable happens; nil ones are not. They must not block.
 type Events struct {
 	Decided  func(d tidemill.Decision)
 	Champion func(c tidemill.Champion)
-	// Labelled: a name of one of the model's versions was given or taken.
+	// Labelled is called after a label of the model was set or removed.
 	Labelled func(model string)
 }
 
 // Judge judges the models whose leases it holds.
 type Judge struct {
-	cfg   Config
-	log   *slog.Logger
-	asked chan ask // what came for models that nobody judges here
+	cfg      Config
+	log      *slog.Logger
+	requests chan request // for models that have no run here
 
 	mu      sync.Mutex
 	runs    map[string]*run
-	jobs    map[string]job   // by model
-	leader  wire.Leader      // the trainer that leads, if one does
-	last    map[string]int64 // the last champion record that a run here wrote
-	rested  map[string]rest  // models that were judged here
-	waiting map[string]bool  // models that nobody judged at the last look, and somebody should
-	quiet   map[string]int64 // the newest version of models of which every one has its decision
+	jobs    map[string]job       // by model
+	leader  wire.Leader          // the trainer that leads, if one does
+	last    map[string]int64     // the last champion record that a run here wrote
+	idle    map[string]idleModel // models that were judged here and have no run now
+	waiting map[string]bool      // models that needed a judge and had none at the last scan
+	quiet   map[string]int64     // the newest version of each model whose versions are all decided
 	members jobrecord.Roster
-	desks   map[string]*desk // by model
+	relays  map[string]*relay.Relay // by model
 
-	// Of look: how far it has come with the models that rest, for their versions and for their rows.
+	// The positions of scan in the idle models, for new versions and for new rows.
 	nextVersions, nextRows int
 }
 
-// ask is for a model to be looked at, and for something to be done by the goroutine that judges it.
-type ask struct {
+// request asks a model's run to poll for versions or, if do is set, to carry out a task.
+type request struct {
 	model string
-	task  // without do: nothing
+	task
 }
 
-// task is something to be done by the goroutine that judges a model.
+// task is work for the goroutine of a run.
 type task struct {
 	do func(ctx context.Context, r *run) error
-	// drop is called instead, unless it is nil, when that goroutine ends before it comes to it.
+	// drop is called instead if the run ends first.
 	drop func()
 }
 
-// job is what counts of the job that trains a model.
+// job has the fields of a job's record that the judge needs.
 type job struct {
 	name, lineage string
 	over          bool
 	rivalOf       string // the model that it competes with; "": none, or it was cancelled or has failed
-	backlog       int64  // sum of the offsets up to which rows were there before it
+	backlog       int64  // the sum of the offsets at which its topic ended when it was submitted
 }
 
-// may reports whether a version is a candidate: it is of this job, and not of an earlier one of its name, or comes from elsewhere.
-func (t job) may(v *tidemill.Version) bool {
+// accepts reports whether a version is a candidate. Versions of an earlier job with the same name are not.
+func (t job) accepts(v *tidemill.Version) bool {
 	return v.Outside() || v.Job != t.name || v.Lineage == t.lineage
 }
 
-// rest is where a model was left whose job is over.
-type rest struct {
-	rows int64 // that its topic had
-	read int64 // that its last version was judged on
+// idleModel describes the end of a model's last run.
+type idleModel struct {
+	rows int64 // the number of rows in its topic
+	read int64 // the number of rows that its last version was judged on
 	seen int64 // that version
 }
 
-// Times and numbers of looking for work.
+// Intervals and limits of the search for work.
 const (
-	lookEvery = time.Second // for versions of a model that is judged here
+	pollEvery = time.Second // how often a run asks the store for versions
 	scanEvery = 3 * time.Second
-	// scanShare is how many times as long as a scan takes the next one waits at least: it grows with the models in the store, and
-	// whoever makes a version or leaves a model behind is heard of without it.
+	// The pause between scans is at least scanShare times as long as a scan takes, which grows with the number of models. New versions
+	// and dead members are noticed without a scan.
 	scanShare = 300
-	// Of the models that rest mostRested are looked at in a scan, however many there are; restEvery scans apart it is asked whether
-	// rows have come for them. So many rows are worth another look, or a quarter of those that the versions were judged on: what is
-	// read again grows with what is new.
-	restEvery  = 4
-	mostRested = 50
-	freshRows  = 256
+	// Every thoroughEvery-th scan or poll includes the costly checks, such as for new rows of idle models.
+	thoroughEvery = 4
+	// maxIdleScanned is the number of idle models that one scan checks.
+	maxIdleScanned = 50
+	// An idle model is judged again after minNewRows, or after a quarter of the rows that it was judged on if that is more.
+	minNewRows = 256
 )
 
 // New returns a judge that has not begun.
@@ -129,8 +128,8 @@ func New(cfg Config) *Judge {
 		cfg.free = ram.Free
 	}
 	return &Judge{
-		cfg: cfg, log: cfg.Logger, asked: make(chan ask, 1024), runs: map[string]*run{}, jobs: map[string]job{},
-		last: map[string]int64{}, rested: map[string]rest{}, waiting: map[string]bool{}, quiet: map[string]int64{}, members: jobrecord.Roster{}, desks: map[string]*desk{},
+		cfg: cfg, log: cfg.Logger, requests: make(chan request, 1024), runs: map[string]*run{}, jobs: map[string]job{},
+		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, quiet: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
 	}
 }
 
@@ -152,35 +151,35 @@ func (j *Judge) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	look := time.NewTimer(scanEvery)
-	defer look.Stop()
-	var judging context.Context // of all runs, which release their leases when it ends
+	timer := time.NewTimer(scanEvery)
+	defer timer.Stop()
+	var judging context.Context // the context of all runs, which release their leases when it ends
 	var yield context.CancelFunc
 	resume := func() { judging, yield = context.WithCancel(ctx) } //nolint:fatcontext // each is a child of ctx, not of the one before
 	resume()
-	looked := make(chan time.Duration, 1) // how long the last look took
-	looked <- 0
-	unknown := 3 // watches that have yet to say what there is
+	scanned := make(chan time.Duration, 1) // how long the last scan took
+	scanned <- 0
+	unknown := 3 // watches that have not delivered their initial entries yet
 	n := 0
 	scan := func() {
 		select {
-		case took := <-looked:
-			look.Reset(max(scanEvery, scanShare*took))
+		case took := <-scanned:
+			timer.Reset(max(scanEvery, scanShare*took))
 			n++
-			judging, resting := judging, n%restEvery == 0
+			judging, thorough := judging, n%thoroughEvery == 0
 			all.Go(func() {
 				began := time.Now()
-				j.look(judging, &all, resting)
-				looked <- time.Since(began)
+				j.scan(judging, &all, thorough)
+				scanned <- time.Since(began)
 			})
-		default: // the last look is not over
-			look.Reset(scanEvery)
+		default: // the last scan is not over
+			timer.Reset(scanEvery)
 		}
 	}
 	for {
-		asked := j.asked
+		requests := j.requests
 		if unknown > 0 {
-			asked = nil
+			requests = nil
 		}
 		select {
 		case <-ctx.Done():
@@ -192,7 +191,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			if e.Key == "" {
 				unknown--
 			} else {
-				j.job(e)
+				j.setJob(e)
 			}
 		case e, ok := <-leader:
 			if !ok {
@@ -202,7 +201,7 @@ func (j *Judge) Run(ctx context.Context) error {
 			case "":
 				unknown--
 			case wire.LeaderKey:
-				j.leads(e)
+				j.setLeader(e)
 			}
 		case e, ok := <-members:
 			if !ok {
@@ -212,7 +211,7 @@ func (j *Judge) Run(ctx context.Context) error {
 				unknown--
 				continue
 			}
-			switch yields := j.member(e); {
+			switch yields := j.setMember(e); {
 			case yields && judging.Err() == nil:
 				j.log.Warn("leaves the judging of models to other trainers: this one cannot reach the object store")
 				yield()
@@ -222,28 +221,28 @@ func (j *Judge) Run(ctx context.Context) error {
 			if e.Deleted && unknown == 0 { // it may have left models behind
 				scan()
 			}
-		case a := <-asked:
+		case a := <-requests:
 			j.begin(judging, &all, a, false)
-		case <-look.C:
+		case <-timer.C:
 			if unknown == 0 {
 				scan()
 			} else {
-				look.Reset(scanEvery)
+				timer.Reset(scanEvery)
 			}
 		}
 	}
 }
 
-// member takes the news of a member's lease, and reports whether this process should leave judging to others.
-func (j *Judge) member(e lease.Entry) (yields bool) {
+// setMember applies a change of a member's lease, and reports whether this process should leave judging to others.
+func (j *Judge) setMember(e lease.Entry) (yields bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.members.Set(e)
 	return j.members.Yields(j.cfg.Member.ID)
 }
 
-// job takes the news of a job's record.
-func (j *Judge) job(e lease.Entry) {
+// setJob applies a change of a job's record.
+func (j *Judge) setJob(e lease.Entry) {
 	if e.Deleted {
 		var rivalOf string
 		j.mu.Lock()
@@ -254,12 +253,12 @@ func (j *Judge) job(e lease.Entry) {
 			}
 		}
 		j.mu.Unlock()
-		j.pass(ask{model: rivalOf})
+		j.deliver(request{model: rivalOf})
 		return
 	}
 	var a tidemill.Assignment
 	if err := json.Unmarshal(e.Value, &a); err != nil {
-		return // the trainer says so
+		return // the trainer reports it
 	}
 	over := tidemill.JobOver(a.State)
 	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: backlog(&a)}
@@ -275,7 +274,7 @@ func (j *Judge) job(e lease.Entry) {
 		r.wake()
 	}
 	if was.rivalOf != now.rivalOf {
-		j.pass(ask{model: was.rivalOf})
+		j.deliver(request{model: was.rivalOf})
 		if now.rivalOf != "" {
 			j.Offered(now.rivalOf)
 		}
@@ -290,8 +289,8 @@ func backlog(a *tidemill.Assignment) int64 {
 	return a.Spec.Train.End.Rows()
 }
 
-// leads takes the news of who leads, and of which models versions may still come.
-func (j *Judge) leads(e lease.Entry) {
+// setLeader applies a change of the leader's lease, which names the models that may get more versions.
+func (j *Judge) setLeader(e lease.Entry) {
 	var l wire.Leader
 	if !e.Deleted && json.Unmarshal(e.Value, &l) != nil {
 		return
@@ -310,6 +309,31 @@ func (j *Judge) leads(e lease.Entry) {
 	for _, r := range changed {
 		r.wake()
 	}
+}
+
+// backlogOf returns the backlog of a job that trained a model, or 0 if its record is gone.
+func (j *Judge) backlogOf(ctx context.Context, model, job string) (int64, error) {
+	if t, known := j.trains(model); known && t.name == job {
+		return t.backlog, nil
+	}
+	a, err := j.record(ctx, job) // the watch may not have delivered it yet
+	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
+		return 0, nil
+	}
+	return backlog(&a), err
+}
+
+// rivalsOf returns the lineage of each rival of a model, by the rival's name.
+func (j *Judge) rivalsOf(model string) map[string]string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	rivals := map[string]string{}
+	for name, t := range j.jobs {
+		if t.rivalOf == model {
+			rivals[name] = t.lineage
+		}
+	}
+	return rivals
 }
 
 // coming reports whether versions of a model may still come, and the cut that none of them lies before, if that is known.
@@ -336,19 +360,19 @@ func (j *Judge) trains(model string) (job, bool) {
 	return t, ok
 }
 
-// Offered tells that versions of a model are in the store. It waits for nothing; what it cannot take down is found by looking.
+// Offered reports that a model has new versions in the store. It does not block. If the report is dropped, a scan finds them.
 func (j *Judge) Offered(model string) {
-	if j.pass(ask{model: model}) {
+	if j.deliver(request{model: model}) {
 		return
 	}
 	select {
-	case j.asked <- ask{model: model}:
+	case j.requests <- request{model: model}:
 	default:
 	}
 }
 
-// pass gives an ask to the run that judges its model here, if there is one.
-func (j *Judge) pass(a ask) bool {
+// deliver gives a request to its model's run, and reports whether this process has one.
+func (j *Judge) deliver(a request) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	r := j.runs[a.model]
@@ -356,30 +380,30 @@ func (j *Judge) pass(a ask) bool {
 		return false
 	}
 	if a.do != nil {
-		r.do(a.task)
+		r.enqueue(a.task)
 	} else {
 		r.wake()
 	}
 	return true
 }
 
-// begin has a model judged here, unless it is. fresh: rows have come since it was left.
-func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a ask, fresh bool) {
-	if snapshot.CheckName("model", a.model) != nil || j.pass(a) {
+// begin delivers a request, and starts a run for it if there is none. moreRows becomes run.moreRows.
+func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreRows bool) {
+	if snapshot.CheckName("model", a.model) != nil || j.deliver(a) {
 		return
 	}
 	r := newRun(j, a.model)
-	r.fresh = fresh
+	r.moreRows = moreRows
 	if a.do != nil {
-		r.do(a.task)
+		r.enqueue(a.task)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.runs[a.model] != nil { // looking was quicker
-		go j.pass(a)
+	if j.runs[a.model] != nil { // a scan has started one meanwhile
+		go j.deliver(a)
 		return
 	}
-	r.last = j.last[a.model]
+	r.records.Last = j.last[a.model]
 	j.runs[a.model] = r
 	all.Go(func() { r.serve(ctx) })
 }
@@ -392,181 +416,22 @@ func (j *Judge) Busy(model string) bool {
 	return j.runs[model] != nil
 }
 
-// leave forgets a run that has nothing left to do, or says that it has.
-func (j *Judge) leave(r *run, left rest) bool {
+// leave removes a run and returns true, unless new work has come for it.
+func (j *Judge) leave(r *run, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if r.pending() {
 		return false
 	}
-	j.rested[r.model] = left
-	j.forget(r)
+	j.idle[r.model] = left
+	j.remove(r)
 	return true
 }
 
-// forget takes a run off the list. mu is held.
-func (j *Judge) forget(r *run) {
+// remove takes a run off the list. mu is held.
+func (j *Judge) remove(r *run) {
 	if j.runs[r.model] == r {
 		delete(j.runs, r.model)
 	}
-	j.last[r.model] = r.last
-}
-
-// look begins to judge what nobody does: models with a version that waits for a decision, and, where resting says so, those
-// for which rows have come. One look is left to the process that made the version, which hears of it first.
-func (j *Judge) look(ctx context.Context, all *sync.WaitGroup, resting bool) {
-	models, err := snapshot.Folders(ctx, j.cfg.Bucket, "models/")
-	if err != nil {
-		return // the next look will show
-	}
-	held, err := j.cfg.Sessions.List(ctx, wire.JudgePrefix)
-	if err != nil {
-		return
-	}
-	judged := map[string]bool{}
-	for _, e := range held {
-		judged[e.Key[len(wire.JudgePrefix):]] = !j.orphaned(ctx, e)
-	}
-	var rest []string
-	for _, model := range models {
-		j.mu.Lock()
-		_, here := j.runs[model]
-		_, quiet := j.quiet[model]
-		j.mu.Unlock()
-		if here || judged[model] || ctx.Err() != nil {
-			continue
-		}
-		if _, more := j.coming(model); quiet && !more {
-			rest = append(rest, model)
-		} else if j.waits(ctx, model) {
-			j.begin(ctx, all, ask{model: model}, false)
-		}
-	}
-	for model := range turn(rest, &j.nextVersions) {
-		if j.waits(ctx, model) {
-			j.begin(ctx, all, ask{model: model}, false)
-		}
-	}
-	if !resting {
-		return
-	}
-	topics := map[string]int64{} // of one many models may have been trained
-	for model := range turn(rest, &j.nextRows) {
-		if ctx.Err() == nil && j.rowsCame(ctx, model, topics) {
-			j.begin(ctx, all, ask{model: model}, true)
-		}
-	}
-}
-
-// turn yields mostRested of the models, the first of which *next says, so that each has its turn.
-func turn(models []string, next *int) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for range min(len(models), mostRested) {
-			*next = (*next + 1) % len(models)
-			if !yield(models[*next]) {
-				return
-			}
-		}
-	}
-}
-
-// orphaned reports whether a model's lease is that of a process that has ended. Nobody waits for it to run out.
-func (j *Judge) orphaned(ctx context.Context, e lease.Entry) bool {
-	var s wire.Judging
-	if json.Unmarshal(e.Value, &s) != nil {
-		return false
-	}
-	j.mu.Lock()
-	known := !j.members.Has(j.cfg.Member.ID) || j.members.Has(s.Judge.ID)
-	j.mu.Unlock()
-	if known {
-		return false
-	}
-	// It may have come since members were last heard of.
-	if _, err := j.cfg.Sessions.Get(ctx, wire.MemberPrefix+s.Judge.ID); !errors.Is(err, tidemill.ErrNotFound) {
-		return false
-	}
-	return j.cfg.Sessions.Delete(ctx, e.Key, e.Revision) == nil
-}
-
-// waits reports whether somebody should judge a model that nobody judges, and should have at the last look too.
-func (j *Judge) waits(ctx context.Context, model string) bool {
-	j.mu.Lock()
-	left, was := j.rested[model], j.waiting[model]
-	quiet, known := j.quiet[model]
-	j.mu.Unlock()
-	trains, _ := j.trains(model)
-	_, more := j.coming(model)
-	if known && !more {
-		if fresh, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, quiet); err != nil || len(fresh) == 0 {
-			return false
-		}
-	}
-	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
-	if err != nil || len(numbers) == 0 {
-		return false
-	}
-	open, err := registry.Undecided(ctx, j.cfg.Bucket, model, trains.may)
-	if err != nil {
-		return false
-	}
-	// What serves is watched while a job trains the model. Contenders are too: a run finds out whether there are any.
-	now := more || open > left.seen || left.seen == 0 && j.mayHaveContenders(ctx, model, numbers[len(numbers)-1])
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.waiting[model] = now
-	if delete(j.quiet, model); !now {
-		j.quiet[model] = numbers[len(numbers)-1]
-	}
-	return now && was
-}
-
-// rowsCame reports whether a good deal of rows has come since a model was left.
-func (j *Judge) rowsCame(ctx context.Context, model string, topics map[string]int64) bool {
-	rows, err := j.rows(ctx, model, topics)
-	if err != nil || rows < 0 {
-		return false
-	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	left, known := j.rested[model]
-	if !known { // this process sees it for the first time
-		left = rest{rows: rows}
-		j.rested[model] = left
-	}
-	return rows-left.rows >= max(freshRows, left.read/4)
-}
-
-// rows returns how many rows the topic of a model's newest version has had, -1 where it is not known. topics has those that were
-// asked before.
-func (j *Judge) rows(ctx context.Context, model string, topics map[string]int64) (int64, error) {
-	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
-	if err != nil {
-		return 0, err
-	}
-	if len(numbers) == 0 {
-		return 0, tidemill.ErrNotFound
-	}
-	v, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, numbers[len(numbers)-1])
-	if err != nil {
-		return 0, err
-	}
-	key := v.Spec.Stream.Topic
-	if v.Spec.Stream.Kafka != nil {
-		key = "" // others may have a topic of that name
-	}
-	if rows, known := topics[key]; known && key != "" {
-		return rows, nil
-	}
-	topics[key] = -1
-	topic, err := source.OpenSpec(ctx, j.cfg.Source, &v.Spec.Stream)
-	if err != nil {
-		return 0, err
-	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
-	if err == nil {
-		topics[key] = info.Next.Rows()
-	}
-	return info.Next.Rows(), err
+	j.last[r.model] = r.records.Last
 }

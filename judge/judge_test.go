@@ -31,6 +31,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/book"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -131,10 +132,10 @@ func TestFencesOnce(t *testing.T) {
 	fences := func(r *run, times int) int64 {
 		t.Helper()
 		for range times {
-			_, err := r.fence(t.Context())
+			_, err := r.records.Fence(t.Context())
 			must(t, err)
 		}
-		last, _, err := registry.LastChampion(t.Context(), r.champ)
+		last, _, err := registry.LastChampion(t.Context(), r.records.Champions())
 		must(t, err)
 		return last
 	}
@@ -291,10 +292,10 @@ func TestRowsThatComeLaterCount(t *testing.T) {
 func TestUnevenPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 2, mem.Config{})
-		w.append(0, predicttest.Rows(2*minKept, 1))
+		w.append(0, predicttest.Rows(2*book.MinBuffered, 1))
 		w.append(1, predicttest.Rows(100, 1))
 		files := predicttest.Files(t, "m", 1)
-		files.Version.Cut = tidemill.Cut{minKept, 0}
+		files.Version.Cut = tidemill.Cut{book.MinBuffered, 0}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 		_, stop := w.judges("a", nil)
 		defer stop()
@@ -415,8 +416,8 @@ func TestRollbackOutlivesTheJudge(t *testing.T) {
 	r := w.still()
 	defer r.close()
 	must(t, r.recover(t.Context()))
-	if serves := w.serves(); serves.Version != 1 || r.book.Champion().Version != 1 {
-		t.Errorf("version %d serves, the gate holds candidates against %d", serves.Version, r.book.Champion().Version)
+	if serves := w.serves(); serves.Version != 1 || r.policy.Rule().Champion().Version != 1 {
+		t.Errorf("version %d serves, the gate holds candidates against %d", serves.Version, r.policy.Rule().Champion().Version)
 	}
 }
 
@@ -439,7 +440,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 		r := w.still()
 		defer r.close()
 		last := int64(len(chain))
-		must(t, w.b.WriteAll(t.Context(), r.champ.Name(last), []byte("damaged"), nil))
+		must(t, w.b.WriteAll(t.Context(), r.records.Champions().Name(last), []byte("damaged"), nil))
 		must(t, r.recover(t.Context()))
 		if serves := w.serves(); serves == nil || serves.Seq != last+1 || serves.Version != chain[last-1] {
 			t.Errorf("champions %v: %+v serves", chain, serves)

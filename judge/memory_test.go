@@ -42,8 +42,8 @@ func TestMemoryForFewVersions(t *testing.T) {
 			if r == nil {
 				t.Fatal("nobody judges")
 			}
-			if len(r.scorers) != most {
-				t.Errorf("with %d bytes free %d versions are in memory, want %d", free, len(r.scorers), most)
+			if r.models.Len() != most {
+				t.Errorf("with %d bytes free %d versions are in memory, want %d", free, r.models.Len(), most)
 			}
 			for seed := range uint64(8) {
 				w.append(0, labelled(t, predicttest.Rows(1500, seed+2), truth))

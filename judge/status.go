@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
 // VersionStatus is a version with the last decision on it.
@@ -34,7 +35,7 @@ type VersionStatus struct {
 	By       string           `json:"by,omitempty"`
 	Evidence []tidemill.Check `json:"evidence,omitempty"`
 	Serves   bool             `json:"serves"`
-	Labels   []string         `json:"labels,omitempty"` // that people have given it, in alphabetical order
+	Labels   []string         `json:"labels,omitempty"` // in alphabetical order
 	// Recent is how an imported or labelled version does on the newest rows, whether it serves or not.
 	Recent *wire.Quality `json:"recent,omitempty"`
 }
@@ -55,8 +56,8 @@ func (j *Judge) Versions(ctx context.Context, model string, evidence bool) ([]Ve
 	return j.Newest(ctx, model, 0, evidence)
 }
 
-// Newest lists the newest versions of a model, at most n of them, oldest first; 0: all, those among them whose own
-// records are gone.
+// Newest lists the newest versions of a model, at most n of them, oldest first. With n = 0 it lists all, including those whose
+// records were compacted.
 func (j *Judge) Newest(ctx context.Context, model string, n int, evidence bool) ([]VersionStatus, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
@@ -92,7 +93,7 @@ func ofPast(p registry.Past) VersionStatus {
 	return VersionStatus{Version: p.Version, Decision: p.Decision, Withdrawn: p.Withdrawn, Reason: p.Reason, By: p.By}
 }
 
-// versions tells how those of the given numbers stand.
+// versions returns the status of the given versions.
 func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evidence bool) ([]VersionStatus, error) {
 	b := j.cfg.Bucket
 	champs, err := registry.Champions(b, model)
@@ -103,11 +104,11 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 	if err != nil && last == 0 {
 		return nil, err
 	}
-	names, err := labels(ctx, b, model)
+	names, err := record.Labels(ctx, b, model)
 	if err != nil {
 		return nil, err
 	}
-	stands, _ := jobrecord.Judging(ctx, j.cfg.Sessions, model) // what the store says is said without it
+	judging, _ := jobrecord.Judging(ctx, j.cfg.Sessions, model) // the stored part of the status does not need it
 	var out []VersionStatus
 	for _, n := range numbers {
 		v, err := registry.ReadVersionRecord(ctx, b, model, n)
@@ -126,30 +127,30 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 			}
 		case !errors.Is(err, tidemill.ErrNotFound):
 			return nil, err
-		case stands != nil:
-			s.Waits = stands.Waits[n]
+		case judging != nil:
+			s.Waits = judging.Waits[n]
 		}
-		if stands != nil {
-			s.follow(stands)
+		if judging != nil {
+			s.follow(judging)
 		}
 		out = append(out, s)
 	}
 	return out, nil
 }
 
-// follow adds what the judge says of a followed version.
-func (s *VersionStatus) follow(stands *wire.Judging) {
-	for _, c := range stands.Contenders {
+// follow adds the judge's figures for a followed version.
+func (s *VersionStatus) follow(judging *wire.Judging) {
+	for _, c := range judging.Contenders {
 		if c.Followed() && c.Version == s.Number {
 			s.Recent = c.Recent
 		}
 	}
-	if waits := stands.Waits[s.Number]; waits != "" && s.Imported() && s.Decision == tidemill.Held { // newer than the decision
+	if waits := judging.Waits[s.Number]; waits != "" && s.Imported() && s.Decision == tidemill.Held { // newer than the decision
 		s.Reason, s.Waits = "under test", waits
 	}
 }
 
-// Explain tells all that is known of a version; 0: of the one that serves.
+// Explain returns the status and all decisions of a version. Version 0 means the champion.
 func (j *Judge) Explain(ctx context.Context, model string, version int64) (Explanation, error) {
 	b := j.cfg.Bucket
 	numbers, err := registry.ListVersions(ctx, b, model)
@@ -197,7 +198,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		return e, err
 	}
 	for i := range e.Decisions {
-		e.Decisions[i].Line = nil // of the judge alone
+		e.Decisions[i].Line = nil // only the judge needs it
 	}
 	if e.Champion, err = registry.Crowned(ctx, b, model, version); err != nil {
 		return e, err
@@ -223,7 +224,7 @@ func (j *Judge) record(ctx context.Context, job string) (tidemill.Assignment, er
 	return a, err
 }
 
-// Verbs that programs say by the trainer's Command; they are the judge's, whoever trains.
+// Verbs of the trainer's Command that the judge answers.
 const (
 	VerbVersions = "versions" // model, evidence, newest: how many
 	VerbExplain  = "explain"  // model, version ("" or "champion": what serves)

@@ -13,20 +13,20 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// State is how judging a model stands.
+// State is the status of a model's gate.
 type State struct {
-	Serves *tidemill.Champion `json:"serves,omitempty"` // nil: nothing
+	Serves *tidemill.Champion `json:"serves,omitempty"` // nil if no version has served
 	// Waits says what the versions under test wait for.
 	Waits map[int64]string `json:"waits,omitempty"`
-	// Live is how what serves does on the newest rows, beside a constant prediction; Trouble is what is wrong with it.
+	// Live has the losses of the champion and the baseline on the newest rows. Trouble is a warning about the champion.
 	Live    *gate.Reign `json:"live,omitempty"`
 	Trouble string      `json:"trouble,omitempty"`
 }
 
-// watchEvery is how often it is looked whether a State has changed.
-const watchEvery = lookEvery / 2
+// watchEvery is how often Watch reads the State.
+const watchEvery = pollEvery / 2
 
-// Watch calls f with how judging a model stands, now and whenever that changes, until ctx ends or f fails.
+// Watch calls f with a model's State, now and whenever that changes, until ctx ends or f fails.
 func (j *Judge) Watch(ctx context.Context, model string, f func(*State) error) error {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return err
@@ -35,7 +35,7 @@ func (j *Judge) Watch(ctx context.Context, model string, f func(*State) error) e
 	if err != nil {
 		return err
 	}
-	var told *State
+	var sent *State
 	for {
 		st, err := j.state(ctx, champions, model)
 		if ctx.Err() != nil {
@@ -44,11 +44,11 @@ func (j *Judge) Watch(ctx context.Context, model string, f func(*State) error) e
 		if err != nil && !errors.Is(err, tidemill.ErrUnavailable) {
 			return err
 		}
-		if err == nil && !reflect.DeepEqual(st, told) {
+		if err == nil && !reflect.DeepEqual(st, sent) {
 			if err := f(st); err != nil {
 				return err
 			}
-			told = st
+			sent = st
 		}
 		retry.Sleep(ctx, watchEvery)
 	}

@@ -59,6 +59,19 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 	}
 }
 
+// A change to one kind of gate touches one folder.
+func TestPoliciesStandAlone(t *testing.T) {
+	_, all := sources(t)
+	policies := []string{"judge/internal/line", "judge/internal/book"}
+	for _, s := range all {
+		for _, p := range s.imports {
+			if dir, ok := local(p); ok && under(s.dir, "judge/internal") && dir != s.dir && (dir == "judge" || slices.Contains(policies, dir)) {
+				t.Errorf("%s imports %s: only package judge may import a policy, and its parts must not import it", s.name, p)
+			}
+		}
+	}
+}
+
 // The vocabulary stands alone: everybody imports it, it imports nobody but a leaf that computes,
 // and it neither starts a goroutine nor does I/O.
 func TestVocabularyStandsAlone(t *testing.T) {

@@ -185,9 +185,9 @@ var mutants = []mutant{
 		`debtShare * s.Debt`, `1e9 * s.Debt`}}, gateTest, true},
 	{"gate: a worse challenger takes over", []edit{{"judge/gate/challenger.go",
 		`		own := nats(losses[row])`, `		own := nats(losses[row]) / 4`}}, gateTest, true},
-	{"gate: rows are scored by the first version for good", []edit{{"judge/line.go",
-		`	l.heads = append(l.heads, head{now, from})`, `	if len(l.heads) == 0 {
-		l.heads = append(l.heads, head{now, from})
+	{"gate: rows are scored by the first version for good", []edit{{"judge/internal/line/line.go",
+		`	p.heads = append(p.heads, head{newest, from})`, `	if len(p.heads) == 0 {
+		p.heads = append(p.heads, head{newest, from})
 	}`}}, gateTest, true},
 }
 

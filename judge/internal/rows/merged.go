@@ -1,9 +1,8 @@
-package judge
+package rows
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/tidemill/tidemill"
@@ -19,29 +18,30 @@ import (
 // mergedRows is the number of rows whose windowed columns are computed at a time.
 const mergedRows = 4096
 
-// mergedWindows reads a topic as one log and adds a job's windowed columns. It belongs to one goroutine.
-type mergedWindows struct {
-	topic  source.Topic
-	reader *merged.Reader
-	plan   *feature.Plan
-	memory *windowed.Plan
-	pages  *windowed.Pages
-	from   tidemill.Cut // rows before it count in the windows, and are not returned
+// mergedReader reads a topic as one log and adds a job's windowed columns. It belongs to one goroutine.
+type mergedReader struct {
+	topic   source.Topic
+	reader  *merged.Reader
+	plan    *feature.Plan
+	windows *windowed.Plan
+	pages   *windowed.Pages
+	from    tidemill.Cut // rows before it count in the windows, and are not returned
 	// waiting holds, by partition, the rows that take has read and not yet returned.
 	waiting [][]tidemill.Batch
 }
 
 // merges reports whether the windowed columns of a job have to be computed on the merged log.
-// memory is nil if it has none, or finds them in the topic.
-func (r *run) merges(s *tidemill.Spec, memory *windowed.Plan) bool {
-	return memory != nil && s.Train.Lanes > 0 && r.parts > 1
+// windows is nil if it has none, or finds them in the topic.
+func (r *Reader) merges(s *tidemill.Spec, windows *windowed.Plan) bool {
+	return windows != nil && s.Train.Lanes > 0 && r.Parts > 1
 }
 
 // openMerged begins to read the rows from a cut on, with the windowed columns of a job. bounded ends at the topic's present end.
 // The caller closes the result.
-func (r *run) openMerged(ctx context.Context, job string, s *tidemill.Spec, plan *feature.Plan, memory *windowed.Plan, from tidemill.Cut, bounded bool) (_ *mergedWindows, err error) {
-	w := &mergedWindows{plan: plan, memory: memory, from: from, waiting: make([][]tidemill.Batch, len(from))}
-	if w.topic, err = source.OpenSpec(ctx, r.j.cfg.Source, &r.spec.Stream); err != nil {
+func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, plan *feature.Plan, windows *windowed.Plan, from tidemill.Cut, bounded bool) (_ *mergedReader, err error) {
+	w := &mergedReader{plan: plan, windows: windows, from: from, waiting: make([][]tidemill.Batch, len(from))}
+	var info source.Info
+	if w.topic, info, err = r.open(ctx); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -49,40 +49,38 @@ func (r *run) openMerged(ctx context.Context, job string, s *tidemill.Spec, plan
 			w.topic.Close()
 		}
 	}()
-	info, err := w.topic.Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	start, pages, err := r.windowsOf(ctx, job, memory, true, from, r.pad(info.First))
+	start, pages, err := r.windowsOf(ctx, job, windows, true, from, r.Pad(info.First))
 	if err != nil {
 		return nil, err
 	}
 	var end tidemill.Cut
 	if w.pages = pages[0]; bounded {
-		end = r.pad(info.Next)
+		end = r.Pad(info.Next)
 	}
-	w.reader, err = merged.NewReader(ctx, w.topic, info, merged.Following(s, info.Schema, start, end))
-	return w, err
+	if w.reader, err = merged.NewReader(ctx, w.topic, info, merged.Following(s, info.Schema, start, end)); err != nil {
+		return nil, err
+	}
+	return w, nil
 }
 
-func (w *mergedWindows) close() {
+func (w *mergedReader) close() {
 	w.reader.Close()
 	w.topic.Close()
 	for _, rows := range w.waiting {
-		release(rows)
+		Release(rows)
 	}
 }
 
 // next returns the next rows by partition; there may be none. The caller releases them.
-func (w *mergedWindows) next(ctx context.Context) (out []tidemill.Batch, err error) {
+func (w *mergedReader) next(ctx context.Context) (out []tidemill.Batch, err error) {
 	b, span, err := w.reader.Next(ctx, mergedRows)
 	if err != nil {
 		return nil, err
 	}
 	if end := w.reader.Cut(); w.from.Max(end).Rows() == w.from.Rows() {
-		return nil, w.memory.Note(w.plan, w.pages, b)
+		return nil, w.windows.Note(w.plan, w.pages, b)
 	}
-	if b, err = w.memory.Follow(w.plan, w.pages, b); err != nil {
+	if b, err = w.windows.Follow(w.plan, w.pages, b); err != nil {
 		return nil, err
 	}
 	defer b.Rows.Release()
@@ -92,13 +90,13 @@ func (w *mergedWindows) next(ctx context.Context) (out []tidemill.Batch, err err
 			out = append(out, part.Slice(rng))
 		}
 	}
-	release(all)
+	Release(all)
 	return out, err
 }
 
 // take returns the rows rng of a partition, which must not lie before the rows of an earlier call. The caller releases them.
 // At the end of a bounded log it returns those that there are.
-func (w *mergedWindows) take(ctx context.Context, p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
+func (w *mergedReader) take(ctx context.Context, p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
 	for w.reader.Cut()[p] < rng.Next {
 		more, err := w.next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -126,35 +124,12 @@ func (w *mergedWindows) take(ctx context.Context, p int, rng tidemill.Range) (ou
 	return out, nil
 }
 
-// followMerged sends the rows from a cut on to r.pieces, with their windowed columns, until ctx ends or reading fails.
-func (r *run) followMerged(ctx context.Context, w *mergedWindows) {
-	defer w.close()
-	for {
-		pieces, err := w.next(ctx)
-		if err != nil {
-			select {
-			case r.broken <- fmt.Errorf("read the merged partitions: %w", err):
-			case <-ctx.Done():
-			}
-			return
-		}
-		for i, b := range pieces {
-			select {
-			case r.pieces <- b:
-			case <-ctx.Done():
-				release(pieces[i:])
-				return
-			}
-		}
-	}
-}
-
 // mostMerged is the number of rows after which readMerged leaves out the rest of its ranges.
 // The few rows of a quiet partition may lie far apart in the merged log.
 const mostMerged = 1 << 17
 
-// readMerged is read for a job whose windows need the merged log.
-func (r *run) readMerged(ctx context.Context, over []tidemill.Range, from tidemill.Cut) (out []tidemill.Batch, err error) {
+// readMerged is Read for a job whose windows need the merged log.
+func (r *Reader) readMerged(ctx context.Context, over []tidemill.Range, from tidemill.Cut) (out []tidemill.Batch, err error) {
 	to := from.Clone()
 	for p, rng := range over[:min(len(over), len(to))] {
 		to[p] = max(to[p], rng.Next)
@@ -162,7 +137,7 @@ func (r *run) readMerged(ctx context.Context, over []tidemill.Range, from tidemi
 	if to.Rows() == from.Rows() {
 		return nil, nil
 	}
-	w, err := r.openMerged(ctx, r.trained, &r.spec, r.plan, r.memory, from, true)
+	w, err := r.openMerged(ctx, r.Job, &r.Spec, r.plan, r.windows, from, true)
 	if err != nil {
 		return nil, err
 	}
@@ -178,11 +153,10 @@ func (r *run) readMerged(ctx context.Context, over []tidemill.Range, from tidemi
 		for _, b := range pieces {
 			rng := tidemill.Range{First: b.Range.First, Next: max(b.Range.First, min(b.Range.Next, to[b.Partition]))}
 			if passed += b.Range.Next - rng.Next; !rng.Empty() {
-				usable, _ := r.usable(b.Slice(rng))
-				out = append(out, usable)
+				out = append(out, b.Slice(rng))
 			}
 		}
-		release(pieces)
+		Release(pieces)
 	}
 	return out, nil
 }

@@ -81,7 +81,7 @@ func TestOrphansAreTakenOver(t *testing.T) {
 // Every model that rests has its turn, and no scan looks at more than so many.
 func TestTurns(t *testing.T) {
 	var models []string
-	for i := range 3*mostRested + 7 {
+	for i := range 3*maxIdleScanned + 7 {
 		models = append(models, fmt.Sprint(i))
 	}
 	next, seen := 0, map[string]int{}
@@ -91,7 +91,7 @@ func TestTurns(t *testing.T) {
 			seen[m]++
 			n++
 		}
-		if n != mostRested {
+		if n != maxIdleScanned {
 			t.Errorf("a scan looked at %d models", n)
 		}
 	}

@@ -1,4 +1,4 @@
-package judge
+package relay
 
 import (
 	"context"
@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// newestOf returns the champion record of a model, and whether what the model learns after that version may serve too: the gate has chosen it, its
-// job does not want each version proven by itself, and no newer version was decided otherwise. seen is as for registry.ServingFrom.
-func newestOf(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, bool, error) {
+// readChampion returns a model's champion record, and whether deltas may serve on top of it. They may if the gate chose the version, the
+// job does not have each version proven, and no newer version was turned down. seen is as for registry.ServingFrom.
+func readChampion(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, bool, error) {
 	rec, err := registry.ServingFrom(ctx, b, model, seen)
 	if err != nil || rec == nil {
 		return nil, false, err

@@ -1,0 +1,275 @@
+package book
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/ram"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/models"
+	"github.com/tidemill/tidemill/judge/internal/record"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// MinBuffered is the least limit on the buffered rows of all partitions. The limit is twice gate.max_examples if that is more.
+const MinBuffered = 1 << 16
+
+// Config has the parts that a Policy works with.
+type Config struct {
+	Gate    gate.Config
+	Rows    *rows.Reader
+	Models  *models.Cache
+	Records *record.Log
+	Logger  *slog.Logger
+	Free    func() (int64, bool) // returns the free memory in bytes, as ram.Free does
+}
+
+// Policy feeds a gate.Book. It belongs to one goroutine.
+type Policy struct {
+	cfg  Config
+	rows *rows.Reader
+	book *gate.Book
+
+	wants      []gate.Want // cached, because computing them takes time for each partition
+	wantsKnown bool
+
+	buffer    [][]tidemill.Batch // by partition
+	buffered  int                // the number of rows in buffer
+	withdrawn []gate.Outcome     // withdrawals for which no replacement was sought yet
+}
+
+// New returns the policy for a gate.
+func New(cfg Config) (*Policy, error) {
+	b, err := gate.NewBook(cfg.Gate)
+	return &Policy{cfg: cfg, rows: cfg.Rows, book: b, buffer: make([][]tidemill.Batch, cfg.Rows.Parts)}, err
+}
+
+// Rule returns the gate.
+func (p *Policy) Rule() gate.Rule { return p.book }
+
+// Step passes an event to the gate and stores the outcomes.
+func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
+	if _, ok := e.(gate.Release); ok {
+		model := p.cfg.Gate.Model
+		return nil, tidemill.Invalid("promote needs a version: the gate of model %s has each version prove itself (gate.prove)", "name one of `tidemill versions "+model+"`", model)
+	}
+	outs, refused := p.book.Step(e)
+	p.wantsKnown = false
+	if err := p.cfg.Records.Store(ctx, p.book, outs, p.rows.Baseline); err != nil {
+		return outs, err
+	}
+	for _, o := range outs {
+		if o.Champion != nil && o.Champion.Kind == gate.KindWithdraw {
+			p.withdrawn = append(p.withdrawn, o)
+		}
+	}
+	p.cfg.Models.Retain(p.book)
+	return outs, refused
+}
+
+// Offer makes a version a candidate. isNew is false if it was in the store when judging began.
+func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error {
+	if isNew && len(p.wanted()) == 0 { // the baseline has not seen the recent rows
+		if err := p.rows.ResetBaseline(ctx, v); err != nil {
+			return err
+		}
+	}
+	n, checks := v.Version.Number, p.cfg.Models.Admit(v)
+	cut, err := p.rows.CutWithin(ctx, v)
+	if err == nil {
+		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.places(p.cfg.Models.Scorer(n))})
+	}
+	return err
+}
+
+// places returns how many versions fit into memory for testing, if they are as large as the newest. It returns 0, which keeps the
+// previous number, if that version is not loaded.
+func (p *Policy) places(newest *predict.Scorer) int {
+	if newest == nil {
+		return 0
+	}
+	tested, need := 0, 2*newest.Model().Bytes() // once as files and once as lookup tables
+	for _, s := range p.book.Standings() {
+		if !s.Waiting {
+			tested++
+		}
+	}
+	free, enough := ram.Enough(need*int64(gate.MaxUnderTest-tested), p.cfg.Free)
+	if enough {
+		return gate.MaxUnderTest
+	}
+	n := max(1, tested+int(free/need)) // the newest takes one place, and leaves room to read the next
+	p.cfg.Logger.Warn("versions are large for the memory that is free: fewer of them are tested at a time, and newer ones take the place of those that wait",
+		"needs_mib", need>>20, "free_mib", free>>20, "at_a_time", n)
+	return n
+}
+
+// Rows takes over a batch from the reader and buffers it.
+func (p *Policy) Rows(_ context.Context, b tidemill.Batch) error {
+	if p.rows.PastEnd(b.Partition) { // other partitions may still be read, however many rows this one gets meanwhile
+		b.Rows.Release()
+		return nil
+	}
+	b, err := p.rows.Take(b)
+	if err != nil {
+		return err
+	}
+	p.buffer[b.Partition] = append(p.buffer[b.Partition], b)
+	p.buffered += int(b.Rows.NumRows())
+	return nil
+}
+
+// Refresh does nothing: this gate has no rivals and follows no versions.
+func (p *Policy) Refresh(context.Context, bool) error { return nil }
+
+// Contenders returns nil.
+func (p *Policy) Contenders() []wire.Contender { return nil }
+
+// Advance scores the buffered rows, and seeks replacements for withdrawn champions. It never stores a version.
+func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
+	for {
+		if err := p.score(ctx); err != nil || len(p.withdrawn) == 0 {
+			return false, err
+		}
+		o := p.withdrawn[0]
+		p.withdrawn = p.withdrawn[1:]
+		if err := p.replace(ctx, *o.Champion, o.Over); err != nil {
+			return false, err
+		}
+	}
+}
+
+// Demand returns the rows that the gate needs. While versions come, the champion is watched on all rows. After that, the last
+// candidates are judged on the existing rows. moreRows reports that many rows have arrived since the model was last judged.
+func (p *Policy) Demand(moreRows bool) rows.Demand {
+	r, from := p.rows, p.oldest()
+	return rows.Demand{
+		Wanted: r.Readable() && len(p.wanted()) > 0 && (r.End == nil || moreRows || len(p.book.Standings()) > 0),
+		From:   from, Retain: from,
+		Full: r.End == nil && p.buffered >= int(max(MinBuffered, 2*r.Spec.Gate.MaxExamples)),
+	}
+}
+
+// Close releases the buffered rows.
+func (p *Policy) Close() {
+	for _, batches := range p.buffer {
+		rows.Release(batches)
+	}
+	p.buffer = nil
+}
+
+func (p *Policy) wanted() []gate.Want {
+	if !p.wantsKnown {
+		p.wants, p.wantsKnown = p.book.Wants(), true
+	}
+	return p.wants
+}
+
+// oldest returns the cut below which no row is needed any more.
+func (p *Policy) oldest() tidemill.Cut {
+	out := p.rows.Floor.Clone() // future versions need the rows after it
+	if p.rows.End != nil {
+		out = p.rows.End.Clone()
+	}
+	lower := func(cut tidemill.Cut) {
+		for i := range min(len(out), len(cut)) {
+			out[i] = min(out[i], cut[i])
+		}
+	}
+	for _, w := range p.wanted() {
+		lower(w.From)
+	}
+	if w, ok := p.book.Waiting(); ok { // it will need all rows after its cut once it has a place
+		lower(w.Cut)
+	}
+	return out.Max(p.rows.First)
+}
+
+// prune releases the buffered rows that are no longer needed.
+func (p *Policy) prune() {
+	for i, from := range p.oldest()[:len(p.buffer)] {
+		for len(p.buffer[i]) > 0 && p.buffer[i][0].Range.Next <= from {
+			p.buffered -= int(p.buffer[i][0].Rows.NumRows())
+			p.buffer[i][0].Rows.Release()
+			p.buffer[i] = p.buffer[i][1:]
+		}
+	}
+}
+
+// score scores buffered rows until the gate wants none of them.
+func (p *Policy) score(ctx context.Context) error {
+	for again := true; again && ctx.Err() == nil; p.prune() {
+		again = false
+		for _, batches := range p.buffer {
+			for _, b := range batches {
+				wants, first := p.wanted(), b.Range.Next
+				for _, w := range wants {
+					first = min(first, max(w.From[b.Partition], b.Range.First))
+				}
+				if first == b.Range.Next {
+					continue
+				}
+				if err := p.scoreBatch(ctx, b.Slice(tidemill.Range{First: first, Next: b.Range.Next}), wants); err != nil {
+					return err
+				}
+				if now := p.wanted(); len(now) > 0 && slices.EqualFunc(wants, now, sameWant) {
+					return fmt.Errorf("rows before offset %d of partition %d are wanted and no longer kept: %w", first, b.Partition, tidemill.ErrCorrupt)
+				}
+				again = true
+			}
+		}
+	}
+	return nil
+}
+
+func sameWant(a, b gate.Want) bool { return a.Version == b.Version && slices.Equal(a.From, b.From) }
+
+// scoreBatch scores a batch with every version that wants it, and releases it.
+func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
+	b = p.rows.Usable(b)
+	defer b.Rows.Release()
+	e := gate.Rows{Partition: b.Partition, Range: b.Range, Offsets: make([]int64, b.Rows.NumRows()), Losses: map[int64][]float32{}}
+	for i := range e.Offsets {
+		e.Offsets[i] = b.Offset(i)
+	}
+	newest := int64(0)
+	for _, w := range wants {
+		s := p.cfg.Models.Scorer(w.Version)
+		if s == nil || w.From[b.Partition] >= b.Range.Next || len(e.Offsets) == 0 {
+			continue
+		}
+		losses, err := s.Losses(nil, b.Rows)
+		if err == nil && e.Prior == nil {
+			err = p.addLabels(s, b, &e)
+		}
+		if err != nil {
+			return err
+		}
+		e.Losses[w.Version], newest = losses, max(newest, w.Version)
+	}
+	p.rows.WatchDrift(b, e.Losses[newest])
+	_, err := p.Step(ctx, e)
+	return err
+}
+
+// addLabels fills in the labels, the weights and the baseline's losses of a batch.
+func (p *Policy) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
+	labels, weights, err := s.Truth(b.Rows)
+	if err != nil {
+		return err
+	}
+	if len(weights) > 0 {
+		e.Weights = weights
+	}
+	if p.rows.Spec.Label.Type == tidemill.Regression {
+		e.Labels = labels
+	}
+	e.Prior = p.rows.BaselineLosses(b, labels, weights)
+	return nil
+}

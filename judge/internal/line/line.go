@@ -1,0 +1,250 @@
+package line
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/models"
+	"github.com/tidemill/tidemill/judge/internal/record"
+	"github.com/tidemill/tidemill/judge/internal/relay"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// Config has the parts that a Policy works with.
+type Config struct {
+	Gate    gate.Config
+	Lineage string // the lineage of the job whose versions form the line
+	Running string // the name of the job that trains the model now; "" if none does
+	Rows    *rows.Reader
+	Models  *models.Cache
+	Records *record.Log
+	Relay   *relay.Relay
+	Logger  *slog.Logger
+	// Backlog returns the sum of the offsets at which a job's topic ended when the job was submitted.
+	Backlog func(ctx context.Context, job string) (int64, error)
+	// Rivals returns the lineage of each rival job, by its name.
+	Rivals func() map[string]string
+}
+
+// Policy feeds a gate.Line. It belongs to one goroutine.
+type Policy struct {
+	cfg    Config
+	rows   *rows.Reader
+	models *models.Cache
+	line   *gate.Line
+
+	heads   []head // the versions that answer the uncounted rows, oldest first
+	joining int64  // the version that is being offered; 0 if none is
+	resumed bool   // the gate continues from a stored state
+	recent  recent
+	hold    hold
+
+	rivals  []*rival                 // sorted by name
+	windows map[string]*rows.Windows // for rivals, by the hash of their spec
+	quality quality
+}
+
+// head is a version that was the newest of the line. It answers the rows from a cut on, up to the next head.
+type head struct {
+	version int64
+	from    tidemill.Cut
+}
+
+// maxHeads bounds the heads of a judge that is behind. Beyond it versions are left out, and their rows count for an older one.
+const maxHeads = 8
+
+// Rule returns the gate.
+func (p *Policy) Rule() gate.Rule { return p.line }
+
+// Step passes an event to the gate and stores the outcomes.
+func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
+	outs, refused := p.line.Step(e)
+	if err := p.cfg.Records.Store(ctx, p.line, outs, p.rows.Baseline); err != nil {
+		return outs, err
+	}
+	p.freeModels()
+	return outs, refused
+}
+
+// apply is Step without the outcomes.
+func (p *Policy) apply(ctx context.Context, e gate.Event) error {
+	_, err := p.Step(ctx, e)
+	return err
+}
+
+// freeModels frees the versions that will not be scored again.
+func (p *Policy) freeModels() {
+	needed := append(p.line.Answering(), p.joining)
+	for _, h := range p.heads {
+		needed = append(needed, h.version)
+	}
+	for _, f := range p.quality.followed {
+		needed = append(needed, f.version)
+	}
+	p.models.Retain(p.line, needed...)
+}
+
+// Offer checks a version and passes it to the gate. isNew is false if it was in the store when judging began.
+func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew bool) error {
+	v := &files.Version
+	if isNew && v.Job == p.rows.Job && v.Lineage != p.cfg.Lineage && !v.Imported() {
+		return models.ErrOtherJob
+	}
+	p.joining = v.Number
+	defer func() { p.joining = 0 }()
+	e, err := p.offerOf(ctx, files)
+	if err != nil {
+		return err
+	}
+	before, skipped := p.line.Newest(), false
+	if s, b := p.models.Scorer(v.Number), p.models.Scorer(before.Version); s != nil && b != nil && before.Version < v.Number && !e.Elsewhere {
+		if !p.line.Caught() {
+			err = p.countExisting(ctx, before, e.Cut)
+		} else if p.hold.batch != nil {
+			skipped, err = p.countHeld(ctx, before, e.Cut)
+		}
+		if err != nil {
+			return err
+		}
+		if err := p.recent.compare(p.line, s, b, &e); err != nil {
+			return err
+		}
+	}
+	if !p.rows.Following() && v.CopyOf == 0 || !p.line.Caught() && !e.Elsewhere || skipped { // the baseline has not seen all rows so far
+		if err := p.rows.ResetBaseline(ctx, files); err != nil {
+			return err
+		}
+	}
+	if err := p.apply(ctx, e); err != nil || e.Elsewhere {
+		return err
+	}
+	if p.hold.since = (time.Time{}); p.hold.batch != nil {
+		e.Ready = e.Cut
+	}
+	p.pushHead(e.Ready)
+	return nil
+}
+
+// offerOf loads and checks a version, and describes it for the gate.
+func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e gate.Offer, err error) {
+	v := &files.Version
+	e.Version, e.Mechanics = v.Number, p.models.Admit(files)
+	if e.Cut, err = p.rows.CutWithin(ctx, files); err != nil {
+		return e, err
+	}
+	backlog, err := p.cfg.Backlog(ctx, v.Job)
+	if err != nil {
+		return e, err
+	}
+	if p.rows.Spec.Train.End == nil { // rows that arrived before the first version belong to the backlog too
+		began := p.line.Began()
+		if began == nil {
+			began = p.rows.Pad(v.Ready)
+		}
+		backlog = max(backlog, began.Rows())
+	}
+	e.Ready, e.Last = p.rows.Pad(v.Ready).Max(e.Cut), e.Cut.Rows() >= backlog
+	switch {
+	case v.CopyOf != 0:
+		e.Elsewhere, e.Rival = true, v.Job
+	case v.Imported():
+		p.quality.addImport(v.Number)
+		newest := p.line.Newest().Version
+		e.Elsewhere = newest != 0 && newest != v.Number // otherwise the model begins with it
+	case p.cfg.Running != "":
+		e.Elsewhere = v.Job != p.cfg.Running
+	}
+	return e, nil
+}
+
+// pushHead lets the line's newest version answer the rows from a cut on, unless it is the last head already.
+func (p *Policy) pushHead(from tidemill.Cut) {
+	newest := p.line.Newest().Version
+	if newest == 0 || len(p.heads) > 0 && p.heads[len(p.heads)-1].version == newest {
+		return
+	}
+	if p.dropHeads(); len(p.heads) == maxHeads {
+		p.heads = slices.Delete(p.heads, 1, 2)
+	}
+	p.heads = append(p.heads, head{newest, from})
+	p.freeModels()
+}
+
+// dropHeads removes the oldest heads whose rows are all counted.
+func (p *Policy) dropHeads() {
+	for len(p.heads) > 1 && rows.Covers(p.line.Counted(), p.heads[1].from) {
+		p.heads = p.heads[1:]
+		p.freeModels()
+	}
+}
+
+// Refresh brings the rivals up to date, and with thorough also the followed versions.
+func (p *Policy) Refresh(ctx context.Context, thorough bool) error {
+	if !p.rows.Readable() {
+		return nil
+	}
+	if err := p.refreshRivals(ctx); err != nil || !thorough {
+		return err
+	}
+	return p.refreshFollowed(ctx)
+}
+
+// Advance does the work that needs no new row. If it has stored a rival's version in this model, it returns true at once. The caller
+// then offers that version and calls Advance again.
+func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
+	if err := p.resume(ctx); err != nil {
+		return false, err
+	}
+	if stored, err := p.advanceRivals(ctx); stored || err != nil {
+		return stored, err
+	}
+	p.measure()
+	return false, nil
+}
+
+// Demand returns the rows that the gate needs: all rows while versions come or contenders exist, and after that the existing rows if the
+// newest version still waits. moreRows reports that many rows have arrived since the model was last judged.
+func (p *Policy) Demand(moreRows bool) rows.Demand {
+	r, counted := p.rows, p.line.Counted()
+	d := rows.Demand{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale}
+	if p.watches() {
+		d.Watched = p.line.Newest().Version
+	}
+	if counted == nil {
+		return d
+	}
+	d.Retain = r.Pad(counted)
+	if newest := p.line.Newest(); !p.line.Caught() && newest.Cut != nil { // the rows after its cut count when the next version comes
+		for i := range d.Retain {
+			d.Retain[i] = min(d.Retain[i], rows.At(newest.Cut, i))
+		}
+	}
+	d.Retain, d.From = d.Retain.Max(r.First), r.Pad(counted)
+	if d.Lenient = true; p.resumed { // the recent rows are read again, to compare the next version on them
+		for i := range d.From {
+			d.From[i] = max(0, d.From[i]-int64(maxRecent/r.Parts))
+		}
+	}
+	d.Wanted = r.Readable() && len(p.heads) > 0 &&
+		(r.End == nil || p.watches() || (moreRows || len(p.line.Standings()) > 0) && !rows.Covers(counted, r.End))
+	return d
+}
+
+// Close releases the rows and the rivals' models.
+func (p *Policy) Close() {
+	p.recent.trim(0)
+	closeRivals(p.rivals)
+	p.rivals = nil
+	for _, w := range p.windows {
+		w.Close()
+	}
+	if b := p.hold.batch; b != nil {
+		b.Rows.Release()
+		p.hold.batch = nil
+	}
+}

@@ -1,0 +1,227 @@
+package line
+
+import (
+	"context"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/internal/record"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// quality has the figures of a model's contenders on the recent rows. They decide nothing and are not stored.
+type quality struct {
+	imports    []int64    // the newest imported versions, ascending
+	followed   []followed // ascending by version
+	contenders []wire.Contender
+	stale      bool      // the contenders or the recent rows have changed since they were measured
+	next       time.Time // the earliest time of the next measurement
+}
+
+// contender identifies a source of predictions: a job, whose newest version answers each row, or a single version.
+type contender struct {
+	job     string
+	version int64
+}
+
+// followed is a version that is scored on new rows whether it serves or not.
+type followed struct {
+	version    int64
+	kind, name string       // as in wire.Contender
+	cut        tidemill.Cut // it was not trained on the rows after this cut; nil if it cannot be scored on this job's rows
+}
+
+const (
+	// followedLabels is the number of labelled versions that are followed in addition to the imports. Each is held in memory.
+	followedLabels = 4
+	// The pause between measurements is measureShare times as long as one takes, and at least measureEvery. Followed versions are scored
+	// only then, so their cost does not grow with the rate of the stream.
+	measureShare = 10
+	measureEvery = 500 * time.Millisecond
+)
+
+// watches reports whether the model has contenders, for which all rows are read even without a job.
+func (p *Policy) watches() bool {
+	return p.rows.Readable() && len(p.heads) > 0 && len(p.quality.followed)+len(p.rivals) > 0
+}
+
+// contested reports whether the model's job has rivals or imports, and is therefore measured too.
+func (p *Policy) contested() bool {
+	return len(p.rivals)+len(p.quality.imports) > 0 && p.cfg.Lineage != tidemill.ImportLineage
+}
+
+// addImport follows an imported version, if necessary in place of the oldest one.
+func (q *quality) addImport(version int64) {
+	all := slices.Compact(slices.Sorted(slices.Values(append(q.imports, version))))
+	q.imports = all[max(0, len(all)-registry.FollowedImports):]
+}
+
+// refreshFollowed reads the model's labels and loads the followed versions.
+func (p *Policy) refreshFollowed(ctx context.Context) error {
+	var names map[int64][]string
+	err := retry.Do(ctx, p.cfg.Logger, "read the model's labels", func() (err error) {
+		names, err = record.Labels(ctx, p.cfg.Records.Bucket, p.cfg.Gate.Model)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	q, labelled := &p.quality, slices.Sorted(maps.Keys(names))
+	wanted := append(labelled[max(0, len(labelled)-followedLabels):], q.imports...)
+	slices.Sort(wanted)
+	var now []followed
+	for _, n := range slices.Compact(wanted) {
+		var f followed
+		if at := slices.IndexFunc(q.followed, func(f followed) bool { return f.version == n }); at >= 0 {
+			f = q.followed[at]
+		} else if f, err = p.loadFollowed(ctx, n); err != nil {
+			return err
+		}
+		if f.kind == wire.ContenderLabelled {
+			f.name = strings.Join(names[n], ",")
+		}
+		now = append(now, f)
+	}
+	q.followed, q.stale = now, q.stale || !reflect.DeepEqual(now, q.followed)
+	p.freeModels()
+	return nil
+}
+
+// loadFollowed prepares a version for scoring.
+func (p *Policy) loadFollowed(ctx context.Context, n int64) (followed, error) {
+	f := followed{version: n, kind: wire.ContenderLabelled}
+	files, err := p.models.Read(ctx, n)
+	if retry.Lost(err) {
+		return f, nil
+	} else if err != nil {
+		return f, err
+	}
+	if files.Version.Imported() {
+		f.kind = wire.ContenderImport
+		for name := range files.Spec.Files { // it has exactly one
+			f.name = name
+		}
+	}
+	if !files.Spec.SameTask(&p.rows.Spec) || !hasWindows(&p.rows.Spec, &files.Spec) {
+		return f, nil
+	}
+	if p.models.Scorer(n) == nil {
+		if err := p.models.Load(files); err != nil {
+			p.cfg.Logger.Warn("a followed version cannot be loaded", "version", n, "err", err)
+			return f, nil
+		}
+	}
+	f.cut, err = p.rows.CutWithin(ctx, files)
+	return f, err
+}
+
+// hasWindows reports whether s has all windowed columns of another spec.
+func hasWindows(s, other *tidemill.Spec) bool {
+	for _, c := range other.Columns {
+		if c.Expr == "" && !slices.ContainsFunc(s.Columns, func(own tidemill.MemorySpec) bool { return reflect.DeepEqual(own, c) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// Contenders returns the last measurement of the model's job, rivals and followed versions. The caller must not change it.
+func (p *Policy) Contenders() []wire.Contender { return p.quality.contenders }
+
+// measure updates the contenders' figures if they are stale and the pause has passed.
+func (p *Policy) measure() {
+	q, began := &p.quality, time.Now()
+	if !q.stale || began.Before(q.next) {
+		return
+	}
+	var all []wire.Contender
+	champion := p.line.Champion().Version
+	if p.contested() {
+		newest, job := p.line.Newest().Version, p.rows.Job
+		all = append(all, wire.Contender{Kind: wire.ContenderJob, Name: job, Version: newest, Serves: champion != 0 && champion == newest, Recent: p.figures(contender{job: job})})
+	}
+	for _, rv := range p.rivals {
+		c := wire.Contender{Kind: wire.ContenderRival, Name: rv.name, State: "waits for its first published version"}
+		if rv.scorer != nil {
+			c.Version, c.Recent = rv.scorer.Model().Version().Number, p.figures(contender{job: rv.name})
+			c.Serves, c.State = p.line.RivalStanding(rv.name)
+		}
+		all = append(all, c)
+	}
+	for _, f := range q.followed {
+		p.predictRecent(f)
+		c := wire.Contender{Kind: f.kind, Name: f.name, Version: f.version, Serves: f.version == champion, Recent: p.figures(contender{version: f.version})}
+		for _, s := range p.line.Standings() {
+			if s.Version == f.version {
+				c.State = s.Reason
+			}
+		}
+		all = append(all, c)
+	}
+	for i := range all {
+		all[i].Model = p.cfg.Gate.Model
+	}
+	q.contenders, q.stale, q.next = all, false, time.Now().Add(max(measureEvery, measureShare*time.Since(began)))
+}
+
+// predictRecent has a followed version predict those recent rows that it was not trained on and has not predicted yet.
+func (p *Policy) predictRecent(f followed) {
+	s, key := p.models.Scorer(f.version), contender{version: f.version}
+	for _, b := range p.recent.batches {
+		if _, done := b.answers[key]; done || s == nil || f.cut == nil {
+			continue
+		}
+		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.At(f.cut, b.Partition) })
+		if trained < len(b.labels) {
+			rec := b.Rows.NewSlice(int64(trained), b.Rows.NumRows())
+			b.answers[key] = predictions(s, rec)
+			rec.Release()
+		}
+	}
+}
+
+// predictions returns the predictions of s, or nil if it refuses the rows or a prediction is not finite.
+func predictions(s *predict.Scorer, rec arrow.RecordBatch) []float32 {
+	answers, err := s.Predict(nil, rec)
+	if err != nil || slices.ContainsFunc(answers, func(a float32) bool { return a-a != 0 }) {
+		return nil
+	}
+	return answers
+}
+
+// figures evaluates a contender on the recent rows that it has predicted. It returns nil if there are none.
+func (p *Policy) figures(c contender) *wire.Quality {
+	label := p.rows.Spec.Label
+	label.Offset = 0 // it was subtracted from the kept labels
+	sheet, outputs := evaluate.New(label), max(1, len(label.Classes))
+	for _, b := range p.recent.batches {
+		answers := b.answers[c]
+		for i := len(b.labels) - len(answers)/outputs; i < len(b.labels); i, answers = i+1, answers[outputs:] {
+			if sheet.Add(float64(b.labels[i]), b.weight(i), answers[:outputs]) != nil {
+				return nil
+			}
+		}
+	}
+	res := sheet.Result()
+	loss, baseline := res.LogLoss, res.ConstantLogLoss
+	if label.Type == tidemill.Regression {
+		loss, baseline = res.RMSE, res.ConstantRMSE
+	}
+	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON has finite numbers only
+		return nil
+	}
+	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC}
+}

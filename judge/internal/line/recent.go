@@ -1,0 +1,97 @@
+package line
+
+import (
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+const (
+	// A version is compared with its predecessor on the newest compareRows rows, or on as many as have compareEvents events.
+	compareRows   = 500
+	compareEvents = 20
+	// maxRecent and maxRecentBytes bound the recent rows.
+	maxRecent      = 5000
+	maxRecentBytes = 32 << 20
+	// ln2 is the baseline's loss on a label whose probability is one half.
+	ln2 = 0.6931472
+)
+
+// recent holds the newest counted rows.
+type recent struct {
+	batches     []scored // oldest first
+	rows, bytes int
+}
+
+// scored is a batch of usable rows with their labels.
+type scored struct {
+	tidemill.Batch
+	labels, weights []float32 // weights is empty if all rows weigh 1
+	events          int       // the number of rows whose label is not the usual one
+	// answers has each contender's predictions, for all rows or for the last ones.
+	answers map[contender][]float32
+}
+
+func (s *scored) weight(row int) float64 {
+	if len(s.weights) == 0 {
+		return 1
+	}
+	return float64(s.weights[row])
+}
+
+// add retains a batch. baseline has the baseline's losses on it.
+func (r *recent) add(s scored, baseline []float32, regression bool) {
+	s.Rows.Retain()
+	for i, y := range s.labels {
+		if regression && y != 0 || !regression && baseline[i] > ln2 {
+			s.events++
+		}
+	}
+	r.batches, r.rows, r.bytes = append(r.batches, s), r.rows+len(s.labels), r.bytes+rows.Size(s.Rows)
+	r.trim(maxRecent)
+}
+
+// trim releases the oldest batches as long as keep rows remain, or the bound in bytes is exceeded. trim(0) releases all.
+func (r *recent) trim(keep int) {
+	for len(r.batches) > 0 && (keep == 0 || r.rows-len(r.batches[0].labels) >= keep || r.bytes > maxRecentBytes) {
+		r.rows -= len(r.batches[0].labels)
+		r.bytes -= rows.Size(r.batches[0].Rows)
+		r.batches[0].Rows.Release()
+		r.batches[0] = scored{}
+		r.batches = r.batches[1:]
+	}
+}
+
+// compare fills in the losses of a version and of its predecessor on the newest rows.
+func (r *recent) compare(line *gate.Line, version, predecessor *predict.Scorer, e *gate.Offer) error {
+	var n, events int
+	from := len(r.batches)
+	for from > 0 && n < maxRecent && (n < compareRows || events < compareEvents) {
+		from--
+		n += len(r.batches[from].labels)
+		events += r.batches[from].events
+	}
+	weight := 0.0
+	for _, b := range r.batches[from:] {
+		now, err := version.Losses(nil, b.Rows)
+		if err != nil {
+			return err
+		}
+		was, err := predecessor.Losses(nil, b.Rows)
+		if err != nil {
+			return err
+		}
+		for i := range now {
+			w := b.weight(i)
+			if !(w > 0) {
+				continue
+			}
+			e.Worse = append(e.Worse, line.Unit(w)*(float64(now[i])-float64(was[i])))
+			weight += w
+			e.Loss += w / weight * (float64(now[i]) - e.Loss)
+			e.Before += w / weight * (float64(was[i]) - e.Before)
+		}
+	}
+	return nil
+}

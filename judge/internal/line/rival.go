@@ -1,0 +1,149 @@
+package line
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// rival is a job that competes with the model's own, and has a model and a gate of its own. Its champion is scored on this model's
+// rows, and copied into this model while the gate wants it to serve here.
+type rival struct {
+	name   string
+	scorer *predict.Scorer // the version that answers the next rows; nil if there is none yet
+	copied bool            // that version was copied, or cannot be
+
+	next int64        // the rival's newest known champion
+	from tidemill.Cut // the first rows that version next answers; nil once it is loaded or passed over
+}
+
+// refreshRivals updates the list of rivals, and finds the champion of each.
+func (p *Policy) refreshRivals(ctx context.Context) error {
+	lineages, left := p.cfg.Rivals(), p.rivals
+	names := slices.Sorted(maps.Keys(lineages))
+	p.rivals = nil
+	for _, name := range names {
+		rv := &rival{name: name}
+		if at := slices.IndexFunc(left, func(o *rival) bool { return o.name == name }); at >= 0 {
+			rv = left[at]
+			left = slices.Delete(left, at, at+1)
+		} else {
+			p.quality.stale = true
+		}
+		p.rivals = append(p.rivals, rv)
+	}
+	p.quality.stale = p.quality.stale || len(left) > 0
+	closeRivals(left)
+	for _, rv := range p.rivals {
+		if rv.from != nil { // a judge that is behind would never reach the rows of the very newest version
+			continue
+		}
+		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.findChampion(ctx, rv, lineages[rv.name]) })
+		if err != nil && !retry.Lost(err) {
+			return err
+		}
+	}
+	return p.apply(ctx, gate.Rivals{Names: names})
+}
+
+// findChampion notes a rival's champion if it is new and was made by the rival's present job.
+func (p *Policy) findChampion(ctx context.Context, rv *rival, lineage string) error {
+	b := p.cfg.Records.Bucket
+	rec, err := registry.Serving(ctx, b, rv.name)
+	if err != nil || rec == nil || len(rec.Constant) > 0 || rec.Version == rv.next {
+		return err
+	}
+	m, err := snapshot.ReadVersionManifest(ctx, b, rv.name, rec.Version)
+	if err != nil {
+		return err
+	}
+	if rv.next = rec.Version; m.Version.Lineage == lineage && m.Spec.SameTask(&p.rows.Spec) {
+		rv.from = p.rows.Pad(m.Version.Ready).Max(p.rows.CutOf(&m.Version, &m.Spec))
+	}
+	return nil
+}
+
+// advanceRivals loads a rival's next version once the judge has reached the rows that it answers. It returns true after it has copied a
+// version that is due to serve.
+func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
+	if p.line.Counted() == nil {
+		return false, nil
+	}
+	for _, rv := range p.rivals {
+		if rv.from != nil && rows.Covers(p.line.Counted(), rv.from) {
+			if err := p.loadRival(ctx, rv); err != nil {
+				return false, err
+			}
+		}
+		if !p.line.Due(rv.name) {
+			rv.copied = false
+		} else if rv.scorer != nil && !rv.copied {
+			if copied, err := p.copyRival(ctx, rv); copied || err != nil {
+				return copied, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// readRival reads a version of a rival. It returns nil without an error if the version is damaged or gone.
+func (p *Policy) readRival(ctx context.Context, rv *rival, version int64) (*snapshot.VersionFiles, error) {
+	files, err := p.models.ReadOf(ctx, rv.name, version)
+	if retry.Lost(err) {
+		p.cfg.Logger.Warn("a rival's version cannot be read", "rival", rv.name, "version", version, "err", err)
+		return nil, nil
+	}
+	return files, err
+}
+
+func (p *Policy) loadRival(ctx context.Context, rv *rival) error {
+	rv.from = nil
+	files, err := p.readRival(ctx, rv, rv.next)
+	if files == nil {
+		return err
+	}
+	m, err := p.models.Open(files)
+	if err != nil {
+		p.cfg.Logger.Warn("a rival's version cannot be loaded", "rival", rv.name, "version", rv.next, "err", err)
+		return nil
+	}
+	if rv.scorer != nil {
+		rv.scorer.Model().Close()
+	}
+	rv.scorer, rv.copied, p.quality.stale = m.NewScorer(), false, true
+	return nil
+}
+
+// copyRival stores a rival's loaded version as this model's next one, and reports whether it did.
+func (p *Policy) copyRival(ctx context.Context, rv *rival) (bool, error) {
+	number, champion := rv.scorer.Model().Version().Number, p.line.Champion().Version
+	rv.copied = true
+	if s := p.models.Scorer(champion); s != nil && s.Model().Version().Job == rv.name && s.Model().Version().CopyOf == number {
+		return false, nil // it serves already, as after a restart
+	}
+	files, err := p.readRival(ctx, rv, number)
+	if files == nil {
+		return false, err
+	}
+	v := &files.Version
+	v.Model, v.CopyOf, v.Parent, files.Over = p.cfg.Gate.Model, number, champion, champion
+	err = registry.AddVersion(ctx, p.cfg.Records.Bucket, files)
+	return err == nil, err
+}
+
+// closeRivals frees the models of rivals.
+func closeRivals(rivals []*rival) {
+	for _, rv := range rivals {
+		if rv.scorer != nil {
+			rv.scorer.Model().Close()
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package line
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// inputs is the usable rows of a batch, in the form that each scored model reads.
+type inputs struct {
+	tidemill.Batch // has the windowed columns of the model's own job
+	// rivals has the same rows with a rival's windowed columns, by the hash of its spec. An entry is nil if the rival cannot use all rows.
+	rivals map[string]arrow.RecordBatch
+}
+
+// inputsOf takes over the rows of b. The caller releases the result, also after an error.
+func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*inputs, error) {
+	b.Rows.Retain() // windows count unusable rows too
+	defer b.Rows.Release()
+	in := &inputs{Batch: p.rows.Usable(b), rivals: map[string]arrow.RecordBatch{}}
+	for _, m := range p.windowedRivals() {
+		hash := m.Version().SpecHash
+		if _, done := in.rivals[hash]; done {
+			continue
+		}
+		if in.rivals[hash] = nil; !live {
+			continue
+		}
+		if p.windows[hash] == nil {
+			p.windows[hash] = &rows.Windows{}
+		}
+		own, err := p.windows[hash].Apply(ctx, p.rows, m, p.line.Counted(), b)
+		if err != nil {
+			return in, err
+		}
+		in.rivals[hash] = sameRows(own, in.Batch)
+	}
+	maps.DeleteFunc(p.windows, func(hash string, w *rows.Windows) bool {
+		_, used := in.rivals[hash]
+		if !used {
+			w.Close()
+		}
+		return !used
+	})
+	return in, nil
+}
+
+// windowedRivals returns the scored versions of rivals that have windowed columns. The anchor is among them if it is a rival's copy.
+func (p *Policy) windowedRivals() []*predict.Model {
+	var out []*predict.Model
+	if s := p.models.Scorer(p.line.Anchor().Version); s != nil && s.Model().Version().CopyOf != 0 {
+		out = append(out, s.Model())
+	}
+	for _, rv := range p.rivals {
+		if rv.scorer != nil {
+			out = append(out, rv.scorer.Model())
+		}
+	}
+	return slices.DeleteFunc(out, func(m *predict.Model) bool { return m.Memory() == nil })
+}
+
+// sameRows returns the rows of b that want has too, or nil if b lacks some of these. It takes over the rows of b.
+func sameRows(b, want tidemill.Batch) arrow.RecordBatch {
+	var extra []feature.BadRow
+	found := 0
+	for i := range int(b.Rows.NumRows()) {
+		if found < int(want.Rows.NumRows()) && b.Offset(i) == want.Offset(found) {
+			found++
+		} else {
+			extra = append(extra, feature.BadRow{Row: i})
+		}
+	}
+	defer b.Rows.Release()
+	if found < int(want.Rows.NumRows()) {
+		return nil
+	}
+	return feature.Drop(b.Rows, extra)
+}
+
+// rowsFor returns the rows with the columns that s reads, or nil.
+func (in *inputs) rowsFor(s *predict.Scorer) arrow.RecordBatch {
+	if rec, own := in.rivals[s.Model().Version().SpecHash]; own {
+		return rec
+	}
+	return in.Rows
+}
+
+// losses returns the loss of s on each row. It returns nil if s cannot use the rows, as may happen with a version of another job.
+func (in *inputs) losses(s *predict.Scorer) ([]float32, error) {
+	rec := in.rowsFor(s)
+	if rec == nil {
+		return nil, nil
+	}
+	losses, err := s.Losses(nil, rec)
+	if errors.Is(err, tidemill.ErrInvalid) {
+		return nil, nil
+	}
+	return losses, err
+}
+
+// predict returns the predictions of s, or nil if it cannot use the rows.
+func (in *inputs) predict(s *predict.Scorer) []float32 {
+	if rec := in.rowsFor(s); rec != nil {
+		return predictions(s, rec)
+	}
+	return nil
+}
+
+func (in *inputs) release() {
+	in.Rows.Release()
+	for _, rec := range in.rivals {
+		if rec != nil {
+			rec.Release()
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package models
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// ErrOtherJob means that a new version belongs to another job than the earlier ones, so judging has to start again from the store.
+var ErrOtherJob = errors.New("a version of another job has come")
+
+// Cache holds the loaded versions of a model. It belongs to one goroutine.
+type Cache struct {
+	bucket   *blob.Bucket
+	model    string
+	isolator engine.Isolator
+	log      *slog.Logger
+	scorers  map[int64]*predict.Scorer
+}
+
+// New returns an empty cache. isolator may be nil.
+func New(b *blob.Bucket, model string, isolator engine.Isolator, log *slog.Logger) *Cache {
+	return &Cache{bucket: b, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
+}
+
+// Read reads a version from the store, and retries transient errors. Any other error means that its files are damaged or gone.
+func (c *Cache) Read(ctx context.Context, version int64) (*snapshot.VersionFiles, error) {
+	return c.ReadOf(ctx, c.model, version)
+}
+
+// ReadOf is Read for a version of any model.
+func (c *Cache) ReadOf(ctx context.Context, model string, version int64) (files *snapshot.VersionFiles, err error) {
+	err = retry.Read(ctx, c.log, "read a version", func() (err error) {
+		files, err = snapshot.ReadVersion(ctx, c.bucket, model, version)
+		return err
+	})
+	return files, err
+}
+
+// Open loads a version without caching it. The caller closes the result.
+func (c *Cache) Open(files *snapshot.VersionFiles) (*predict.Model, error) {
+	return predict.LoadIn(files, c.isolator)
+}
+
+// Load caches a version without checking it.
+func (c *Cache) Load(files *snapshot.VersionFiles) error {
+	m, err := c.Open(files)
+	if err == nil {
+		c.put(files.Version.Number, m)
+	}
+	return err
+}
+
+// Admit checks a version, and caches it if it loads.
+func (c *Cache) Admit(files *snapshot.VersionFiles) gate.Mechanics {
+	checks, m := Examine(files, c.isolator)
+	if m != nil {
+		c.put(files.Version.Number, m)
+	}
+	return checks
+}
+
+func (c *Cache) put(version int64, m *predict.Model) {
+	if old := c.scorers[version]; old != nil {
+		old.Model().Close()
+	}
+	c.scorers[version] = m.NewScorer()
+}
+
+// Scorer returns the scorer of a cached version, or nil.
+func (c *Cache) Scorer(version int64) *predict.Scorer { return c.scorers[version] }
+
+// Len returns the number of cached versions.
+func (c *Cache) Len() int { return len(c.scorers) }
+
+// Retain frees all versions except the rule's champion, anchor and candidates, and those in also.
+func (c *Cache) Retain(rule gate.Rule, also ...int64) {
+	also = append(also, rule.Champion().Version, rule.Anchor().Version)
+	for _, s := range rule.Standings() {
+		also = append(also, s.Version)
+	}
+	for n, s := range c.scorers {
+		if !slices.Contains(also, n) {
+			s.Model().Close()
+			delete(c.scorers, n)
+		}
+	}
+}
+
+// Clear frees all versions.
+func (c *Cache) Clear() {
+	for _, s := range c.scorers {
+		s.Model().Close()
+	}
+	clear(c.scorers)
+}
+
+// Examine loads a version as serving does, and makes the checks that need no rows. The model is nil if the version does not load;
+// otherwise the caller closes it.
+func Examine(files *snapshot.VersionFiles, isolator engine.Isolator) (gate.Mechanics, *predict.Model) {
+	checks := gate.Mechanics{Integrity: gate.FindingOf(nil)}
+	m, err := predict.LoadIn(files, isolator)
+	if err == nil {
+		if err = m.Warm(); err != nil {
+			m.Close()
+		}
+	}
+	checks.Loads = gate.FindingOf(err)
+	if err != nil {
+		return checks, nil
+	}
+	checks.Finite = gate.FindingOf(m.Finite())
+	rows, diff, err := m.Parity()
+	checks.ParityRows, checks.ParityDiff, checks.ParityTolerance = rows, diff, predict.Tolerance(m.Spec())
+	if err != nil {
+		checks.Loads = gate.FindingOf(err)
+	}
+	return checks, m
+}

@@ -1,0 +1,213 @@
+package record
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// Log writes the decisions and champion records of a model. It belongs to one goroutine.
+type Log struct {
+	Bucket *blob.Bucket
+	Model  string
+	Member string // the id of this process
+	Logger *slog.Logger
+	// Decided and Crowned are called after a decision or a champion record is stored. Either may be nil.
+	Decided func(tidemill.Decision)
+	Crowned func(tidemill.Champion)
+	// Last is the number of the last champion record or fence that this process wrote; 0 if there is none.
+	Last int64
+}
+
+// Champions returns the model's chain of champion records.
+func (l *Log) Champions() *snapshot.Chain {
+	c, _ := registry.Champions(l.Bucket, l.Model) // the judge has checked the name
+	return c
+}
+
+// Store writes the outcomes of one step of rule. baseline supplies the predictions of a withdrawal.
+func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, baseline *predict.Constant) error {
+	for _, o := range outs {
+		if o.Decision.Decision == tidemill.Held {
+			was, err := registry.ReadDecision(ctx, l.Bucket, l.Model, o.Decision.Version)
+			if err == nil && was.Decision == tidemill.Held && was.Reason == o.Decision.Reason {
+				continue // it is stored already
+			}
+		}
+		if err := l.storeDecision(ctx, rule, &o); err != nil {
+			return err
+		}
+		if c := o.Champion; c != nil {
+			if c.Kind == gate.KindWithdraw {
+				c.Constant = baseline.Values()
+			}
+			if err := l.appendChampion(ctx, c); err != nil {
+				return err
+			}
+			if c.Kind == gate.KindWithdraw {
+				l.Logger.Warn("a constant answers in the place of the version that served", "version", c.Version, "why", c.Why)
+			}
+		}
+		if l.Decided != nil {
+			l.Decided(o.Decision)
+		}
+	}
+	return nil
+}
+
+// storeDecision completes the decision of o and writes it.
+func (l *Log) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome) (err error) {
+	d := &o.Decision
+	d.At, d.Evidence = time.Now().UTC(), withServed(rule, d.Evidence)
+	if o.State != nil {
+		if d.Line, err = json.Marshal(o.State); err != nil {
+			return err
+		}
+	}
+	err = retry.Do(ctx, l.Logger, "store a decision", func() error {
+		_, err := registry.WriteDecision(ctx, l.Bucket, *d)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	level := slog.LevelInfo
+	if o.Routine {
+		level = slog.LevelDebug
+	}
+	l.Logger.Log(ctx, level, "version is decided on", "version", d.Version, "decision", d.Decision, "by", d.By, "why", d.Reason)
+	return nil
+}
+
+// withServed adds the served loss since the previous decision to the evidence. A model's history is made of these entries.
+func withServed(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
+	l, some := rule.Tell()
+	if !some {
+		return evidence
+	}
+	return append(slices.Clip(evidence), tidemill.Check{
+		Name: history.CheckServed, Status: gate.Passed,
+		Detail: fmt.Sprintf("since the previous decision, served predictions had a mean loss of %.4g over %d rows; a constant prediction had %.4g", l.Loss, l.Rows, l.Constant),
+		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
+	})
+}
+
+// appendChampion fills in the number and time of a record and appends it. The number follows Last and is never looked up, so the
+// append fails if another judge has written since.
+func (l *Log) appendChampion(ctx context.Context, rec *tidemill.Champion) error {
+	chain := l.Champions()
+	rec.Seq, rec.At = l.Last+1, time.Now().UTC()
+	err := retry.Do(ctx, l.Logger, "append a champion record", func() error { return registry.AppendChampion(ctx, chain, *rec) })
+	if errors.Is(err, tidemill.ErrExists) {
+		was, rerr := registry.ReadChampion(ctx, chain, rec.Seq)
+		if rerr != nil || was.Version != rec.Version || !was.At.Equal(rec.At) {
+			return fmt.Errorf("another judge publishes model %s: %w", l.Model, tidemill.ErrFenced)
+		}
+	} else if err != nil {
+		return err
+	}
+	if l.Last = rec.Seq; l.Crowned != nil {
+		l.Crowned(*rec)
+	}
+	return nil
+}
+
+// Fence takes the next number of the champion chain, so that an earlier judge can no longer publish. It writes nothing if the last
+// record is this process's own. It returns the record of the serving version, or nil. If the last record is damaged, the new one
+// restores it from the decisions.
+func (l *Log) Fence(ctx context.Context) (*tidemill.Champion, error) {
+	for chain := l.Champions(); ; {
+		last, rec, err := registry.LastChampion(ctx, chain)
+		if err != nil && last == 0 || err == nil && last > 0 && last == l.Last {
+			return rec, err
+		}
+		next := tidemill.Champion{Fence: last, Since: registry.FencesAfterChampion(rec), Kind: registry.ChampionFence}
+		if err != nil {
+			l.Logger.Error("a champion record is damaged; the serving version is taken from the decisions", "err", err)
+			version, derr := l.lastPublished(ctx, rec)
+			if derr != nil {
+				return nil, derr
+			}
+			if version != 0 {
+				next = tidemill.Champion{Version: version, Anchor: version, Kind: gate.KindGate, Why: fmt.Sprintf("it served, and the record of that is damaged: %v", err)}
+				rec = &next
+			}
+		}
+		next.Model, next.Seq, next.By, next.At = l.Model, last+1, l.Member, time.Now().UTC()
+		err = registry.AppendChampion(ctx, chain, next)
+		if err == nil {
+			l.Last = last + 1
+		}
+		if !errors.Is(err, tidemill.ErrExists) {
+			return rec, err
+		}
+	}
+}
+
+// lastPublished returns the version with the newest decision to publish after rec. If there is none, it returns the version of rec,
+// or 0 if rec is nil.
+func (l *Log) lastPublished(ctx context.Context, rec *tidemill.Champion) (version int64, err error) {
+	var at time.Time
+	if rec != nil {
+		version, at = rec.Version, rec.At
+	}
+	numbers, err := registry.ListVersions(ctx, l.Bucket, l.Model)
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range numbers {
+		d, err := registry.ReadDecision(ctx, l.Bucket, l.Model, n)
+		if err != nil && !retry.Lost(err) {
+			return 0, err
+		}
+		if err == nil && d.Decision == tidemill.Published && d.At.After(at) {
+			version, at = n, d.At
+		}
+	}
+	return version, nil
+}
+
+// Retire removes the files of old versions, as the model's job does while it runs. keep is the job's serve.keep.
+func (l *Log) Retire(ctx context.Context, keep int) {
+	gone, err := registry.Retirable(ctx, l.Bucket, l.Model, tidemill.KeepVersions, max(2, keep))
+	for _, n := range gone {
+		err = errors.Join(err, registry.RetireVersion(ctx, l.Bucket, l.Model, n, l.Member, time.Now()))
+	}
+	if err = errors.Join(err, registry.Compact(ctx, l.Bucket, l.Model, l.Member, time.Now())); err != nil && ctx.Err() == nil {
+		l.Logger.Warn("old versions could not be retired", "err", err)
+	}
+}
+
+// Labels returns the labels of each version of a model, in alphabetical order.
+func Labels(ctx context.Context, b *blob.Bucket, model string) (map[int64][]string, error) {
+	c, err := registry.LabelChain(b, model)
+	if err != nil {
+		return nil, err
+	}
+	rec, err := registry.ReadLabels(ctx, c)
+	if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
+		return nil, err
+	}
+	all := map[int64][]string{}
+	for name, n := range rec.Labels {
+		all[n] = append(all[n], name)
+	}
+	for _, names := range all {
+		slices.Sort(names)
+	}
+	return all, nil
+}

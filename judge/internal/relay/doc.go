@@ -1,0 +1,5 @@
+// Package relay passes a model's deltas, the live updates between its stored versions, from the trainer to serving replicas.
+//
+// It runs in the process that leads the job. Each delta is applied to a copy of the model and checked first. While the job's newest
+// version does not serve, deltas are buffered, and replicas get them with the first one that may serve.
+package relay

@@ -1,0 +1,121 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/delta"
+)
+
+// followCheck is how often Follow checks that the job still trains, and that the deltas it has sent are still current.
+const followCheck = time.Second
+
+// signal wakes Wanted and Follow. mu is held.
+func (r *Relay) signal() {
+	close(r.news)
+	r.news = make(chan struct{})
+}
+
+// Wanted waits until deltas have a receiver, or ctx ends.
+func (r *Relay) Wanted(ctx context.Context) error {
+	for {
+		r.mu.Lock()
+		n, news := r.followers, r.news
+		r.mu.Unlock()
+		if n > 0 {
+			return nil
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// Follow calls f with each delta that may serve, until f or trained returns an error, or ctx ends. The first delta merges all that are
+// buffered. Follow returns tidemill.ErrConflict once a new follower could not get the state that f has.
+func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.Delta) error) error {
+	r.mu.Lock()
+	r.followers++
+	r.signal()
+	r.mu.Unlock()
+	defer r.leave()
+	check := time.NewTicker(followCheck)
+	defer check.Stop()
+	for sent := int64(0); ; {
+		r.mu.Lock()
+		next, err := r.since(sent)
+		passed, news := r.passed, r.news
+		r.mu.Unlock()
+		if err != nil {
+			return err
+		}
+		if next != nil {
+			if err := f(next); err != nil {
+				return err
+			}
+			sent = passed
+			continue
+		}
+		select {
+		case <-news:
+		case <-check.C:
+			if err := trained(); err != nil {
+				return err
+			}
+			if sent > 0 && r.discarded() {
+				return fmt.Errorf("the deltas of model %s were discarded: %w", r.model, tidemill.ErrConflict)
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// discarded reports whether no buffered delta may serve.
+func (r *Relay) discarded() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.pieces) == 0 || r.pieces[0].last > r.passed
+}
+
+// leave removes a follower. After the last one it frees the loaded model.
+func (r *Relay) leave() {
+	r.mu.Lock()
+	r.followers--
+	left := r.followers
+	r.mu.Unlock()
+	if left > 0 {
+		return
+	}
+	r.work.Lock()
+	defer r.work.Unlock()
+	r.dropStates()
+}
+
+// since merges the deltas after number sent that may serve. It returns nil if there are none. mu is held.
+func (r *Relay) since(sent int64) (*delta.Delta, error) {
+	var all *delta.Delta
+	for _, p := range r.pieces {
+		if p.last <= sent || p.last > r.passed {
+			continue
+		}
+		if all == nil {
+			all = p.Delta
+			continue
+		}
+		var err error
+		if all, err = all.Then(p.Delta); err != nil {
+			return nil, err
+		}
+	}
+	if all == nil {
+		return nil, nil
+	}
+	out := *all
+	out.Expected = r.expected
+	return &out, nil
+}

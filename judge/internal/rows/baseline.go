@@ -1,0 +1,87 @@
+package rows
+
+import (
+	"context"
+	"sort"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// baselineRows is the number of rows that the baseline learns from if no snapshot has it.
+const baselineRows = 10_000
+
+// ResetBaseline sets Floor to a version's cut, and takes the baseline from the newest snapshot of the version's job. Without such a
+// snapshot, the baseline learns from the last rows before the cut.
+func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) error {
+	outputs := max(1, len(r.Spec.Label.Classes))
+	m, err := r.snapshotOf(ctx, &v.Version)
+	if err != nil {
+		return err
+	}
+	if r.Floor, err = r.CutWithin(ctx, v); err != nil {
+		return err
+	}
+	if r.learned = r.Floor.Clone(); m != nil {
+		r.learned = r.Pad(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
+	}
+	if m != nil && len(m.Metrics) > 0 {
+		values, weight := m.Prior(outputs)
+		r.Baseline = predict.NewConstant(&r.Spec, values, weight)
+		return nil
+	}
+	if r.Baseline = predict.NewConstant(&r.Spec, make([]float32, outputs), 0); r.plan == nil {
+		return nil
+	}
+	ranges := make([]tidemill.Range, r.Parts)
+	for p, next := range r.learned {
+		ranges[p] = tidemill.Range{First: max(0, next-int64(max(1, baselineRows/r.Parts))), Next: next}
+	}
+	batches, err := r.Read(ctx, ranges)
+	defer Release(batches)
+	if err != nil {
+		return err
+	}
+	var in engine.Inputs
+	for i := range batches {
+		batches[i] = r.Usable(batches[i])
+		if err := r.plan.Labels(&in, batches[i].Rows); err != nil {
+			return err
+		}
+		r.Baseline.Losses(in.Labels[:batches[i].Rows.NumRows()], in.Weights, 0)
+	}
+	return nil
+}
+
+// Learned returns the cut up to which the baseline has learned.
+func (r *Reader) Learned() tidemill.Cut { return r.learned.Clone() }
+
+// BaselineLosses returns the baseline's loss on each row of b. The baseline learns those rows that are new to it.
+func (r *Reader) BaselineLosses(b tidemill.Batch, labels, weights []float32) []float32 {
+	learned := &r.learned[b.Partition]
+	known := sort.Search(len(labels), func(i int) bool { return b.Offset(i) >= *learned })
+	*learned = max(*learned, b.Range.Next)
+	return r.Baseline.Losses(labels, weights, known)
+}
+
+// snapshotOf returns the newest snapshot of a version's lineage, or nil.
+func (r *Reader) snapshotOf(ctx context.Context, v *tidemill.Version) (*snapshot.Manifest, error) {
+	if snapshot.CheckName("job", v.Job) != nil {
+		return nil, nil
+	}
+	chain, err := snapshot.Snapshots(r.cfg.Bucket, v.Job)
+	if err != nil {
+		return nil, err
+	}
+	_, m, err := snapshot.Latest(ctx, chain)
+	if err != nil && !retry.Lost(err) {
+		return nil, err
+	}
+	if m != nil && m.Lineage != v.Lineage {
+		return nil, nil
+	}
+	return m, nil
+}

@@ -1,0 +1,174 @@
+package rows
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// ErrDropped means that retention has dropped rows which Follow was asked for. First then says where the topic begins.
+var ErrDropped = errors.New("rows that are wanted have been dropped; candidates are judged on those after them")
+
+// Demand describes the rows that a gate needs at the moment.
+type Demand struct {
+	Wanted  bool         // the topic has to be followed
+	From    tidemill.Cut // Follow starts here
+	Lenient bool         // if rows from there on were dropped, Follow starts later and does not fail
+	Retain  tidemill.Cut // the stream has to keep the rows from here on
+	Full    bool         // no further batch is accepted for now
+	Soon    bool         // there is work that depends on the time, not on new rows or versions
+	// Watched is 0 if the gate needs no rows once all versions are decided. Otherwise it is the newest version of the model's job.
+	Watched int64
+}
+
+// tail is the state of Follow.
+type tail struct {
+	begin    tidemill.Cut
+	position tidemill.Cut      // Take has returned the rows before it
+	pages    []*windowed.Pages // by partition; nil if there are no windowed columns or the batches have them already
+	batches  chan tidemill.Batch
+	failed   chan error
+	stop     context.CancelFunc
+	readers  sync.WaitGroup
+}
+
+// Follow starts to read all partitions from d.From, until ctx ends or Stop is called. The rows arrive on Batches.
+func (r *Reader) Follow(ctx context.Context, d Demand) error {
+	topic, info, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	first := r.Pad(info.First)
+	if !d.Lenient && !Covers(d.From, first) {
+		topic.Close()
+		r.First = first
+		return ErrDropped
+	}
+	from := d.From.Max(first)
+	t := &tail{begin: from, position: from.Clone(), batches: make(chan tidemill.Batch), failed: make(chan error)}
+	ctx, t.stop = context.WithCancel(ctx)
+	if r.merges(&r.Spec, r.windows) {
+		topic.Close()
+		err = r.followMerged(ctx, t)
+	} else {
+		err = r.followPartitions(ctx, t, topic, first)
+	}
+	if err != nil {
+		t.stop()
+		t.readers.Wait()
+		return err
+	}
+	r.tail = t
+	return nil
+}
+
+// followPartitions starts a goroutine for each partition. It closes topic when they have ended.
+func (r *Reader) followPartitions(ctx context.Context, t *tail, topic source.Topic, first tidemill.Cut) (err error) {
+	var partitions sync.WaitGroup
+	defer t.readers.Go(func() {
+		partitions.Wait()
+		topic.Close()
+	})
+	start, pages, err := r.ownWindows(ctx, t.begin, first)
+	if err != nil {
+		return err
+	}
+	t.position, t.pages = start.Clone(), pages
+	for p, offset := range start {
+		reader, err := topic.Reader(ctx, p, offset)
+		if err != nil {
+			return err
+		}
+		partitions.Go(func() {
+			defer reader.Close()
+			t.pump(ctx, fmt.Sprint("partition ", p), func() ([]tidemill.Batch, error) {
+				b, err := reader.Next(ctx, r.cfg.Batch)
+				return []tidemill.Batch{b}, err
+			})
+		})
+	}
+	return nil
+}
+
+func (r *Reader) followMerged(ctx context.Context, t *tail) error {
+	m, err := r.openMerged(ctx, r.Job, &r.Spec, r.plan, r.windows, t.begin.Clone(), false)
+	if err != nil {
+		return err
+	}
+	t.readers.Go(func() {
+		defer m.close()
+		t.pump(ctx, "the merged partitions", func() ([]tidemill.Batch, error) { return m.next(ctx) })
+	})
+	return nil
+}
+
+// pump sends the batches that next returns until it fails or ctx ends.
+func (t *tail) pump(ctx context.Context, name string, next func() ([]tidemill.Batch, error)) {
+	for {
+		batches, err := next()
+		if err != nil {
+			select {
+			case t.failed <- fmt.Errorf("read %s: %w", name, err):
+			case <-ctx.Done():
+			}
+			return
+		}
+		for i, b := range batches {
+			select {
+			case t.batches <- b:
+			case <-ctx.Done():
+				Release(batches[i:])
+				return
+			}
+		}
+	}
+}
+
+// Stop ends Follow and waits for its goroutines.
+func (r *Reader) Stop() {
+	if r.tail != nil {
+		r.tail.stop()
+		r.tail.readers.Wait()
+		r.tail = nil
+	}
+}
+
+// Following reports whether Follow was called since the last Stop.
+func (r *Reader) Following() bool { return r.tail != nil }
+
+// Batches returns the channels of rows and of read errors. Both are nil unless the reader is Following. Pass each batch to Take, or
+// release it.
+func (r *Reader) Batches() (<-chan tidemill.Batch, <-chan error) {
+	if r.tail == nil {
+		return nil, nil
+	}
+	return r.tail.batches, r.tail.failed
+}
+
+// Take adds the job's windowed columns to a batch from Batches, and advances the read position.
+func (r *Reader) Take(b tidemill.Batch) (tidemill.Batch, error) {
+	t := r.tail
+	if t.position[b.Partition] = b.Range.Next; t.pages == nil {
+		return b, nil
+	}
+	return r.windows.Follow(r.plan, t.pages[b.Partition], b)
+}
+
+// PastEnd reports whether a followed partition has been read up to End.
+func (r *Reader) PastEnd(p int) bool { return r.End != nil && r.tail.position[p] >= At(r.End, p) }
+
+// AtEnd reports whether all followed partitions have been read up to End.
+func (r *Reader) AtEnd() bool { return r.End != nil && Covers(r.tail.position, r.End) }
+
+// Followed returns the number of rows between the start of Follow and End.
+func (r *Reader) Followed() int64 {
+	if r.tail == nil {
+		return 0
+	}
+	return max(0, r.End.Rows()-r.tail.begin.Rows())
+}

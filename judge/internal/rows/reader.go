@@ -1,0 +1,278 @@
+package rows
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// Config has the services that a Reader uses.
+type Config struct {
+	Source source.Stream
+	Bucket *blob.Bucket // holds the job's snapshots and score files
+	Logger *slog.Logger
+	Batch  int // the most rows of one batch
+}
+
+// Reader reads one model's topic. It belongs to one goroutine, except for Notices.
+type Reader struct {
+	Spec  tidemill.Spec // the spec of the model's newest own version
+	Job   string        // the job that trained this version
+	Parts int           // the number of partitions
+
+	// Floor is a cut that no future version lies before.
+	Floor tidemill.Cut
+	// End is where the topic ended when it became known that no more versions will come. It is nil while they may come.
+	End tidemill.Cut
+	// First is where the topic began when wanted rows were found to be dropped; nil if that has not happened.
+	First tidemill.Cut
+	// Baseline is the constant prediction that versions have to beat.
+	Baseline *predict.Constant
+
+	cfg     Config
+	plan    *feature.Plan  // nil if the topic cannot be read
+	windows *windowed.Plan // the job's windowed columns; nil if it has none
+	length  tidemill.Cut   // the topic has at least these rows
+	learned tidemill.Cut   // Baseline has learned the rows before it
+	tail    *tail          // nil unless Follow was called
+	drift   drift
+}
+
+// New returns a reader that is not open yet.
+func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
+
+// Open prepares to read the topic of a version. A missing topic is no error, because promote and rollback work without it.
+func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
+	r.Spec, r.Job, r.plan = v.Spec, v.Version.Job, nil
+	r.Parts = max(1, len(r.OfTopic(&v.Version, &v.Spec)))
+	info, err := r.info(ctx)
+	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
+		r.cfg.Logger.Warn("versions cannot be judged without their topic", "topic", r.Spec.Stream.Topic, "err", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	r.Parts = max(r.Parts, len(info.Next))
+	r.length = r.Pad(info.Next)
+	err = foreign.HoldFiles(ctx, &r.Spec, func(ctx context.Context, sum string) ([]byte, error) {
+		return snapshot.ReadGraph(ctx, r.cfg.Bucket, sum)
+	})
+	if err != nil && !retry.Lost(err) {
+		return err
+	}
+	if r.plan, r.windows, err = model.Plans(&r.Spec, info.Schema); err != nil {
+		r.cfg.Logger.Error("versions cannot be judged: the topic does not fit their spec any more", "topic", info.Name, "err", err)
+		r.plan = nil
+	}
+	return nil
+}
+
+// Readable reports whether the topic exists and fits the spec.
+func (r *Reader) Readable() bool { return r.plan != nil }
+
+// open opens the topic and describes it. The caller closes it unless there is an error.
+func (r *Reader) open(ctx context.Context) (source.Topic, source.Info, error) {
+	topic, err := source.OpenSpec(ctx, r.cfg.Source, &r.Spec.Stream)
+	if err != nil {
+		return nil, source.Info{}, err
+	}
+	info, err := topic.Info(ctx)
+	if err != nil {
+		topic.Close()
+	}
+	return topic, info, err
+}
+
+func (r *Reader) info(ctx context.Context) (source.Info, error) {
+	topic, info, err := r.open(ctx)
+	if err == nil {
+		topic.Close()
+	}
+	return info, err
+}
+
+// TopicEnd returns the topic's present end. If the topic is gone, that is the zero cut, and the reader is no longer Readable.
+func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
+	if r.plan == nil {
+		return r.Pad(nil), nil
+	}
+	var info source.Info
+	err := retry.Read(ctx, r.cfg.Logger, "ask the topic for its end", func() (err error) {
+		info, err = r.info(ctx)
+		return err
+	})
+	if errors.Is(err, tidemill.ErrNotFound) {
+		r.plan, err = nil, nil
+	}
+	return r.Pad(info.Next), err
+}
+
+// Grown reports whether the topic has more than Parts partitions.
+func (r *Reader) Grown(ctx context.Context) bool {
+	info, err := r.info(ctx)
+	return err == nil && len(info.Next) > r.Parts
+}
+
+// Pad returns a copy of cut with exactly Parts components.
+func (r *Reader) Pad(cut tidemill.Cut) tidemill.Cut {
+	out := make(tidemill.Cut, r.Parts)
+	copy(out, cut)
+	return out
+}
+
+// OfTopic returns a version's cut in the judged topic. s is the version's own spec, which may name another topic.
+func (r *Reader) OfTopic(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
+	return v.Cut.OfTopic(r.Spec.Stream.Topic, s.Stream.Topic, v.Origins)
+}
+
+// CutOf is OfTopic with Parts components.
+func (r *Reader) CutOf(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
+	return r.Pad(r.OfTopic(v, s))
+}
+
+// CutWithin is CutOf, limited to the topic's end. A version may have been trained on an earlier topic of the same name, and then
+// all future rows are new to it.
+func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidemill.Cut, error) {
+	cut := r.CutOf(&v.Version, &v.Spec)
+	if r.plan == nil || Covers(r.length, cut) {
+		return cut, nil
+	}
+	end, err := r.TopicEnd(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.length = end
+	for p := range cut {
+		cut[p] = min(cut[p], end[p])
+	}
+	return cut, nil
+}
+
+// Usable returns b without the rows that the job cannot train on. It takes over the rows of b.
+func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
+	bad := r.plan.Check(b.Rows, true)
+	if len(bad) == 0 {
+		return b
+	}
+	defer b.Rows.Release()
+	out := b
+	out.Rows, out.Offsets = feature.Drop(b.Rows, bad), []int64{}
+	for i := range int(b.Rows.NumRows()) {
+		if len(bad) > 0 && bad[0].Row == i {
+			bad = bad[1:]
+		} else {
+			out.Offsets = append(out.Offsets, b.Offset(i))
+		}
+	}
+	return out
+}
+
+// Read returns the rows of one range per partition, as far as the topic still has them. They may include unusable rows. The caller
+// releases them, also after an error.
+func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidemill.Batch, err error) {
+	topic, info, err := r.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer topic.Close()
+	ranges = slices.Clone(ranges)
+	from := r.Pad(nil)
+	for p := range ranges {
+		if p < len(info.First) {
+			ranges[p].First, ranges[p].Next = max(ranges[p].First, info.First[p]), min(ranges[p].Next, info.Next[p])
+		}
+		if p < len(from) {
+			from[p] = ranges[p].First
+		}
+	}
+	if r.merges(&r.Spec, r.windows) {
+		return r.readMerged(ctx, ranges, from)
+	}
+	start, pages, err := r.ownWindows(ctx, from, r.Pad(info.First))
+	if err != nil {
+		return nil, err
+	}
+	for p, rng := range ranges {
+		if rng.First >= rng.Next {
+			continue
+		}
+		err := r.scan(ctx, topic, p, []int64{start[p], rng.First, rng.Next}, func(b tidemill.Batch) (err error) {
+			if pages != nil {
+				if b, err = r.windows.Follow(r.plan, pages[p], b); err != nil {
+					return err
+				}
+			}
+			if b.Range.Next <= rng.First { // these rows only fill the windows
+				b.Rows.Release()
+			} else {
+				out = append(out, b)
+			}
+			return nil
+		})
+		if err != nil {
+			return out, err
+		}
+	}
+	return out, nil
+}
+
+// scan passes the rows of partition p between the first and the last of some ascending offsets to f, which takes them over. No batch
+// crosses one of the offsets.
+func (r *Reader) scan(ctx context.Context, topic source.Topic, p int, offsets []int64, f func(tidemill.Batch) error) error {
+	reader, err := topic.Reader(ctx, p, offsets[0])
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	for _, to := range offsets[1:] {
+		for reader.Position() < to {
+			b, err := reader.Next(ctx, int(min(to-reader.Position(), int64(r.cfg.Batch))))
+			if err == nil {
+				err = f(b)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Release releases the rows of all batches.
+func Release(batches []tidemill.Batch) {
+	for _, b := range batches {
+		b.Rows.Release()
+	}
+}
+
+// At returns the offset of c in partition p, or 0 if c is shorter.
+func At(c tidemill.Cut, p int) int64 {
+	if p < len(c) {
+		return c[p]
+	}
+	return 0
+}
+
+// Covers reports whether c is at or after other in every partition.
+func Covers(c, other tidemill.Cut) bool {
+	for p, next := range other {
+		if At(c, p) < next {
+			return false
+		}
+	}
+	return true
+}

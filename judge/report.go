@@ -1,0 +1,105 @@
+package judge
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// reportEvery is the shortest time between two writes of a model's lease.
+const reportEvery = pollEvery / 2
+
+// report publishes the status of a run in the model's lease and in the log.
+type report struct {
+	log   *slog.Logger
+	lease *lease.Session // nil in tests
+
+	sent    wire.Judging // the lease's present value
+	sentAt  time.Time
+	unsent  bool            // the status differs from sent
+	logged  map[int64]int64 // the rows that each candidate had when it was last logged
+	trouble string          // the last result of Rule.Watch
+
+	contenders atomic.Pointer[[]wire.Contender] // for other goroutines
+}
+
+// update completes s from the gate and publishes it. A candidate is logged each time its number of rows has doubled.
+func (r *report) update(s wire.Judging, rule gate.Rule) {
+	r.contenders.Store(&s.Contenders)
+	s.Waits, s.Watch = map[int64]string{}, rule.Watch()
+	if live, ok := rule.Live(); ok {
+		s.Live = &live
+	}
+	scored := false
+	for _, c := range rule.Standings() {
+		s.Waits[c.Version] = c.Reason
+		if c.Rows > 0 || !scored {
+			s.Last, scored = c.Version, scored || c.Rows > 0
+		}
+		if c.Rows >= max(256, 2*r.logged[c.Version]) {
+			r.logged[c.Version] = c.Rows
+			r.log.Info("version is under test", "version", c.Version, "rows", c.Rows, "waits", c.Reason)
+		}
+	}
+	maps.DeleteFunc(r.logged, func(version, _ int64) bool { _, waits := s.Waits[version]; return !waits })
+	if s.Watch != "" && r.trouble == "" {
+		r.log.Warn("what serves is in doubt", "why", s.Watch)
+	}
+	r.trouble = s.Watch
+	r.unsent = r.lease != nil && !reflect.DeepEqual(s, r.sent)
+	if !r.unsent || time.Since(r.sentAt) < reportEvery {
+		return
+	}
+	if value, err := json.Marshal(s); err == nil && r.lease.SetValue(value) == nil {
+		r.sent, r.sentAt, r.unsent = s, time.Now(), false
+	}
+}
+
+// Contenders lists a model's job, rivals and followed versions, with their quality on the newest rows. For "" it lists those of all
+// models. A job without other contenders is not listed. The list is empty for a few seconds after the model's judge has died.
+func (j *Judge) Contenders(ctx context.Context, model string) ([]wire.Contender, error) {
+	if model != "" {
+		if _, err := j.Newest(ctx, model, 1, false); err != nil {
+			return nil, err
+		}
+	}
+	leases, err := j.cfg.Sessions.List(ctx, wire.JudgePrefix)
+	out := []wire.Contender{}
+	for _, e := range leases {
+		var s wire.Judging
+		if (model == "" || e.Key == wire.JudgePrefix+model) && json.Unmarshal(e.Value, &s) == nil {
+			out = append(out, s.Contenders...)
+		}
+	}
+	return out, err
+}
+
+// Measured returns the contenders of the models that this process judges.
+func (j *Judge) Measured() []wire.Contender {
+	var out []wire.Contender
+	for _, r := range j.running() {
+		if c := r.report.contenders.Load(); c != nil {
+			out = append(out, *c...)
+		}
+	}
+	return out
+}
+
+// Drifting returns the drift alarms of the models that this process judges, by model.
+func (j *Judge) Drifting() map[string][]wire.Notice {
+	out := map[string][]wire.Notice{}
+	for _, r := range j.running() {
+		if notices := r.rows.Notices(); len(notices) > 0 {
+			out[r.model] = notices
+		}
+	}
+	return out
+}
