@@ -336,6 +336,15 @@ func (j *Judge) rivalsOf(model string) map[string]string {
 	return rivals
 }
 
+// leaderJudges reports whether a model is left to the judge of another process, because that process leads the model's job. Only there
+// can rows be scored with the job's live updates.
+func (j *Judge) leaderJudges(model string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	_, trains := j.leader.Offers[model]
+	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.Yields(j.leader.ID)
+}
+
 // coming reports whether versions of a model may still come, and the cut that none of them lies before, if that is known.
 func (j *Judge) coming(model string) (cut tidemill.Cut, more bool) {
 	j.mu.Lock()

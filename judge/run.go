@@ -87,6 +87,7 @@ const (
 var (
 	errGrown = errors.New("the topic has more partitions")
 	errMore  = errors.New("versions come again")
+	errYield = errors.New("the leading trainer judges the models that it trains")
 	errGone  = errors.New("the model's versions are gone")
 )
 
@@ -193,7 +194,7 @@ func (r *run) judge(ctx context.Context) {
 			return
 		}
 		switch {
-		case err == nil || errors.Is(err, errNone):
+		case err == nil || errors.Is(err, errNone) || errors.Is(err, errYield):
 			if r.j.leave(r, left) {
 				return
 			}
@@ -353,7 +354,9 @@ func (r *run) poll(ctx context.Context) error {
 	if !news && time.Since(r.lastPoll) < pollEvery {
 		return nil
 	}
-	r.lastPoll = time.Now()
+	if r.lastPoll = time.Now(); r.j.leaderJudges(r.model) && !r.pending() {
+		return errYield
+	}
 	// This is asked before the versions are listed, so that the list has all versions if no more will come.
 	floor, more := r.j.coming(r.model)
 	var numbers []int64

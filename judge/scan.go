@@ -37,7 +37,7 @@ func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 		_, here := j.runs[model]
 		_, quiet := j.quiet[model]
 		j.mu.Unlock()
-		if here || judged[model] || ctx.Err() != nil {
+		if here || judged[model] || j.leaderJudges(model) || ctx.Err() != nil {
 			continue
 		}
 		if _, more := j.coming(model); quiet && !more {

@@ -98,7 +98,7 @@ func (s *script) load(partition, n int, truth float32) {
 
 // rows loads n rows into each partition, and lets the judge score them.
 func (s *script) rows(n int, truth float32) {
-	s.note("> %d rows per partition, weights × %g", n, truth)
+	s.note("> %d rows, weights × %g", n, truth)
 	for p := range s.cut {
 		s.load(p, n, truth)
 		s.settle()

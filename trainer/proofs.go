@@ -24,8 +24,13 @@ func proofs(a *tidemill.Assignment) []int64 {
 	return out
 }
 
+// cutsBacklogs reports whether a job makes versions within each later backlog. A job whose versions have a pace of their own does not.
+func cutsBacklogs(a *tidemill.Assignment) bool {
+	return a.Spec.Gate.Lined() && a.Spec.Gate.Every == 0 && a.Spec.Train.Snapshot.Rows == 0
+}
+
 // Such cuts begin with the first leastProven rows. From mostProven rows on what is known is good enough to speak for what comes, and versions
-// have their usual pace (judge.youngRows).
+// have their usual pace (youngRows in the judge).
 const (
 	leastProven = 20
 	mostProven  = 10_000

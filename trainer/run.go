@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -231,7 +232,8 @@ func (r *run) lead(ctx context.Context) bool {
 	r.core = core.New(core.Config{
 		Job: r.job, Staleness: t.Staleness, Batch: int64(t.Batch), Window: wire.Window(t.Batch), Every: t.Snapshot.Rows, Proofs: proofs(&r.asg),
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
-		Rows: t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
+		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
+		CutBacklogs: cutsBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
 	})
 	defer r.sequencers.Wait()
 	defer func() { r.stopSequencer() }()

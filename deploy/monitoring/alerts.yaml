@@ -79,6 +79,23 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "Node {{ $labels.instance }} does not answer."}
+      - alert: TidemillConstantServes
+        expr: min by (model) (tidemill_serving_version{role="champion"}) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Model {{ $labels.model }} answers with a constant: tidemill versions {{ $labels.model }} shows why its version was withdrawn."}
+      - alert: TidemillOldVersionServes
+        # The last line leaves out models that get no new versions.
+        expr: >-
+          time() - min by (model) (tidemill_serving_version_created_timestamp_seconds) > 3600
+          and on (model) sum by (model) (increase(tidemill_trainer_decisions_total[15m])) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Model {{ $labels.model }} serves a version that is over an hour old, although newer ones are made: tidemill versions {{ $labels.model }} shows why."}
+      - alert: TidemillGateSwitchesOften
+        expr: sum by (model) (increase(tidemill_judge_switches_total[1h])) > 10
+        labels: {severity: warning}
+        annotations: {summary: "The gate of model {{ $labels.model }} has switched more than ten times in an hour: the stream changes faster than the job follows it."}
       - alert: TidemillDrift
         expr: max by (model, column) (tidemill_judge_drift) == 1
         labels: {severity: warning}

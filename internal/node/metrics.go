@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/fnv"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/pipe"
 	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/worker"
@@ -30,7 +32,7 @@ type metrics struct {
 	rewinds, snapshots     *prometheus.CounterVec
 	snapshotSeconds        *prometheus.HistogramVec
 	stallSeconds           *prometheus.HistogramVec
-	decisions              *prometheus.CounterVec
+	decisions, switches    *prometheus.CounterVec
 	letters, replayed      *prometheus.CounterVec
 	notices                *prometheus.GaugeVec
 	scorerRestarts         *prometheus.CounterVec
@@ -68,7 +70,8 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	m.lagSeconds = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_lag_seconds", Help: "How long the first row that is not trained yet has been there."}, part)
 	m.snapshotAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_snapshot_timestamp_seconds", Help: "When the newest snapshot was committed."}, job)
 	m.championAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_judge_champion_timestamp_seconds", Help: "When the version that serves was published."}, []string{"model"})
-	reg.MustRegister(m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, roomCollector{n}, standingCollector{n})
+	m.switches = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_switches_total", Help: "Changes by the gate between the newest versions, the anchor, a challenger and the constant baseline."}, []string{"model"})
+	reg.MustRegister(m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, roomCollector{n}, standingCollector{n})
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -179,7 +182,16 @@ func (m *metrics) judgeEvents(e judge.Events, hint func(tidemill.Champion)) judg
 			decided(d)
 		}
 	}
+	var kinds sync.Map // the kind of each model's last champion record
 	e.Champion = func(c tidemill.Champion) {
+		switches := m.switches.WithLabelValues(c.Model)
+		was, known := kinds.Swap(c.Model, c.Kind)
+		if !known {
+			was = gate.KindGate
+		}
+		if c.By == "gate" && was != c.Kind {
+			switches.Inc()
+		}
 		m.championAt.WithLabelValues(c.Model).SetToCurrentTime()
 		hint(c)
 		if champion != nil {

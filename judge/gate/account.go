@@ -43,8 +43,7 @@ func trailing(worse []float64) float64 {
 	return a.Sum - heavy[0] - heavy[1] - heavy[2]
 }
 
-// wild is what a loss that is not finite counts above the constant's: two such rows are more than any limit but that of a model
-// whose versions have a long time between them.
+// wild is what a loss that is not finite counts above the constant's: four such rows reach the highest limit.
 const wild = 50
 
 // nats turns losses into nats. Log losses are; of others the constant's mean loss tells how wide their errors spread: half of a

@@ -122,13 +122,13 @@ func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nat
 
 // wins reports whether a challenger is proven better than who serves and than the constant, and may take over.
 func (l *Line) wins(c *Challenger) bool {
-	limit := l.limit()
+	limit := l.leastLimit
 	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.least() && !l.s.ByHand
 }
 
 // loses reports whether a challenger is proven worse than who serves, or than the constant.
 func (l *Line) loses(c *Challenger) bool {
-	return c.Lead.Proven(l.limit()) < 0 || c.Prior.Proven(l.limit()) < 0
+	return c.Lead.Proven(l.leastLimit) < 0 || c.Prior.Proven(l.leastLimit) < 0
 }
 
 // compare decides on the challengers by the rows so far.
@@ -155,22 +155,27 @@ func (l *Line) compare() {
 // takeOver has a challenger serve as the kept version, until the newest versions or the constant are better.
 func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
 	s := &l.s
-	s.Kept, s.Saved = c.Version, Account{}
 	l.cuts[c.Version] = c.Cut
+	l.setAnchor(c.Version)
+	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the line has to make up this lead to serve again
 	l.serve(byKept)
 	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed)))
 	l.crown(KindTakeover, c.Version, c.Version, why)
-	l.forget()
-	for k := range s.Challengers { // who serves is another one now
-		o := &s.Challengers[k]
-		o.Lead, o.Means, o.Rows = Margin{}, duel{}, 0
+	l.restartChallengers()
+}
+
+// restartChallengers begins each comparison with the champion anew.
+func (l *Line) restartChallengers() {
+	for i := range l.s.Challengers {
+		c := &l.s.Challengers[i]
+		c.Lead, c.Means, c.Rows = Margin{}, duel{}, 0
 	}
 }
 
 // compared says how a challenger does.
 func (l *Line) compared(c *Challenger) string {
 	if c.Rows == 0 {
-		return "no rows have arrived that it was not trained on"
+		return "no rows have been compared yet that it was not trained on"
 	}
 	who := "a constant prediction"
 	if v := l.version(); v != 0 {

@@ -11,8 +11,9 @@
 //
 //	sum = max(0, sum + loss_serves − loss_other);  owed = sum − its heaviest row
 //
-// When owed reaches 8 nats (odds of 3,000 to 1), that alternative takes over. This bounds the harm
-// of each takeover, whatever the losses are.
+// The alternative takes over when owed exceeds the account's record by 8 nats. The record is the
+// highest sum from which the account has returned to 0, so the limit follows the stream's age and
+// noise. No limit for a withdrawal exceeds 150 nats, which bounds the harm at any age.
 //
 // # Each version
 //

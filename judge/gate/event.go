@@ -40,6 +40,8 @@ type Offer struct {
 	// Before are the means of the two.
 	Worse        []float64
 	Loss, Before float64
+	// Baseline is the baseline's mean loss on the same rows.
+	Baseline float64
 }
 
 // Rows says that rows of one partition were scored.
@@ -89,6 +91,8 @@ type Answered struct {
 	Range     tidemill.Range
 	By        int64 // the version that answers them, whoever served
 	Live      bool  // they came when a version could serve
+	// Updated is true if live updates flow, so that Newest has the losses of By with the last update before each row.
+	Updated bool
 	// Losses by row: of the constant, of By, and of the kept version; nil: there is none, or it has learned the rows.
 	Prior, Newest, Kept []float32
 	// Incomparable: the kept version has no losses because it predicts another label or cannot read these rows.

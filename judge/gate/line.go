@@ -1,61 +1,64 @@
 package gate
 
 import (
+	"math"
 	"slices"
 
 	"github.com/tidemill/tidemill"
 )
 
-// Who can answer requests.
+// The predictors that can serve.
 const (
-	byConstant = iota // a constant prediction
-	byKept            // a version kept from the line
+	byConstant = iota // the constant baseline
+	byKept            // the anchor: an earlier version of the line, or a challenger that has taken over
 	byNewest          // the newest version of the line
 	answerers
 )
 
-// Constants of the rule, chosen by replays of eleven streams. A limit of 8 nats is odds of 3,000 to 1; limits of 5 to 12 moved the mean
-// served loss by less than 3 %.
+// Constants of the rule. docs/design/gate.md has the reasons for them.
 const (
-	lostLimit    = 8     // nats lost against another, to be replaced by it
-	lostShare    = 0.002 // … or this share of what the constant loses between two versions, where that is more
-	debtShare    = 0.25  // of its debt that the line has to save as well, before it takes over from the constant again
-	deepDebt     = 25    // limits of debt from which on the evidence has to hold for one more row
-	trailLimit   = 30    // nats lost against its predecessor on the newest rows, for which a version is rejected
-	mostTrailing = 2     // versions in a row that are rejected so: then the learner has changed, or the world, and the accounts tell
+	lostLimit    = 8     // nats by which an account must pass its own record, at the default gate.alpha
+	mostLimit    = 150   // nats that no limit exceeds, except for Debt
+	lostShare    = 0.002 // share of the baseline's loss between two versions that a takeover by a version needs at least
+	youngRows    = 300   // rows after a takeover in which a version is withdrawn at lostLimit, whatever the record
+	slackShare   = 0.02  // share by which the newest versions may trail an anchor of their own line and still count as equal
+	debtShare    = 0.25  // share of Debt that the line has to save as well, before it replaces the baseline
+	deepDebt     = 25    // limits of Debt from which on the evidence has to hold for one more row
+	trailLimit   = 30    // nats by which a version may trail its predecessor on the newest rows
+	mostTrailing = 2     // versions in a row that are rejected for trailing; after that the accounts decide
 	leastJudged  = 100   // rows before a version serves
-	leastChanges = 40    // of the label, before one that stands still is noticed
-	leastRun     = 50    // equal labels in a row
-	runFactor    = 3     // times as many of them as ever before
+	leastChanges = 40    // changes of the label before stuck labels are detected
+	leastRun     = 50    // equal labels in a row that may count as stuck
+	runFactor    = 3     // labels are stuck after this many times the longest run so far
 )
 
-// Line has the newest version serve for as long as the versions before it, each on the rows that it answered or would have, did
-// better than a constant prediction and than the best one kept from them. What is judged is the line of versions, so a new one needs
-// no rows of its own.
+// Line serves a job's newest version for as long as its predecessors, each on the rows that it answered or would have answered, do
+// better than the baseline and the anchor. It judges the line of versions, so a new version needs no test rows of its own.
 type Line struct {
-	cfg   Config
-	logs  bool // losses are log losses
-	s     LineState
-	cuts  map[int64]tidemill.Cut // of the versions that can answer
-	open  *Offer                 // the newest version while it waits for its decision
-	last  int64                  // the version that the newest champion record has serve; 0: none, or the constant
-	why   string                 // somebody else is to serve than it says
-	now   means                  // of who serves, as Newest, on the newest rows
-	past  means                  // the one before, once that is whole
-	out   []Outcome
-	tally tally // of what served, for Tell
+	cfg     Config
+	logs    bool // losses are log losses
+	s       LineState
+	cuts    map[int64]tidemill.Cut // the cuts of the versions that can serve
+	open    *Offer                 // the newest version while it waits for its decision
+	last    int64                  // the version in the newest champion record; 0 if there is none or it is a withdrawal
+	pending *tidemill.Check        // the evidence for a takeover that has no champion record yet
+	now     means                  // the champion's loss (as Newest) on the newest rows
+	past    means                  // the previous value of now, when that had watchRows rows
+	out     []Outcome
+	tally   tally // the served loss, for Tell
 
-	incomparable bool // as the last rows said of the kept version
+	leastLimit   float64 // the lowest limit of any account, in nats
+	incomparable bool    // the anchor could not be scored on the last rows
 }
 
-// NewLine returns a Line that goes on from what is stored: the state of the newest decision (nil: there is none) and the champion
-// record that cfg is made of, which counts where they differ: who judged before may have died between the two.
+// NewLine returns a Line that continues from the state of the newest decision, which may be nil, and from the champion record in cfg.
+// If they differ the record counts, because the previous judge may have died between the two writes.
 func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	if cfg.Partitions < 1 {
 		return nil, tidemill.Invalid("a gate over %d partitions", "a stream has at least one", cfg.Partitions)
 	}
 	cfg.Gate = withDefaults(cfg.Gate)
-	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version}
+	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
 		l.s = *s
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
@@ -110,8 +113,10 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		err = tidemill.Invalid("unknown event %T", "", e)
 	}
 	out := l.out
-	l.out = nil
-	for i := range out { // what a decision is stored with is true after the last of them
+	if l.out = nil; len(out) > 0 {
+		l.s.Steps++
+	}
+	for i := range out { // each decision is stored with the state after the whole step
 		state := l.s
 		state.Counted, state.Challengers = l.s.Counted.Clone(), slices.Clone(l.s.Challengers)
 		out[i].State = &state
@@ -119,7 +124,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	return out, err
 }
 
-// version returns who answers now; 0: the constant.
+// version returns the serving version, or 0 for the baseline.
 func (l *Line) version() int64 {
 	switch l.s.Serves {
 	case byKept:
@@ -135,6 +140,22 @@ func (l *Line) Champion() Serving { return l.serving(l.version()) }
 
 // Anchor implements Rule: it is the kept version.
 func (l *Line) Anchor() Serving { return l.serving(l.s.Kept) }
+
+// SetAnchorOutside says whether the anchor is an import, a rival's version or a version of an earlier job. The newest versions must be
+// strictly better than such an anchor to replace it. The caller uses it after NewLine, ByHand and Fallback.
+func (l *Line) SetAnchorOutside(outside bool) {
+	s := &l.s
+	if outside && s.Steps == 0 && s.Judged > 0 && s.Serves == byKept { // an earlier release has not stored the lead by which it won
+		s.Record[byNewest], s.High[byNewest] = mostLimit, mostLimit
+	}
+	s.Outside = outside
+}
+
+// ByHand reports whether an operator has chosen the champion.
+func (l *Line) ByHand() bool { return l.s.ByHand }
+
+// Frozen reports whether the baseline or the anchor serves. The anchor gets no live updates, even if it is the newest version.
+func (l *Line) Frozen() bool { return l.s.Serves != byNewest }
 
 // Newest is the head of the line, whether it serves or not.
 func (l *Line) Newest() Serving { return l.serving(l.s.Newest) }
@@ -202,6 +223,7 @@ func (l *Line) offer(e *Offer) error {
 		return nil
 	case e.Version > l.s.Newest:
 		l.s.Since, l.s.Between = 0, l.s.Since
+		l.s.Parts.close()
 		if l.s.Label.Stands {
 			l.decide(e.Version, tidemill.Rejected, l.standingStill(), checks)
 			return nil
@@ -209,7 +231,7 @@ func (l *Line) offer(e *Offer) error {
 		worse := trailing(e.Worse)
 		if l.s.Newest != 0 && worse >= trailLimit && l.s.Held < mostTrailing {
 			l.s.Held++
-			l.decide(e.Version, tidemill.Rejected, l.trails(e), append(checks, l.beside(e, Failed)))
+			l.decide(e.Version, tidemill.Rejected, l.trails(e, worse), append(checks, l.beside(e, Failed)))
 			return nil
 		}
 		if l.open != nil {
@@ -222,11 +244,9 @@ func (l *Line) offer(e *Offer) error {
 	l.forget()
 	if e.Last && !l.s.Caught {
 		l.s.Caught = true
-		if l.wholeLine() {
-			l.serve(byNewest)
-		}
+		l.judgeWhole()
 	}
-	if l.s.Serves == byNewest && l.why == "" {
+	if l.s.Serves == byNewest && l.pending == nil {
 		routine := l.last != 0
 		l.publish(l.joins())
 		l.out[len(l.out)-1].Routine = routine
@@ -234,37 +254,53 @@ func (l *Line) offer(e *Offer) error {
 	return nil
 }
 
-// settle says who serves, if that has changed while rows counted that had come before the job: nobody was answered meanwhile.
+// settle announces a takeover that happened while rows from before the job were counted. No client was answered meanwhile.
 func (l *Line) settle() {
-	if l.last != l.version() && !l.s.ByHand {
-		why := l.why
-		if why == "" {
-			why = l.joins()
-		}
-		l.say(l.last, why)
+	switch {
+	case l.last == l.version() || l.s.ByHand:
+	case l.pending != nil:
+		l.announce(l.last, *l.pending)
+	default: // a restart has found the champion record behind the state
+		l.announce(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.joins()})
 	}
-	l.why = ""
+	l.pending = nil
 }
 
-// wholeLine reports whether the newest versions did better than the constant and than what serves over all rows that were there before
-// the job. Accounts that start anew whenever they are even would have an old version serve after a short file.
-func (l *Line) wholeLine() bool {
+// judgeWhole lets the newest version serve if the line did better than the baseline and the champion over all rows from before the job.
+// The accounts forget earlier gains, so they alone would leave an old version serving after a few bad rows at the end of a table.
+//
+// The two worst versions are left out of that record if most versions beat the baseline, and the newest one beats it on the last rows.
+// A burst of new labels costs the version before it much, and says nothing against a version that has learned the burst.
+func (l *Line) judgeWhole() {
 	s := &l.s
-	return !s.ByHand && s.Serves != byNewest && s.Judged >= l.least() && min(s.Whole[byConstant], s.Whole[s.Serves]) >= l.limit()
+	if s.ByHand || s.Serves == byNewest || s.Judged < l.least() || l.open == nil {
+		return
+	}
+	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
+	if p.close(); lead < l.baseLimit() && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
+		lead, without = lead-p.Worst[0]-p.Worst[1], true
+	}
+	if lead >= l.baseLimit() {
+		check := l.wholeCheck(lead, without, p)
+		l.pending = &check
+		l.serve(byNewest)
+	}
 }
 
-// say makes the decision and the record of who serves now, in the place of version was.
-func (l *Line) say(was int64, why string) {
-	switch l.s.Serves {
+// announce makes the decision and the champion record for a takeover from version was.
+func (l *Line) announce(was int64, evidence tidemill.Check) {
+	switch why := evidence.Detail; l.s.Serves {
 	case byConstant:
-		l.decide(was, tidemill.Rejected, "withdrawn: "+why, []tidemill.Check{{Name: CheckPrior, Status: Failed, Detail: why}})
+		l.decide(was, tidemill.Rejected, "withdrawn: "+why, []tidemill.Check{evidence})
 		l.out[len(l.out)-1].Decision.Withdrawn = true
 		l.crown(KindWithdraw, was, l.s.Kept, why)
 	case byKept:
-		l.decide(l.s.Kept, tidemill.Published, why, []tidemill.Check{{Name: "vs_newest", Status: Passed, Detail: why}})
+		l.decide(l.s.Kept, tidemill.Published, why, []tidemill.Check{evidence})
 		l.crown(KindRollback, l.s.Kept, l.s.Kept, why)
 	case byNewest:
 		l.publish(why)
+		checks := l.out[len(l.out)-1].Decision.Evidence
+		checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence
 	}
 }
 
@@ -315,7 +351,7 @@ func (l *Line) supersede(by int64) {
 	l.open = nil
 }
 
-// forget drops the cuts of versions that nobody asks about any more.
+// forget drops the cuts of versions that can no longer serve.
 func (l *Line) forget() {
 	for v := range l.cuts {
 		if v != l.s.Newest && v != l.s.Kept && v != l.s.Label.Before {
@@ -324,7 +360,7 @@ func (l *Line) forget() {
 	}
 }
 
-// choose has a version serve because somebody says so, until Release.
+// choose makes a version serve without a test. If an operator chose it, it serves until Release.
 func (l *Line) choose(e ByHand, instead string) error {
 	o, err := chosen(&l.cfg, e, instead)
 	if err != nil {
@@ -337,21 +373,35 @@ func (l *Line) choose(e ByHand, instead string) error {
 	l.s.ByHand = e.By != byGate
 	l.dropChallenger(e.Version)
 	l.cuts[e.Version] = e.Cut.Clone()
-	l.s.Kept, l.s.Saved, l.last = e.Version, Account{}, e.Version
+	l.setAnchor(e.Version)
+	l.last = e.Version
 	l.serve(byKept)
 	l.forget()
 	return nil
 }
 
-// release ends what ByHand began: the newest version serves, and the accounts tell from now on.
+// release returns control to the gate, and lets the newest version serve. An anchor from outside the line is given up, and challengers
+// have to prove themselves anew: otherwise they would undo the order at once.
 func (l *Line) release(e Release) error {
+	s := &l.s
 	switch {
 	case e.By == "" || e.Why == "":
 		return tidemill.Invalid("a promote without who or why", "both are recorded")
-	case l.s.Newest == 0:
-		return tidemill.Invalid("model %s has no version that passed its checks", "promote a version by its number", l.cfg.Model)
+	case s.Newest == 0 && s.Serves != byKept:
+		return tidemill.Invalid("the job of model %s has made no version that passed its checks", "promote a version by its number", l.cfg.Model)
 	}
-	l.s.ByHand = false
+	s.ByHand = false
+	l.restartChallengers()
+	if s.Newest == 0 {
+		why := e.Why + " (the gate decides again; this version serves until the job makes a better one)"
+		l.decide(s.Kept, tidemill.Published, why, []tidemill.Check{l.lineCheck(Missing)})
+		l.crown(KindTakeover, s.Kept, s.Kept, why) // a record by the gate, so that a restart does not take it for a manual choice
+		l.out[len(l.out)-1].Decision.By = e.By
+		return nil
+	}
+	if s.Outside {
+		l.setAnchor(0)
+	}
 	l.serve(byNewest)
 	l.publish(e.Why)
 	o := &l.out[len(l.out)-1]
@@ -359,11 +409,11 @@ func (l *Line) release(e Release) error {
 	return nil
 }
 
-// end closes what waits when no row will come any more.
+// end decides on the waiting versions when no more rows will come.
 func (l *Line) end() {
-	if !l.s.Caught && l.open != nil && l.wholeLine() {
-		l.serve(byNewest)
-		l.publish(l.joins())
+	if !l.s.Caught {
+		l.judgeWhole()
+		l.settle()
 	}
 	l.s.Caught = true
 	for _, c := range l.s.single() {
@@ -395,7 +445,7 @@ func (l *Line) Watch() string {
 	return ""
 }
 
-// mechanical leaves of a gate the checks that no hand skips.
+// mechanical returns a spec with only the checks that even promote does not skip.
 func mechanical(s tidemill.GateSpec) tidemill.GateSpec {
 	s.Mode = tidemill.GateOff
 	return s

@@ -196,7 +196,7 @@ func TestLabelsThatStandStill(t *testing.T) {
 }
 
 // A Line that goes on from its stored state, after any step, decides the same; and each time that the line takes over it loses at most
-// the limit and two rows against the constant.
+// 8 nats more than it has ever recovered from, and two rows, against the constant.
 func TestLineRestarts(t *testing.T) {
 	seed := testrun.Seed(t)
 	g := rand.New(rand.NewPCG(seed, 1))
@@ -230,7 +230,8 @@ func TestLineRestarts(t *testing.T) {
 				b.last = 0
 			}
 		}
-		mean, spread, lost, most := g.NormFloat64()/4, g.Float64()/2, 0.0, 0.0
+		mean, spread := g.NormFloat64()/4, g.Float64()/2
+		var lost, high, record float64
 		for i := range int64(3000) {
 			if i%200 == 0 {
 				mean = g.NormFloat64() / 4
@@ -240,19 +241,20 @@ func TestLineRestarts(t *testing.T) {
 			}
 			d := max(-0.5, min(0.5, mean+spread*g.NormFloat64()))
 			if a.Champion().Version == 0 {
-				lost = 0
-			} else {
-				lost = max(0, lost+d)
-				most = max(most, lost)
+				lost, high, record = 0, 0, 0
+			} else if lost = max(0, lost+d); lost == 0 {
+				record = high
+			} else if high = max(high, lost); lost > lostLimit+record+2*0.5+1e-3 {
+				t.Fatalf("seed %d: %g nats lost, with a record of %g", seed, lost, record)
 			}
 			e := Answered{Range: tidemill.Range{First: i, Next: i + 1}, By: a.Newest().Version, Live: true, Prior: []float32{0.7}, Newest: []float32{float32(0.7 + d)}, Labels: []float32{float32(i % 2)}}
 			if a.Anchor().Version != 0 {
 				e.Kept = e.Newest
 			}
-			step(e)
-		}
-		if most > lostLimit+2*0.5+1e-3 {
-			t.Errorf("seed %d: %g nats lost", seed, most)
+			was := a.s.Serves
+			if step(e); a.s.Serves != was {
+				lost, high = 0, record
+			}
 		}
 	}
 }

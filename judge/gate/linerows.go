@@ -1,12 +1,8 @@
 package gate
 
-import (
-	"math"
+import "github.com/tidemill/tidemill"
 
-	"github.com/tidemill/tidemill"
-)
-
-// This file counts rows: the accounts of a Line, and what follows from them.
+// This file keeps the accounts of a Line, and decides on takeovers.
 
 func (l *Line) answered(e *Answered) error {
 	n := len(e.Labels)
@@ -24,6 +20,9 @@ func (l *Line) answered(e *Answered) error {
 			return tidemill.Invalid("rows %v of partition %d were counted up to %d", "each row counts once", e.Range, e.Partition, l.s.Counted[e.Partition])
 		}
 		l.s.Counted[e.Partition] = e.Range.Next
+	}
+	if n > 0 {
+		l.s.selectAccounts(e.Updated)
 	}
 	for i := range n {
 		weight := 1.0
@@ -61,15 +60,31 @@ func (l *Line) answered(e *Answered) error {
 		if who := l.s.Serves; len(l.s.Challengers) > 0 && (who != byKept || e.Kept != nil) {
 			l.compete(e, i, loss[who], loss[byConstant], unit, nats)
 		}
-		l.count(loss, e)
+		l.count(loss, weight, unit, e)
 	}
 	l.compare()
 	return nil
 }
 
-// limit is how many nats somebody has to have lost to be replaced.
-func (l *Line) limit() float64 {
-	return max(lostLimit+math.Log(0.01/l.cfg.Gate.Alpha), lostShare*max(l.s.Since, l.s.Between))
+// baseLimit is the lead that a version needs at least to take over. It keeps takeovers rare where rows come fast.
+func (l *Line) baseLimit() float64 {
+	return max(l.leastLimit, min(mostLimit, lostShare*max(l.s.Since, l.s.Between)))
+}
+
+// limit is the lead that predictor a needs to replace the champion. If a version serves, the account has to pass its own record: a sum
+// that chance has produced on this stream before is no evidence.
+func (l *Line) limit(a int) float64 {
+	s := &l.s
+	record := min(mostLimit, l.leastLimit+s.Record[a])
+	switch {
+	case s.Serves == byConstant:
+		return l.baseLimit() + debtShare*s.Debt
+	case a != byConstant:
+		return max(l.baseLimit(), record)
+	case s.Means.Rows < youngRows:
+		return l.leastLimit
+	}
+	return max(l.leastLimit, record)
 }
 
 // least is how many rows are judged before a version serves.
@@ -80,42 +95,37 @@ func (l *Line) least() int64 {
 	return leastJudged
 }
 
-// count takes a row's losses into the accounts, and has somebody else serve where they say so.
-func (l *Line) count(loss [answerers]float64, e *Answered) {
+// count adds a row's losses, in nats, to the accounts, and carries out a takeover if one is due. unit is the factor that made them nats.
+func (l *Line) count(loss [answerers]float64, weight, unit float64, e *Answered) {
 	s := &l.s
 	s.Judged++
 	s.Since += loss[byConstant]
-	limit := l.limit()
 	compared := e.Kept != nil
-	learned := s.Serves == byKept && !compared // the row, by who serves: its loss says nothing
-	switch {
-	case e.Live && !learned:
-		s.Debt = max(0, s.Debt+loss[s.Serves]-loss[byConstant])
-	case !e.Live:
-		for a := range loss {
-			if a != byNewest && (a != byKept || compared) {
-				s.Whole[a] += loss[a] - loss[byNewest]
-			}
+	if !e.Live {
+		s.Whole[byConstant] += loss[byConstant] - loss[byNewest]
+		s.Parts.Open += loss[byConstant] - loss[byNewest]
+		if compared {
+			s.Whole[byKept] += loss[byKept] - loss[byNewest]
 		}
 	}
-	if learned {
+	if s.Serves == byKept && !compared { // the champion was trained on the row
 		return
 	}
+	if e.Live {
+		s.Debt = max(0, s.Debt+loss[s.Serves]-loss[byConstant])
+	}
+	s.Ahead = max(-mostLimit, min(mostLimit, s.Ahead+loss[byConstant]-loss[byNewest]))
 	next, most := s.Serves, 0.0
 	for a := range loss {
 		if a == s.Serves || a == byKept && !compared {
 			continue
 		}
-		s.Lost[a].Add(loss[s.Serves] - loss[a])
-		needed := limit
-		if s.Serves == byConstant {
-			needed += debtShare * s.Debt
-		}
-		if s.Lost[a].Owed() >= needed && s.Lost[a].Sum > most && s.Judged >= l.least() {
-			next, most = a, s.Lost[a].Sum
+		l.account(a, &loss, weight, unit)
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.least() {
+			next, most = a, lost.Sum
 		}
 	}
-	if s.Serves == byConstant && next != byConstant && s.Debt >= deepDebt*limit {
+	if s.Serves == byConstant && next != byConstant && s.Debt >= deepDebt*l.baseLimit() {
 		if !s.Due {
 			next = byConstant
 		}
@@ -124,45 +134,86 @@ func (l *Line) count(loss [answerers]float64, e *Answered) {
 		s.Due = false
 	}
 	if next != s.Serves && !s.ByHand {
-		was, why := l.version(), l.owes(next)
-		l.serve(next)
-		if e.Live {
-			l.say(was, why)
+		was, evidence := l.version(), l.takeoverCheck(next)
+		if l.serve(next); e.Live {
+			l.announce(was, evidence)
 		} else {
-			l.why = why
+			l.pending = &evidence
 		}
 	}
 	if s.Serves != byNewest || !e.Live || !s.Caught {
 		return
 	}
 	if s.Kept == 0 {
-		l.keep(e.By)
+		l.setAnchor(e.By)
 	} else if compared {
-		if s.Saved.Add(loss[byKept] - loss[byNewest]); s.Saved.Owed() >= limit {
-			l.keep(e.By)
+		if s.Saved.Add(loss[byKept] - loss[byNewest]); s.Saved.Owed() >= l.baseLimit() {
+			l.setAnchor(e.By)
 		}
 	}
 }
 
-// keep has a version of the line be the one that takes over where the newest ones fall behind it.
-func (l *Line) keep(version int64) {
-	l.s.Kept, l.s.Saved, l.s.Lost[byKept] = version, Account{}, Account{}
+// account adds the champion's excess loss over predictor a to their account.
+func (l *Line) account(a int, loss *[answerers]float64, weight, unit float64) {
+	s := &l.s
+	excess := loss[s.Serves] - loss[a]
+	// Two versions of a converged model are about equal. Without slack their account would be a random walk, which reaches any limit.
+	switch slack := slackShare * loss[byKept]; {
+	case s.Outside:
+	case s.Serves == byNewest && a == byKept:
+		excess -= slack
+	case s.Serves == byKept && a == byNewest && s.Ahead > 0: // slack must not bring back versions that trail the baseline
+		excess += slack
+	}
+	lost := &s.Lost[a]
+	if lost.Add(excess); lost.Sum == 0 {
+		s.Stretch[a] = stretch{}
+	} else if unit > 0 {
+		s.Stretch[a].add(weight, loss[s.Serves]/unit, loss[a]/unit)
+	}
+	switch {
+	case s.Serves == byConstant:
+	case lost.Sum == 0:
+		s.Record[a] = max(s.Record[a], s.High[a])
+	default:
+		s.High[a] = max(s.High[a], lost.Sum)
+	}
+}
+
+// setAnchor makes a version the anchor, or with 0 gives the anchor up.
+func (l *Line) setAnchor(version int64) {
+	s := &l.s
+	s.Kept, s.Outside, s.Saved, s.Parked.Saved = version, false, Account{}, Account{}
+	s.clearLost(byKept)
 	l.forget()
 }
 
-// serve has somebody serve from now on, with accounts that begin anew.
+// serve makes a predictor the champion and restarts the accounts. A withdrawal shows that the stream has changed, so it clears the
+// records. Until then, the anchor needs a larger lead for each takeover than for its last.
 func (l *Line) serve(who int) {
-	l.s.Serves, l.s.Lost, l.s.Means = who, [answerers]Account{}, means{}
+	s := &l.s
+	switch who {
+	case byConstant:
+		s.Record = [answerers]float64{}
+	case byKept:
+		s.Record[byKept] = max(s.Record[byKept], s.High[byKept])
+	case byNewest:
+		s.Record[byNewest] = 0
+	}
+	for a := range answerers {
+		s.clearLost(a)
+	}
+	s.Serves, s.High, s.Parked.High, s.Ahead, s.Means = who, s.Record, s.Record, 0, means{}
 	l.now, l.past = means{}, means{}
 }
 
-// stands reports whether labels have stopped to say anything. What was learned since is then taken back: an outage of labels is
-// believed by the learner and by its judge alike.
+// stands reports whether the labels are stuck. When they become so, the line returns to the version from before that, because an outage
+// of labels misleads the learner and the gate alike.
 func (l *Line) stands(label float32) bool {
 	s, b := &l.s, &l.s.Label
 	if label != b.Last || b.Changes == 0 {
 		if b.Stands {
-			b.Run /= 2 // such a silence is news once more, unless it is longer still
+			b.Run /= 2 // so that a run of this length counts as stuck again
 		}
 		b.Longest = max(b.Longest, b.Run)
 		b.Last, b.Run, b.Before, b.Stands = label, 0, s.Newest, false
@@ -182,16 +233,16 @@ func (l *Line) stands(label float32) bool {
 		s.Newest = b.Before
 	}
 	if s.Kept > s.Newest && !s.ByHand {
-		s.Kept = s.Newest
+		l.setAnchor(s.Newest)
 	}
-	s.Lost, s.Saved = [answerers]Account{}, Account{}
+	s.Lost, s.Stretch, s.Saved, s.Parked, s.High = [answerers]Account{}, [answerers]stretch{}, Account{}, accounts{}, s.Record
 	if now := l.version(); now != was && now != 0 {
 		l.publish(l.standingStill())
 	}
 	return true
 }
 
-// watch adds a row to how what serves does on the newest ones.
+// watch adds a row to the champion's recent loss.
 func (l *Line) watch(weight, own, constant float64) {
 	if l.now.Rows >= watchRows {
 		l.past, l.now = l.now, means{}

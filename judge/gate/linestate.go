@@ -2,37 +2,111 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// LineState is what a Line goes on from after a restart. It is stored as JSON with each decision, so its fields keep their names.
+// LineState is the state of a Line. It is stored as JSON with each decision, so its fields keep their names. Earlier releases ignore the
+// fields that they do not know, and a missing field is a valid zero.
 type LineState struct {
 	Serves int   `json:"serves"`
 	Newest int64 `json:"newest"`         // the head of the line, whether it serves or not
-	Kept   int64 `json:"kept,omitempty"` // an earlier version that takes over where the newest ones fall behind it
-	ByHand bool  `json:"by_hand,omitempty"`
-	// Began is where the first version's rows began: those before it were there when no version could serve.
+	Kept   int64 `json:"kept,omitempty"` // the anchor, which takes over if the newest versions fall behind it
+	// Outside is true if the anchor is not a version of this line.
+	Outside bool `json:"outside,omitempty"`
+	ByHand  bool `json:"by_hand,omitempty"`
+	// Began is where the topic ended when the first version could serve.
 	Began tidemill.Cut `json:"began,omitempty"`
-	// Counted: live rows before it are in the accounts, by partition.
+	// Counted is the cut up to which live rows are in the accounts.
 	Counted tidemill.Cut `json:"counted"`
-	// Caught: the versions have come to the end of the rows that were there before the job.
+	// Caught is true once the versions have reached the end of the rows from before the job.
 	Caught bool  `json:"caught,omitempty"`
-	Held   int   `json:"held,omitempty"` // versions rejected for their predecessor since the newest
-	Judged int64 `json:"judged"`
+	Held   int   `json:"held,omitempty"`  // versions since Newest that were rejected for trailing it
+	Judged int64 `json:"judged"`          // rows in the accounts
+	Steps  int64 `json:"steps,omitempty"` // steps that have led to decisions
 
-	// Lost is what the one who serves has lost against each other one, Saved what the newest versions have against the kept one.
-	Lost  [answerers]Account `json:"lost"`
-	Saved Account            `json:"saved,omitzero"`
-	// Whole is by how much, over all rows that were there before the job, others lost more than the newest versions.
+	// Lost is the champion's excess loss over each other predictor, and Stretch describes the rows in each of these accounts. Saved is
+	// the anchor's excess loss over the newest versions.
+	Lost    [answerers]Account `json:"lost"`
+	Stretch [answerers]stretch `json:"stretch,omitzero"`
+	Saved   Account            `json:"saved,omitzero"`
+	// High is the highest sum that each account in Lost has had while a version served. Record is the highest from which it has
+	// returned to 0.
+	High   [answerers]float64 `json:"high,omitzero"`
+	Record [answerers]float64 `json:"record,omitzero"`
+	// Updated says whether Lost, Stretch, Saved and High count rows that were scored with live updates. Parked has them for the other kind
+	// of row.
+	Updated bool     `json:"updated,omitempty"`
+	Parked  accounts `json:"parked,omitzero"`
+	// Ahead is the lead of the newest versions over the baseline since the last takeover, held within ±mostLimit.
+	Ahead float64 `json:"ahead,omitempty"`
+	// Whole is each predictor's excess loss over the newest versions, on all rows from before the job. Parts splits the baseline's by version.
 	Whole [answerers]float64 `json:"whole"`
-	// Debt is what versions have cost more than the constant while they served, as far as they have not made good for it.
+	Parts parts              `json:"parts,omitzero"`
+	// Debt is the excess loss of serving versions over the baseline that they have not made up for.
 	Debt float64 `json:"debt,omitempty"`
-	Due  bool    `json:"due,omitempty"` // in deep debt, the constant was to be replaced at the last row
-	// What the constant lost since the newest version came, and between that one and the one before.
+	Due  bool    `json:"due,omitempty"` // in deep debt, the baseline would have been replaced at the last row
+	// Since is the baseline's loss since the newest version came, and Between its loss between that version and the one before.
 	Since   float64 `json:"since,omitempty"`
 	Between float64 `json:"between,omitempty"`
 	Units   nats    `json:"units"`
-	Means   means   `json:"means"` // since somebody else began to serve
+	Means   means   `json:"means"` // since the last takeover
 	Label   labels  `json:"label"`
-	// Challengers are versions from outside the line that are compared with whoever serves.
+	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
+}
+
+// accounts has the fields of LineState that are kept apart for rows with and without live updates.
+type accounts struct {
+	Lost    [answerers]Account `json:"lost"`
+	Stretch [answerers]stretch `json:"stretch"`
+	Saved   Account            `json:"saved"`
+	High    [answerers]float64 `json:"high"`
+}
+
+// selectAccounts selects the accounts for rows with or without live updates.
+func (s *LineState) selectAccounts(updated bool) {
+	if p := s.Parked; s.Updated != updated {
+		s.Updated, s.Parked = updated, accounts{s.Lost, s.Stretch, s.Saved, s.High}
+		s.Lost, s.Stretch, s.Saved, s.High = p.Lost, p.Stretch, p.Saved, p.High
+	}
+}
+
+// clearLost restarts the accounts of both kinds against one predictor.
+func (s *LineState) clearLost(against int) {
+	s.Lost[against], s.Stretch[against] = Account{}, stretch{}
+	s.Parked.Lost[against], s.Parked.Stretch[against] = Account{}, stretch{}
+}
+
+// stretch has the weighted mean losses of the champion and another predictor since their account was last 0, in the loss's own unit.
+type stretch struct {
+	Rows   int64   `json:"rows,omitempty"`
+	Weight float64 `json:"weight,omitempty"`
+	Served float64 `json:"served,omitempty"`
+	Other  float64 `json:"other,omitempty"`
+}
+
+func (s *stretch) add(weight, served, other float64) {
+	s.Rows++
+	s.Weight += weight
+	s.Served += weight / s.Weight * (served - s.Served)
+	s.Other += weight / s.Weight * (other - s.Other)
+}
+
+// parts summarizes each version's lead over the baseline on rows from before the job, in nats.
+type parts struct {
+	Open  float64    `json:"open,omitempty"` // the lead of the newest version so far
+	Won   int        `json:"won,omitempty"`  // earlier versions with a positive lead
+	Lost  int        `json:"lost,omitempty"` // earlier versions with a negative lead
+	Worst [2]float64 `json:"worst,omitzero"` // the two lowest leads, ascending; at most 0
+}
+
+// close ends the part of the newest version.
+func (p *parts) close() {
+	switch {
+	case p.Open > 0:
+		p.Won++
+	case p.Open < 0:
+		p.Lost++
+		p.Worst = [2]float64{min(p.Worst[0], p.Open), min(p.Worst[1], max(p.Worst[0], p.Open))}
+	}
+	p.Open = 0
 }
 
 // means are weighted mean losses, in the loss's own unit.
@@ -50,7 +124,7 @@ func (m *means) add(weight, newest, constant float64) {
 	m.Constant += weight / m.Weight * (constant - m.Constant)
 }
 
-// labels notices when the label stands still.
+// labels is the state of the detector of stuck labels.
 type labels struct {
 	Last    float32 `json:"last"`
 	Run     int64   `json:"run"`
@@ -67,6 +141,9 @@ func (s *LineState) Newer(than *LineState) bool {
 	}
 	if a, b := s.Counted.Rows(), than.Counted.Rows(); a != b {
 		return a > b
+	}
+	if s.Steps != than.Steps && s.Steps > 0 && than.Steps > 0 {
+		return s.Steps > than.Steps
 	}
 	if s.Newest != than.Newest {
 		return s.Newest > than.Newest

@@ -2,12 +2,11 @@ package gate
 
 import (
 	"fmt"
-	"math"
 
 	"github.com/tidemill/tidemill"
 )
 
-// This file puts what a Line decides into sentences.
+// This file words the reasons and evidence of a Line's decisions.
 
 // Names of a Line's checks.
 const (
@@ -16,15 +15,7 @@ const (
 	CheckServed      = "vs_served"      // a version from outside the line is better than what served
 )
 
-// odds says how likely somebody is to be better who has saved so many nats.
-func odds(owed float64) string {
-	if owed >= math.Log(1e9) {
-		return "over a billion to 1"
-	}
-	return number(roughly(math.Exp(max(0, owed)))) + " to 1"
-}
-
-// stood says how the line's versions and a constant did, each on the rows that it answered or would have.
+// stood returns the losses of the line's versions and of the baseline since the last takeover.
 func (l *Line) stood() string {
 	m := &l.s.Means
 	if m.Rows == 0 {
@@ -33,33 +24,58 @@ func (l *Line) stood() string {
 	return fmt.Sprintf("mean loss %.4g over %s rows, each predicted by the newest version at the time; a constant prediction had %.4g", m.Newest, number(m.Rows), m.Constant)
 }
 
-// joins says why a version serves that has joined a line that does.
+// joins returns the reason for a version that serves because its predecessors do.
 func (l *Line) joins() string {
-	why := "newest version of a job whose versions have passed the gate: " + l.stood()
-	if l.open != nil && len(l.open.Worse) > 0 {
-		why += fmt.Sprintf(". On the newest %s rows this version has %.4g and the previous one %.4g", number(int64(len(l.open.Worse))), l.open.Loss, l.open.Before)
-	}
-	return why
+	return "newest version of a job whose versions have passed the gate: " + l.stood()
 }
 
-// owes says why somebody else serves from now on. It is asked before that happens.
-func (l *Line) owes(next int) string {
-	m, by := l.s.Means, odds(l.s.Lost[next].Owed())
+// takeoverCheck returns the evidence for a takeover by predictor next: the rows in its account, and the losses on them. It is called before
+// the takeover.
+func (l *Line) takeoverCheck(next int) tidemill.Check {
+	s := &l.s
+	r, lead, limit := s.Stretch[next], s.Lost[next].Owed(), l.limit(next)
+	champion, other := l.name(s.Serves), l.name(next)
+	c := tidemill.Check{Status: Passed, Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit}}
+	detail := func(first, verb, second string, loss, against float64) string {
+		return fmt.Sprintf("over the last %s rows %s %s %s: mean loss %.4g against %.4g, or %.1f nats where %.1f decide", number(r.Rows), first, verb, second, loss, against, lead, limit)
+	}
 	switch next {
 	case byConstant:
-		who := "version " + number(l.version())
-		if l.s.Serves == byNewest {
-			who = "the newest versions"
-		}
-		return fmt.Sprintf("over the last %s rows %s did worse than a constant prediction, with odds of %s: the constant serves until the newest versions do better", number(m.Rows), who, by)
+		c.Name, c.Status, c.Values["loss"], c.Values["constant_loss"] = CheckPrior, Failed, r.Served, r.Other
+		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". The constant serves until the newest versions do better"
 	case byKept:
-		return fmt.Sprintf("over the last %s rows the newest versions did worse than version %d, with odds of %s: that version serves until they do better", number(m.Rows), l.s.Kept, by)
+		c.Name, c.Values["loss"], c.Values["served_loss"] = "vs_newest", r.Other, r.Served
+		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". That version serves until the newest ones catch up"
+	default:
+		verb, against := "did better than", "constant_loss"
+		if s.Serves == byKept {
+			if against = "served_loss"; !s.Outside {
+				verb = fmt.Sprintf("were at most %g %% worse than", 100*slackShare)
+			}
+		}
+		c.Name, c.Values["loss"], c.Values[against] = CheckLine, r.Other, r.Served
+		c.Detail = detail(other, verb, champion, r.Other, r.Served) + ". No version was trained on the rows that it predicted"
 	}
-	than := "a constant prediction"
+	return c
+}
+
+// name returns the words for a predictor.
+func (l *Line) name(who int) string {
+	return [answerers]string{"a constant prediction", "version " + number(l.s.Kept), "the newest versions"}[who]
+}
+
+// wholeCheck returns the evidence of judgeWhole.
+func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Check {
+	than := l.name(byConstant)
 	if l.s.Serves == byKept {
-		than = "version " + number(l.s.Kept)
+		than += " and " + l.name(byKept)
 	}
-	return fmt.Sprintf("the newest versions did better than %s on rows they were not trained on, with odds of %s (%s)", than, by, l.stood())
+	detail := fmt.Sprintf("over %s rows, each predicted by the newest version that was not trained on it, the job's versions did better than %s by %.1f nats, where %.1f decide",
+		number(l.s.Judged), than, lead, l.baseLimit())
+	if withoutWorst {
+		detail += fmt.Sprintf(". %d of %d versions beat the constant; the worst %d, which lost %.1f nats, are left out", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), -p.Worst[0]-p.Worst[1])
+	}
+	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.baseLimit()}}
 }
 
 // missing says why the newest version does not serve.
@@ -75,30 +91,25 @@ func (l *Line) missing() string {
 	case s.Judged < l.least():
 		return fmt.Sprintf("%s labelled rows have arrived to test versions on, %s are needed", number(s.Judged), number(l.least()))
 	}
-	limit, than := l.limit(), "a constant prediction"
-	if s.Serves == byConstant {
-		limit += debtShare * s.Debt
-	} else {
-		than = "version " + number(s.Kept) + ", which serves"
+	limit, than := l.limit(byNewest), l.name(s.Serves)
+	if s.Serves == byKept {
+		than += ", which serves"
 	}
-	owed := s.Lost[byNewest].Owed()
-	if owed < 1 {
+	lead, rows := s.Lost[byNewest].Owed(), s.Stretch[byNewest].Rows
+	if lead < 1 {
 		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.stood())
 	}
-	why := fmt.Sprintf("the odds are %s that the newest versions are better than %s; odds of %s are needed", odds(owed), than, odds(limit))
-	if s.Serves == byKept && s.Lost[byNewest] == (Account{}) && s.Means.Rows == 0 {
-		return fmt.Sprintf("version %d serves, and no rows have arrived that it was not trained on", s.Kept)
-	}
-	if owed < limit {
-		why += fmt.Sprintf("; at this pace about %s more rows", number(roughly(float64(s.Means.Rows)*(limit/owed-1))))
+	why := fmt.Sprintf("over the last %s rows the newest versions have gained %.1f nats on %s; %.1f are needed", number(rows), lead, than, limit)
+	if lead < limit {
+		why += fmt.Sprintf(", at this pace about %s more rows", number(roughly(float64(rows)*(limit/lead-1))))
 	}
 	return why + " (" + l.stood() + ")"
 }
 
-// trails says why a version is rejected for its predecessor.
-func (l *Line) trails(e *Offer) string {
-	return fmt.Sprintf("on the newest %s rows its mean loss is %.4g, while the previous version %d has %.4g: it is broken, or was trained on broken rows",
-		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before)
+// trails returns the reason for rejecting a version that trails its predecessor by so many nats.
+func (l *Line) trails(e *Offer, nats float64) string {
+	return fmt.Sprintf("on the newest %s rows its mean loss is %.4g, while the previous version %d has %.4g; on the last of them it trails by %.0f nats, and %d are allowed: it is broken, or was trained on broken rows",
+		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before, nats, trailLimit)
 }
 
 func (l *Line) standingStill() string {
@@ -124,7 +135,8 @@ func (l *Line) lineCheck(status string) tidemill.Check {
 func (l *Line) beside(e *Offer, status string) tidemill.Check {
 	c := tidemill.Check{
 		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
-		Detail: fmt.Sprintf("mean loss %.4g on the newest %s rows; the previous version has %.4g", e.Loss, number(int64(len(e.Worse))), e.Before),
+		Detail: fmt.Sprintf("a sanity check on the newest %s rows, which this version may have been trained on: mean loss %.4g, and %.4g for the previous version; it may trail by %d nats",
+			number(int64(len(e.Worse))), e.Loss, e.Before, trailLimit),
 	}
 	for name, x := range map[string]float64{"loss": e.Loss, "predecessor_loss": e.Before} {
 		if finite(x) { // evidence is JSON, which has no others

@@ -9,9 +9,16 @@ import (
 // This file is about rivals: challengers that are the newest versions of another job. Those versions belong to the rival's own model, so one
 // can serve here only as a copy. Due says when a copy is wanted, and the copy is offered like any version.
 
-// setRivals has exactly these rivals be compared. The last copy of one that leaves stays the kept version.
+// setRivals sets the rivals that are compared. The last copy of a rival that leaves goes on serving if it does, and otherwise
+// stops being the anchor.
 func (l *Line) setRivals(names []string) {
-	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival != "" && !slices.Contains(names, c.Rival) })
+	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool {
+		left := c.Rival != "" && !slices.Contains(names, c.Rival)
+		if left && c.Version != 0 && c.Version == l.s.Kept && l.s.Serves != byKept {
+			l.setAnchor(0)
+		}
+		return left
+	})
 	for _, name := range names {
 		if l.rival(name) == nil {
 			l.s.Challengers = append(l.s.Challengers, Challenger{Rival: name})

@@ -47,6 +47,7 @@ type Core struct {
 	resting bool // nothing is granted after the next cut
 	deposed bool
 	deltas  deltas
+	backlog backlog
 	ending  string // terminal state to reach after a cut that holds until
 	until   tidemill.Cut
 
@@ -78,6 +79,10 @@ type Config struct {
 	End        tidemill.Cut       // of a bounded job; nil otherwise
 	MaxBadRows tidemill.BadBudget // beyond it the job pauses
 	Rows       int64              // that a job with an End reads
+	// CutBacklogs adds cuts whenever the job is behind its stream, once it has trained the rows that existed at submit. Existing is the
+	// sum of the offsets at which those end.
+	CutBacklogs bool
+	Existing    int64
 }
 
 // part is one partition as the trainer sees it.
@@ -318,6 +323,7 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.rewind()
 		}
 	case Due:
+		c.tickBacklog()
 		c.wanted = c.wanted || c.rows > 0
 	case Pause:
 		if !c.paused {
@@ -370,7 +376,7 @@ func (c *Core) rewind() {
 	c.phase = phaseFencing
 	c.bar, c.tail, c.sched, c.rows, c.wanted = nil, nil, nil, 0, false
 	c.plan.move, c.plan.inARow = nil, 0
-	c.deltas = deltas{due: c.deltas.due}
+	c.deltas, c.backlog = deltas{due: c.deltas.due}, backlog{}
 	c.emit(Effect{Kind: AppendFence})
 }
 

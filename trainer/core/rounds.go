@@ -54,6 +54,7 @@ func (c *Core) schedule() {
 	}
 	c.trim()
 	c.offerLanes()
+	c.watchBacklog()
 	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
 		return // draining to the cut
 	}
@@ -155,9 +156,9 @@ func (c *Core) untilCut() int64 {
 	if c.cfg.Every > 0 {
 		left = c.cfg.Every - c.rows
 	}
-	var at int64
-	for p := range c.parts {
-		at += c.parts[p].next
+	at := c.position()
+	if rows, planned := c.untilBacklogCut(at); planned {
+		left = min(left, rows)
 	}
 	for _, proof := range c.cfg.Proofs {
 		if at-c.rows < proof { // the last cut was before it

@@ -182,12 +182,12 @@ var mutants = []mutant{
 		l.s.Judged /= 2
 `}}, gateTest, true},
 	{"gate: the baseline never gives way again", []edit{{"judge/gate/linerows.go",
-		`debtShare * s.Debt`, `1e9 * s.Debt`}}, gateTest, true},
+		`debtShare*s.Debt`, `1e9*s.Debt`}}, gateTest, true},
 	{"gate: a worse challenger takes over", []edit{{"judge/gate/challenger.go",
 		`		own := nats(losses[row])`, `		own := nats(losses[row]) / 4`}}, gateTest, true},
 	{"gate: rows are scored by the first version for good", []edit{{"judge/internal/line/line.go",
-		`	p.heads = append(p.heads, head{newest, from})`, `	if len(p.heads) == 0 {
-		p.heads = append(p.heads, head{newest, from})
+		`	p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})`, `	if len(p.heads) == 0 {
+		p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})
 	}`}}, gateTest, true},
 }
 

@@ -11,41 +11,95 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
+// When many rows arrive at once, the version that was newest then is too old to say how well the job does. The trainer makes versions
+// within such a backlog (trainer/core/backlog.go). The rows wait for them, and each counts for the newest one that was not trained on it.
+
 const (
 	// existingRows is the number of rows after each version's cut that count, of those that existed before the job.
 	existingRows = 1000
-	// While the newest version knows fewer than youngRows, rows wait for the next one if they exceed a quarter of those, and minWaiting.
-	// They wait for at most nextWithin.
+	// While the job has trained fewer than youngRows, rows wait for the next version if they exceed a quarter of those, and minWaiting.
 	minWaiting = 20
 	youngRows  = 10_000
-	nextWithin = 3 * time.Second
+	// minBacklog is the least number of untrained rows that make a backlog of an older job.
+	minBacklog = 2500
+	// maxCaughtUp bounds the rows between two versions that are scored in hindsight.
+	maxCaughtUp = 20_000
+	// Rows wait for the next version for one snapshot interval, within these bounds. Those of a young job wait for leastWait.
+	leastWait = 3 * time.Second
+	mostWait  = 30 * time.Second
 )
 
 // hold is the state of rows that wait for the next version.
 type hold struct {
 	batch *tidemill.Batch // the first of them; nil if none wait
-	since time.Time       // when rows first waited for this version; zero if none have
+	since time.Time       // when rows first waited for the next version; zero if none have
+	// backlogEnd is the sum of the offsets at which the present backlog ends; 0 if there is none.
+	backlogEnd int64
+	passed     tidemill.Cut // catchUp has dealt with the rows before it
+	pace       int64        // the rows between the last two versions
+	paceAt     time.Time    // when the last of them came
+}
+
+// untrained returns the number of rows that are before cut and not before trained.
+func untrained(cut, trained tidemill.Cut) (n int64) {
+	for p, next := range cut {
+		n += max(0, next-rows.At(trained, p))
+	}
+	return n
+}
+
+// interval returns how long rows of a backlog wait for the next version.
+func (p *Policy) interval() time.Duration {
+	return min(mostWait, max(leastWait, p.rows.Spec.Train.Snapshot.Time))
+}
+
+// usualRows returns how many rows the job normally trains between two versions.
+func (p *Policy) usualRows() int64 {
+	every := p.rows.Spec.Train.Snapshot
+	if every.Rows == 0 && time.Since(p.hold.paceAt) < 2*max(leastWait, every.Time) {
+		return p.hold.pace
+	}
+	return every.Rows
 }
 
 // mustWait reports whether a batch has to wait for the next version.
-func (p *Policy) mustWait(b *tidemill.Batch) bool {
-	r, cut := p.rows, p.line.Newest().Cut
-	known := cut.Rows() - tidemill.Cut(r.Spec.Stream.Offsets).Rows()
-	quarter := max(minWaiting, known/4)
-	if r.End != nil || r.Spec.Gate.Every > 0 || known >= youngRows || b.Range.Next <= rows.At(cut, b.Partition)+quarter/int64(r.Parts) {
-		return false
+func (p *Policy) mustWait(ctx context.Context, b *tidemill.Batch) (bool, error) {
+	r, h, cut := p.rows, &p.hold, p.heads[len(p.heads)-1].cut
+	if r.End != nil || r.Spec.Gate.Every > 0 || b.Range.Next <= rows.At(cut, b.Partition) {
+		return false, nil
 	}
-	if p.hold.since.IsZero() {
-		p.hold.since = time.Now()
+	wait := p.interval()
+	if h.backlogEnd == 0 {
+		trained, read := cut.Max(p.cfg.Relay.Trained()), r.Pad(p.line.Counted())
+		read[b.Partition] = max(read[b.Partition], b.Range.Next)
+		ahead, known := untrained(read, trained), trained.Rows()-tidemill.Cut(r.Spec.Stream.Offsets).Rows()
+		switch {
+		case known < youngRows && ahead > max(minWaiting, known/4):
+			wait = leastWait
+		case ahead > max(minBacklog, 2*p.usualRows()) && p.line.Caught() && p.cfg.Running != "":
+			end, err := r.TopicEnd(ctx)
+			if err != nil {
+				return false, err
+			}
+			h.backlogEnd = end.Rows()
+		default:
+			return false, nil
+		}
 	}
-	return time.Since(p.hold.since) < nextWithin
+	if h.since.IsZero() {
+		h.since = time.Now()
+	}
+	return time.Since(h.since) < wait, nil
 }
 
 // resume counts the held batch, unless it has to wait longer.
 func (p *Policy) resume(ctx context.Context) error {
 	b := p.hold.batch
-	if b == nil || p.mustWait(b) {
+	if b == nil {
 		return nil
+	}
+	if wait, err := p.mustWait(ctx, b); wait || err != nil {
+		return err
 	}
 	p.hold.batch = nil
 	return p.countLive(ctx, *b)
@@ -61,32 +115,47 @@ func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemi
 		// Rows that arrived after the first version count as they are read.
 		ranges[i] = tidemill.Range{First: by.Cut[i], Next: min(next[i], by.Cut[i]+int64(max(1, existingRows/len(ranges))), rows.At(p.line.Began(), i))}
 	}
-	return p.readAndCount(ctx, ranges, by.Version, false)
+	return p.read(ctx, ranges, func(b tidemill.Batch) error { return p.count(ctx, b, head{version: by.Version}, false) })
 }
 
-// countHeld counts at most maxRecent of the rows before the next version's cut, and reports whether it has skipped others.
-func (p *Policy) countHeld(ctx context.Context, by gate.Serving, next tidemill.Cut) (skipped bool, err error) {
+// catchUp prepares for the next version of the line. If the job or the judge is behind, it counts the rows before that version's cut
+// first, so that the gate gets the rows of all partitions roughly in the order of training. It reports whether it has skipped some.
+func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
+	h, newest := &p.hold, p.heads[len(p.heads)-1]
+	h.pace, h.paceAt = untrained(next.Cut, newest.cut), time.Now()
+	if untrained(next.Ready, next.Cut) > max(minBacklog, h.pace) && p.rows.Spec.Gate.Every == 0 {
+		h.backlogEnd = max(h.backlogEnd, next.Ready.Rows())
+	}
+	behind := untrained(next.Cut, p.line.Counted())
+	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog {
+		return false, nil
+	}
 	ranges := make([]tidemill.Range, p.rows.Parts)
 	for i := range ranges {
 		from := rows.At(p.line.Counted(), i)
-		ranges[i] = tidemill.Range{First: from, Next: max(from, min(next[i], from+int64(max(1, maxRecent/len(ranges)))))}
+		n := max(0, next.Cut[i]-from)
+		if behind > maxCaughtUp { // each partition contributes in proportion
+			n = int64(float64(n) * maxCaughtUp / float64(behind))
+		}
+		ranges[i] = tidemill.Range{First: from, Next: from + n}
 	}
-	if err := p.readAndCount(ctx, ranges, by.Version, true); err != nil {
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.countLive(ctx, b) }); err != nil {
 		return false, err
 	}
 	for i := range ranges {
-		if from := rows.At(p.line.Counted(), i); from < next[i] {
+		if from := rows.At(p.line.Counted(), i); from < next.Cut[i] {
 			skipped = true
-			if err := p.apply(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next[i]}, By: by.Version, Live: true}); err != nil {
+			if err := p.apply(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true}); err != nil {
 				return true, err
 			}
 		}
 	}
+	h.passed = p.line.Counted().Clone()
 	return skipped, nil
 }
 
-// readAndCount reads one range of each partition, and counts the rows as answered by a version.
-func (p *Policy) readAndCount(ctx context.Context, ranges []tidemill.Range, by int64, live bool) error {
+// read passes the rows of one range per partition to f, which takes them over.
+func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	if !p.rows.Readable() {
 		return nil
 	}
@@ -96,7 +165,7 @@ func (p *Policy) readAndCount(ctx context.Context, ranges []tidemill.Range, by i
 		if errors.Is(err, tidemill.ErrUnavailable) || ctx.Err() != nil {
 			return err
 		}
-		p.cfg.Logger.Warn("rows that came before the next version do not count", "after_version", by, "err", err)
+		p.cfg.Logger.Warn("rows that came before the next version do not count", "err", err)
 		return nil
 	}
 	for i, b := range batches {
@@ -105,7 +174,7 @@ func (p *Policy) readAndCount(ctx context.Context, ranges []tidemill.Range, by i
 			b.Rows.Release()
 			b.Rows = own
 		}
-		if err := p.count(ctx, b, by, live); err != nil {
+		if err := f(b); err != nil {
 			rows.Release(batches[i+1:])
 			return err
 		}

@@ -38,11 +38,13 @@ type Policy struct {
 	models *models.Cache
 	line   *gate.Line
 
-	heads   []head // the versions that answer the uncounted rows, oldest first
-	joining int64  // the version that is being offered; 0 if none is
-	resumed bool   // the gate continues from a stored state
-	recent  recent
-	hold    hold
+	heads       []head    // the versions that answer the uncounted rows, oldest first
+	joining     int64     // the version that is being offered; 0 if none is
+	resumed     bool      // the gate continues from a stored state
+	shadowed    bool      // shadow was not 0 when the relay was last updated
+	wantedUntil time.Time // the judge asks for deltas until then
+	recent      recent
+	hold        hold
 
 	rivals  []*rival                 // sorted by name
 	windows map[string]*rows.Windows // for rivals, by the hash of their spec
@@ -53,6 +55,7 @@ type Policy struct {
 type head struct {
 	version int64
 	from    tidemill.Cut
+	cut     tidemill.Cut // it was trained on the rows before this cut
 }
 
 // maxHeads bounds the heads of a judge that is behind. Beyond it versions are left out, and their rows count for an older one.
@@ -64,11 +67,50 @@ func (p *Policy) Rule() gate.Rule { return p.line }
 // Step passes an event to the gate and stores the outcomes.
 func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
 	outs, refused := p.line.Step(e)
+	switch e.(type) {
+	case gate.ByHand, gate.Fallback:
+		p.classifyAnchor()
+	}
+	if len(outs) > 0 && p.shadow() != 0 { // before replicas stop following, so that the deltas go on without a gap
+		p.updateRelay()
+	}
 	if err := p.cfg.Records.Store(ctx, p.line, outs, p.rows.Baseline); err != nil {
 		return outs, err
 	}
+	if len(outs) > 0 {
+		p.updateRelay()
+	}
 	p.freeModels()
 	return outs, refused
+}
+
+// classifyAnchor tells the gate whether its anchor is from outside the line.
+func (p *Policy) classifyAnchor() {
+	if s := p.models.Scorer(p.line.Anchor().Version); s != nil {
+		v := s.Model().Version()
+		p.line.SetAnchorOutside(v.Outside() || v.Lineage != p.cfg.Lineage)
+	}
+}
+
+// shadow returns the newest version if its live updates have to be scored although it does not serve, and otherwise 0.
+func (p *Policy) shadow() int64 {
+	if !p.line.Frozen() || !p.line.Caught() || p.line.ByHand() || p.rows.End != nil {
+		return 0
+	}
+	return p.line.Newest().Version
+}
+
+// wantLinger is how long the judge goes on asking for deltas after the newest version has begun to serve. Replicas subscribe meanwhile.
+const wantLinger = 5 * time.Second
+
+// updateRelay tells the relay which deltas the judge needs.
+func (p *Policy) updateRelay() {
+	j := relay.Judging{Counted: p.line.Counted(), Shadow: p.shadow()}
+	if j.Shadow != 0 || p.shadowed {
+		p.wantedUntil = time.Now().Add(wantLinger)
+	}
+	p.shadowed, j.Wanted = j.Shadow != 0, time.Now().Before(p.wantedUntil)
+	p.cfg.Relay.SetJudging(j)
 }
 
 // apply is Step without the outcomes.
@@ -105,8 +147,8 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if s, b := p.models.Scorer(v.Number), p.models.Scorer(before.Version); s != nil && b != nil && before.Version < v.Number && !e.Elsewhere {
 		if !p.line.Caught() {
 			err = p.countExisting(ctx, before, e.Cut)
-		} else if p.hold.batch != nil {
-			skipped, err = p.countHeld(ctx, before, e.Cut)
+		} else {
+			skipped, err = p.catchUp(ctx, &e)
 		}
 		if err != nil {
 			return err
@@ -123,8 +165,11 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if err := p.apply(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
-	if p.hold.since = (time.Time{}); p.hold.batch != nil {
+	if p.hold.since = (time.Time{}); p.hold.batch != nil || p.hold.backlogEnd > 0 { // the rows after its cut count for it in hindsight
 		e.Ready = e.Cut
+	}
+	if e.Cut.Rows() >= p.hold.backlogEnd {
+		p.hold.backlogEnd = 0
 	}
 	p.pushHead(e.Ready)
 	return nil
@@ -171,8 +216,18 @@ func (p *Policy) pushHead(from tidemill.Cut) {
 	if p.dropHeads(); len(p.heads) == maxHeads {
 		p.heads = slices.Delete(p.heads, 1, 2)
 	}
-	p.heads = append(p.heads, head{newest, from})
+	p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})
 	p.freeModels()
+}
+
+// cutOf returns the cut of a loaded version, or nil.
+func (p *Policy) cutOf(version int64) tidemill.Cut {
+	s := p.models.Scorer(version)
+	if s == nil {
+		return nil
+	}
+	v := s.Model().Version()
+	return p.rows.CutOf(&v, s.Model().Spec())
 }
 
 // dropHeads removes the oldest heads whose rows are all counted.
@@ -203,6 +258,7 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 	if stored, err := p.advanceRivals(ctx); stored || err != nil {
 		return stored, err
 	}
+	p.updateRelay()
 	p.measure()
 	return false, nil
 }
@@ -237,6 +293,7 @@ func (p *Policy) Demand(moreRows bool) rows.Demand {
 
 // Close releases the rows and the rivals' models.
 func (p *Policy) Close() {
+	p.cfg.Relay.SetJudging(relay.Judging{})
 	p.recent.trim(0)
 	closeRivals(p.rivals)
 	p.rivals = nil

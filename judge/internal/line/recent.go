@@ -28,6 +28,7 @@ type recent struct {
 type scored struct {
 	tidemill.Batch
 	labels, weights []float32 // weights is empty if all rows weigh 1
+	baseline        []float32 // the baseline's loss on each row
 	events          int       // the number of rows whose label is not the usual one
 	// answers has each contender's predictions, for all rows or for the last ones.
 	answers map[contender][]float32
@@ -40,11 +41,11 @@ func (s *scored) weight(row int) float64 {
 	return float64(s.weights[row])
 }
 
-// add retains a batch. baseline has the baseline's losses on it.
-func (r *recent) add(s scored, baseline []float32, regression bool) {
+// add retains a batch.
+func (r *recent) add(s scored, regression bool) {
 	s.Rows.Retain()
 	for i, y := range s.labels {
-		if regression && y != 0 || !regression && baseline[i] > ln2 {
+		if regression && y != 0 || !regression && s.baseline[i] > ln2 {
 			s.events++
 		}
 	}
@@ -91,6 +92,7 @@ func (r *recent) compare(line *gate.Line, version, predecessor *predict.Scorer, 
 			weight += w
 			e.Loss += w / weight * (float64(now[i]) - e.Loss)
 			e.Before += w / weight * (float64(was[i]) - e.Before)
+			e.Baseline += w / weight * (float64(b.baseline[i]) - e.Baseline)
 		}
 	}
 	return nil

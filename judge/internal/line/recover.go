@@ -26,10 +26,10 @@ func New(ctx context.Context, cfg Config) (*Policy, error) {
 	if p.quality.imports, err = registry.Imports(ctx, cfg.Records.Bucket, cfg.Gate.Model); err != nil {
 		return nil, err
 	}
+	defer p.classifyAnchor()
 	if state == nil || state.Newest == 0 {
 		return p, nil
 	}
-	p.heads = []head{{version: state.Newest, from: p.line.Counted().Clone()}}
 	needed := p.line.Answering()
 	for _, c := range p.line.Challengers() {
 		needed = append(needed, c.Version)
@@ -48,6 +48,7 @@ func New(ctx context.Context, cfg Config) (*Policy, error) {
 			cfg.Logger.Warn("a version of the line cannot be read", "version", n, "err", err)
 		}
 	}
+	p.heads = []head{{state.Newest, p.line.Counted().Clone(), p.cutOf(state.Newest)}}
 	return p, nil
 }
 

@@ -16,36 +16,34 @@ func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 	if err != nil {
 		return err
 	}
-	if p.mustWait(&b) {
-		p.hold.batch = &b
-		return nil
-	}
-	return p.countLive(ctx, b)
+	p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
+	p.hold.batch = &b
+	return p.resume(ctx)
 }
 
-// countLive counts the new rows of a batch, each for the head that answers it, and releases the batch.
+// countLive counts the new rows of a batch, and releases the batch.
 func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 	defer b.Rows.Release()
-	defer p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
 	counted := p.line.Counted()[b.Partition]
-	if b.Range.First < counted {
-		if err := p.keepAgain(b.Slice(tidemill.Range{First: b.Range.First, Next: min(counted, b.Range.Next)})); err != nil {
+	if again := (tidemill.Range{First: max(b.Range.First, rows.At(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
+		if err := p.keepAgain(b.Slice(again)); err != nil {
 			return err
 		}
 	}
-	for at := max(counted, b.Range.First); at < b.Range.Next; {
-		by, to := p.heads[0].version, b.Range.Next
-		for _, h := range p.heads {
-			if h.from[b.Partition] <= at {
-				by = h.version
+	for rest := (tidemill.Range{First: max(counted, b.Range.First), Next: b.Range.Next}); rest.First < rest.Next; {
+		h, rng := p.heads[0], rest
+		for _, next := range p.heads {
+			if from := next.from[b.Partition]; from <= rng.First {
+				h = next
 			} else {
-				to = min(to, h.from[b.Partition])
+				rng.Next = min(rng.Next, from)
 			}
 		}
-		if err := p.count(ctx, b.Slice(tidemill.Range{First: at, Next: to}), by, true); err != nil {
+		rng.Next = p.cfg.Relay.SameStateUntil(b.Partition, rng)
+		if err := p.count(ctx, b.Slice(rng), h, true); err != nil {
 			return err
 		}
-		at = to
+		rest.First = rng.Next
 	}
 	p.dropHeads()
 	return nil
@@ -61,81 +59,81 @@ func (p *Policy) keepAgain(b tidemill.Batch) error {
 	}
 	labels, weights, err := s.Truth(b.Rows)
 	if err == nil {
-		p.keep(scored{Batch: b, labels: labels, weights: weights, answers: map[contender][]float32{}}, p.rows.Baseline.Losses(labels, weights, len(labels)))
+		p.keep(scored{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
 	}
 	return err
 }
 
 // keep adds a batch to the recent rows.
-func (p *Policy) keep(s scored, baseline []float32) {
-	p.recent.add(s, baseline, p.rows.Spec.Label.Type == tidemill.Regression)
+func (p *Policy) keep(s scored) {
+	p.recent.add(s, p.rows.Spec.Label.Type == tidemill.Regression)
 	p.quality.stale = p.quality.stale || p.watches()
 }
 
-// count scores a batch as answered by a version, passes the losses to the gate, and releases the batch. live is false for rows that
-// existed before the first version.
-func (p *Policy) count(ctx context.Context, b tidemill.Batch, by int64, live bool) error {
+// score returns the losses on a batch that a head answers, and releases the batch. live is false for rows that existed before the first
+// version.
+func (p *Policy) score(ctx context.Context, b tidemill.Batch, by head, live bool) (gate.Answered, error) {
+	e := gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
 	in, err := p.inputsOf(ctx, b, live)
 	defer in.release()
-	if err != nil {
-		return err
-	}
 	b = in.Batch
-	e := gate.Answered{Partition: b.Partition, Range: b.Range, By: by, Live: live}
-	s := p.models.Scorer(by)
-	if s == nil || b.Rows.NumRows() == 0 {
-		return p.apply(ctx, e) // the gate skips the range
+	stored := p.models.Scorer(by.version)
+	if err != nil || stored == nil || b.Rows.NumRows() == 0 {
+		return e, err // the gate skips the range
 	}
-	if e.Labels, e.Weights, err = s.Truth(b.Rows); err != nil {
-		return err
+	if e.Labels, e.Weights, err = stored.Truth(b.Rows); err != nil {
+		return e, err
 	}
 	if len(e.Weights) == 0 {
 		e.Weights = nil
 	}
+	answers := map[contender][]float32{}
+	scoreNewest := func(s *predict.Scorer) {
+		if e.Newest, err = s.Losses(nil, b.Rows); live && p.contested() {
+			answers[contender{job: p.rows.Job}] = in.predict(s)
+		}
+	}
+	e.Updated = live && p.cfg.Relay.WithState(p.cfg.Lineage, b.Partition, b.Range.First, func(state *predict.Scorer, cut tidemill.Cut) {
+		if rows.Covers(cut, by.cut) { // otherwise the version is newer than the last update, and has replaced it
+			scoreNewest(state)
+		}
+	})
+	if e.Newest == nil && err == nil {
+		if scoreNewest(stored); p.line.Anchor().Version == by.version {
+			e.Kept = e.Newest
+		}
+	}
+	if e.Kept == nil && err == nil {
+		err = p.scoreAnchor(in, &e)
+	}
+	if err != nil {
+		return e, err
+	}
 	if live {
 		e.Prior = p.rows.BaselineLosses(b, e.Labels, e.Weights)
+		p.rows.WatchDrift(b, e.Newest)
+		err = p.scoreChallengers(in, &e, answers)
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
 	}
-	answers := map[contender][]float32{}
-	score := func(s *predict.Scorer) (err error) {
-		if live && p.contested() {
-			answers[contender{job: p.rows.Job}] = in.predict(s)
-		}
-		e.Newest, err = s.Losses(nil, b.Rows)
-		return err
+	p.keep(scored{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, answers: answers})
+	return e, err
+}
+
+// count scores a batch as score does, and passes the losses to the gate.
+func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool) error {
+	newest := p.line.Newest().Version
+	e, err := p.score(ctx, b, by, live)
+	if err == nil {
+		err = p.apply(ctx, e)
 	}
-	newest := p.line.Newest()
-	if live && by == newest.Version {
-		if err := p.cfg.Relay.Score(b.Partition, b.Range.First, newest.Cut, score); err != nil {
-			return err
-		}
-	}
-	updated := e.Newest != nil
-	if !updated {
-		if err := score(s); err != nil {
-			return err
-		}
-	}
-	if p.line.Anchor().Version == by && !updated {
-		e.Kept = e.Newest
-	} else if err := p.scoreAnchor(in, &e); err != nil {
-		return err
-	}
-	p.keep(scored{Batch: b, labels: e.Labels, weights: e.Weights, answers: answers}, e.Prior)
-	if live {
-		if err := p.scoreChallengers(in, &e, answers); err != nil {
-			return err
-		}
-		p.rows.WatchDrift(b, e.Newest)
-	}
-	if err := p.apply(ctx, e); err != nil {
+	if err != nil {
 		return err
 	}
 	if p.line.Watch() != "" { // stuck labels say nothing about the next version
 		p.recent.trim(0)
 	}
-	if p.line.Newest().Version != newest.Version { // the gate has gone back to the version from before the labels got stuck
+	if p.line.Newest().Version != newest { // the gate has gone back to the version from before the labels got stuck
 		p.pushHead(p.line.Counted().Clone())
 	}
 	return nil

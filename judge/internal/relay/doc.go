@@ -2,4 +2,6 @@
 //
 // It runs in the process that leads the job. Each delta is applied to a copy of the model and checked first. While the job's newest
 // version does not serve, deltas are buffered, and replicas get them with the first one that may serve.
+//
+// The judge scores each row with the state that answered it, or that would have answered it if the newest version had served.
 package relay

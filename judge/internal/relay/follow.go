@@ -18,13 +18,16 @@ func (r *Relay) signal() {
 	r.news = make(chan struct{})
 }
 
+// wanted reports whether deltas have a receiver. mu is held.
+func (r *Relay) wanted() bool { return r.followers > 0 || r.judging.Wanted }
+
 // Wanted waits until deltas have a receiver, or ctx ends.
 func (r *Relay) Wanted(ctx context.Context) error {
 	for {
 		r.mu.Lock()
-		n, news := r.followers, r.news
+		wanted, news := r.wanted(), r.news
 		r.mu.Unlock()
-		if n > 0 {
+		if wanted {
 			return nil
 		}
 		select {
@@ -46,6 +49,7 @@ func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.
 	check := time.NewTicker(followCheck)
 	defer check.Stop()
 	for sent := int64(0); ; {
+		r.passWithheld(ctx)
 		r.mu.Lock()
 		next, err := r.since(sent)
 		passed, news := r.passed, r.news
@@ -82,18 +86,12 @@ func (r *Relay) discarded() bool {
 	return len(r.pieces) == 0 || r.pieces[0].last > r.passed
 }
 
-// leave removes a follower. After the last one it frees the loaded model.
+// leave removes a follower.
 func (r *Relay) leave() {
 	r.mu.Lock()
 	r.followers--
-	left := r.followers
 	r.mu.Unlock()
-	if left > 0 {
-		return
-	}
-	r.work.Lock()
-	defer r.work.Unlock()
-	r.dropStates()
+	r.freeIfUnwanted()
 }
 
 // since merges the deltas after number sent that may serve. It returns nil if there are none. mu is held.

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -25,23 +26,26 @@ type Relay struct {
 	isolator engine.Isolator
 	log      *slog.Logger
 
-	changed atomic.Bool // this process has written a champion record since base was read
+	changed atomic.Bool // the champion record or the shadow version has changed since base was read
 
 	work       sync.Mutex // guards the next fields, and is taken before mu
 	base       base
 	state      *predict.Model // the base version with all deltas applied; nil if it has to be loaded
 	generation uint64         // the job's generation in state
+	answers    []float32      // the predictions of state for its probe rows
 	states     []liveState    // recent values of state, oldest first
 	trouble    string         // the last error that was logged
 
-	mu        sync.Mutex    // guards the remaining fields
+	mu        sync.Mutex // guards the remaining fields
+	judging   Judging
+	trained   tidemill.Cut  // the cut of state in the topic
 	read      tidemill.Cut  // the judge has read the rows before it
 	followers int           // the number of running calls of Follow
 	pieces    []piece       // the buffered deltas; each follows the one before
 	seq       int64         // the number of the newest delta
 	passed    int64         // the number of the newest delta that may serve
 	expected  []float32     // the predictions for the probe rows after that delta
-	news      chan struct{} // closed and replaced when followers or passed change
+	news      chan struct{} // closed and replaced to wake Wanted and Follow
 }
 
 // piece is one or more merged deltas.
@@ -55,6 +59,8 @@ type piece struct {
 type base struct {
 	record  int64 // the number of the champion record
 	version int64
+	lineage string // empty if the version is an import or a rival's copy
+	shadow  bool   // the version is Judging.Shadow
 	cut     tidemill.Cut
 	before  tidemill.Cut // the cut of the previous base
 	serves  bool         // deltas may serve
@@ -71,17 +77,20 @@ func New(b *blob.Bucket, model string, isolator engine.Isolator, log *slog.Logge
 }
 
 // ChampionChanged reports that this process has written a champion record.
-func (r *Relay) ChampionChanged() { r.changed.Store(true) }
+func (r *Relay) ChampionChanged() {
+	r.changed.Store(true)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.signal()
+}
 
 // Add takes a delta from the trainer, checks it, and passes it on if it may serve.
 func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	r.work.Lock()
 	defer r.work.Unlock()
 	err := r.refreshBase(ctx)
-	if err == nil {
-		r.buffer(d)
-		err = r.forward(ctx, d)
-	}
+	r.buffer(d)
+	err = errors.Join(err, r.forward(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
 		if trouble = err.Error(); trouble != r.trouble {
@@ -97,21 +106,30 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 	if !r.changed.Swap(false) && time.Since(b.read) < baseLasts {
 		return nil
 	}
-	rec, serves, err := readChampion(ctx, r.bucket, r.model, b.record)
-	if err != nil {
-		return err
+	r.mu.Lock()
+	version := r.judging.Shadow
+	r.mu.Unlock()
+	if b.shadow, b.serves = version != 0, false; !b.shadow {
+		rec, serves, err := readChampion(ctx, r.bucket, r.model, b.record)
+		if err != nil {
+			r.changed.Store(true)
+			return err
+		}
+		if b.serves = serves; rec != nil {
+			b.record, version = rec.Seq, rec.Version
+		}
 	}
-	if b.serves, b.read = serves, time.Now(); rec == nil {
-		return nil
+	if version != 0 && version != b.version {
+		v, err := registry.ReadVersionRecord(ctx, r.bucket, r.model, version)
+		if err != nil {
+			r.changed.Store(true)
+			return err
+		}
+		if b.version, b.lineage, b.cut, b.before = version, v.Lineage, v.Cut, b.cut; v.Outside() {
+			b.lineage = ""
+		}
 	}
-	if b.record = rec.Seq; rec.Version == b.version {
-		return nil
-	}
-	v, err := registry.ReadVersionRecord(ctx, r.bucket, r.model, rec.Version)
-	if err != nil {
-		return err
-	}
-	b.version, b.cut, b.before = rec.Version, v.Cut, b.cut
+	b.read = time.Now()
 	return nil
 }
 
@@ -120,7 +138,7 @@ func (r *Relay) buffer(d *delta.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seq++
-	if n := len(r.pieces); n > 0 && !d.Follows(r.pieces[n-1].Generation, r.pieces[n-1].Cut) {
+	if n := len(r.pieces); n > 0 && (d.Lineage != r.pieces[n-1].Lineage || !d.Follows(r.pieces[n-1].Generation, r.pieces[n-1].Cut)) {
 		r.pieces = nil
 	}
 	// A replica may still have the previous base, and needs the deltas after it.
@@ -147,85 +165,95 @@ func (r *Relay) merge() {
 }
 
 // forward applies the newest delta to state and checks the result. Followers get the delta if it may serve. work is held.
-func (r *Relay) forward(ctx context.Context, d *delta.Delta) error {
-	if r.state != nil && !d.Follows(r.generation, r.state.Version().Cut) {
-		r.dropStates()
+func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
+	var next *predict.Model
+	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
+	if continues {
+		next, err = r.state.With(d)
+	} else if d.Lineage == r.base.lineage {
+		next, err = r.load(ctx)
 	}
-	if r.base.version == 0 {
-		return nil
-	}
-	if r.state == nil {
-		if err := r.load(ctx); err != nil || r.state == nil {
-			return err
+	if next != nil {
+		if r.answers, err = probe(next); err != nil {
+			next.Close()
+			next = nil
 		}
-	} else {
-		next, err := r.state.With(d)
-		if err != nil {
-			return err
-		}
-		r.state, r.generation = next, d.Generation
-	}
-	answers, err := probe(r.state)
-	if err != nil {
-		r.state.Close()
-		r.dropStates()
-		return err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pushState()
-	if r.base.serves {
-		r.passed, r.expected = r.seq, answers
-		r.signal()
+	if !continues || next == nil {
+		r.dropStates()
+	}
+	if next != nil {
+		r.state, r.generation = next, d.Generation
+		r.pushState()
+		r.pass()
 	}
 	r.merge()
-	return nil
+	return err
 }
 
-// load loads the base version and applies the buffered deltas. It leaves state nil if there is a gap between the two; the next version
-// closes that gap. work is held.
-func (r *Relay) load(ctx context.Context) error {
-	files, err := snapshot.ReadVersion(ctx, r.bucket, r.model, r.base.version)
-	if err != nil {
-		return err
+// pass lets the newest state answer rows, and gives followers its delta if that may serve. work and mu are held.
+func (r *Relay) pass() {
+	if r.state == nil {
+		return
 	}
-	if files.Version.Outside() { // the job's deltas do not apply to it
-		return nil
+	if s := &r.states[len(r.states)-1]; s.from == nil && (r.base.serves || r.base.shadow) {
+		s.from = s.cut.Max(r.read)
 	}
-	state, err := predict.LoadIn(files, r.isolator)
-	if err != nil {
-		return err
+	if r.base.serves && r.passed < r.seq {
+		r.passed, r.expected = r.seq, r.answers
+		r.signal()
 	}
-	if !state.TakesDeltas() {
-		state.Close()
-		return fmt.Errorf("version %d computes in another process: %w", r.base.version, tidemill.ErrInvalid)
+}
+
+// passWithheld passes on the buffered deltas if a new champion record lets them serve. Otherwise they would wait for the next delta,
+// which a quiet stream does not bring.
+func (r *Relay) passWithheld(ctx context.Context) {
+	if !r.changed.Load() {
+		return
 	}
+	r.work.Lock()
+	defer r.work.Unlock()
+	if r.refreshBase(ctx) == nil { // after an error, the next delta tries again
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.pass()
+	}
+}
+
+// load returns the base version with the buffered deltas applied. It returns nil if there is a gap between the two, which the next
+// version closes. work is held.
+func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 	r.mu.Lock()
 	pieces := r.pieces
 	r.mu.Unlock()
-	generation := uint64(0)
+	for len(pieces) > 0 && delta.Between(nil, pieces[0].Cut, r.base.cut) { // the version includes it
+		pieces = pieces[1:]
+	}
+	if len(pieces) == 0 || !pieces[0].Follows(0, r.base.cut) {
+		return nil, nil
+	}
+	files, err := snapshot.ReadVersion(ctx, r.bucket, r.model, r.base.version)
+	if err != nil {
+		return nil, err
+	}
+	state, err := predict.LoadIn(files, r.isolator)
+	if err != nil {
+		return nil, err
+	}
+	if !state.TakesDeltas() {
+		state.Close()
+		return nil, fmt.Errorf("version %d computes in another process: %w", r.base.version, tidemill.ErrInvalid)
+	}
 	for _, p := range pieces {
-		cut := state.Version().Cut
-		if delta.Between(nil, p.Cut, cut) { // the version includes it
-			continue
-		}
-		if !p.Follows(generation, cut) {
-			state.Close()
-			return nil
-		}
 		next, err := state.With(p.Delta)
-		state.Close()
-		if err != nil {
-			return err
+		if state.Close(); err != nil {
+			return nil, err
 		}
-		state, generation = next, p.Generation
+		state = next
 	}
-	if generation == 0 {
-		state.Close()
-		return nil
-	}
-	r.state, r.generation = state, generation
-	return nil
+	return state, nil
 }
 
 // probe returns a model's predictions for its probe rows, or an error if they or its weights are not finite.

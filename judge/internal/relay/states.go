@@ -8,36 +8,62 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
+// This file keeps the recent states of the model, so that the judge can score each row with the state that answered it.
+
 // liveState is a model with deltas applied.
 type liveState struct {
 	scorer *predict.Scorer
 	cut    tidemill.Cut // it was trained on the rows before this cut of the topic
-	from   tidemill.Cut // it answers the rows from here on: they are after cut, and the judge had not read them when it was made
+	// from is the cut from which it answers rows. They lie after cut, and the judge had not read them when the state was passed on.
+	// It is nil while the state is withheld from replicas that have an earlier one.
+	from tidemill.Cut
 }
 
-// maxStates is the number of states that are kept for scoring.
-const maxStates = 3
+// maxStates bounds the states that wait for a judge that is behind.
+const maxStates = 8
 
-// pushState makes state the one that answers new rows. work and mu are held.
-func (r *Relay) pushState() {
-	v, topic := r.state.Version(), r.state.Spec().Stream.Topic
-	cut := v.Cut.OfTopic(topic, topic, v.Origins)
-	r.states = append(r.states, liveState{r.state.NewScorer(), cut, cut.Max(r.read)})
-	if len(r.states) > maxStates {
-		r.states[0].scorer.Model().Close()
-		r.states = slices.Delete(r.states, 0, 1)
+// Judging describes the judge of the model in this process. The zero value means that there is none.
+type Judging struct {
+	Counted tidemill.Cut // the judge has scored the rows before it
+	// Shadow is the newest version of the job if it does not serve, and otherwise 0. Deltas are then applied to this version and scored as
+	// if they served, so that the job's versions can prove themselves.
+	Shadow int64
+	Wanted bool // the judge needs deltas, even if no replica follows them
+}
+
+// SetJudging replaces the description of the judge.
+func (r *Relay) SetJudging(j Judging) {
+	r.mu.Lock()
+	was := r.judging
+	if j.Counted != nil {
+		j.Counted = append(was.Counted[:0], j.Counted...)
+	} else {
+		r.read = nil
+	}
+	if r.judging = j; j.Shadow != was.Shadow {
+		r.changed.Store(true)
+	}
+	if j.Wanted != was.Wanted {
+		r.signal()
+	}
+	r.mu.Unlock()
+	if was.Wanted && !j.Wanted {
+		r.freeIfUnwanted()
 	}
 }
 
-// dropStates frees all states. work is held.
-func (r *Relay) dropStates() {
-	for _, s := range r.states { // the last one is r.state
-		s.scorer.Model().Close()
+// freeIfUnwanted frees the states if no more deltas will be asked for.
+func (r *Relay) freeIfUnwanted() {
+	r.work.Lock()
+	defer r.work.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.wanted() {
+		r.dropStates()
 	}
-	r.state, r.generation, r.states = nil, 0, nil
 }
 
-// SetReadOffset reports that the judge has read a partition up to an offset.
+// SetReadOffset reports that the judge has read a partition up to an offset. Later states do not answer these rows.
 func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,14 +73,71 @@ func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.read[partition] = max(r.read[partition], next)
 }
 
-// Score calls f with the newest state that answered the row at an offset, unless that state is older than a version with this cut.
-func (r *Relay) Score(partition int, offset int64, cut tidemill.Cut, f func(*predict.Scorer) error) error {
+// pushState appends r.state to the states, and frees those that will answer no row any more. work and mu are held.
+func (r *Relay) pushState() {
+	v, topic := r.state.Version(), r.state.Spec().Stream.Topic
+	r.trained = v.Cut.OfTopic(topic, topic, v.Origins)
+	if n := len(r.states); n > 0 && (r.states[n-1].from == nil || r.judging.Counted == nil) {
+		r.dropState(n - 1)
+	}
+	r.states = append(r.states, liveState{scorer: r.state.NewScorer(), cut: r.trained})
+	for len(r.states) > 2 && (r.judging.Counted == nil || rows.Covers(r.judging.Counted, r.states[1].from)) {
+		r.dropState(0)
+	}
+	if len(r.states) > maxStates { // the remaining states stay about evenly spaced
+		gap := func(i int) int64 { return r.states[i+1].cut.Rows() - r.states[i-1].cut.Rows() }
+		least := 1
+		for i := 2; i < len(r.states)-1; i++ {
+			if gap(i) < gap(least) {
+				least = i
+			}
+		}
+		r.dropState(least)
+	}
+}
+
+func (r *Relay) dropState(i int) {
+	r.states[i].scorer.Model().Close()
+	r.states = slices.Delete(r.states, i, i+1)
+}
+
+// dropStates frees all states. work and mu are held.
+func (r *Relay) dropStates() {
+	for len(r.states) > 0 { // the last one is r.state
+		r.dropState(0)
+	}
+	r.state, r.generation, r.trained = nil, 0, nil
+}
+
+// Trained returns the cut of the newest state in the topic, or nil if there is none. The caller must not change it.
+func (r *Relay) Trained() tidemill.Cut {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.trained
+}
+
+// SameStateUntil returns the end of the first part of rng whose rows were all answered by the same state.
+func (r *Relay) SameStateUntil(partition int, rng tidemill.Range) int64 {
+	r.work.Lock()
+	defer r.work.Unlock()
+	for _, s := range r.states {
+		if from := rows.At(s.from, partition); from > rng.First {
+			return min(from, rng.Next)
+		}
+	}
+	return rng.Next
+}
+
+// WithState calls f with the state of a lineage that answered the row at an offset, and with its cut. That state was not trained on this
+// row or on later ones of the partition. The scorer is valid only during the call. WithState returns false if no state answered the row.
+func (r *Relay) WithState(lineage string, partition int, offset int64, f func(s *predict.Scorer, cut tidemill.Cut)) bool {
 	r.work.Lock()
 	defer r.work.Unlock()
 	for _, s := range slices.Backward(r.states) {
-		if rows.At(s.from, partition) <= offset && rows.At(s.cut, partition) >= rows.At(cut, partition) {
-			return f(s.scorer)
+		if s.from != nil && rows.At(s.from, partition) <= offset && s.scorer.Model().Version().Lineage == lineage {
+			f(s.scorer, s.cut)
+			return true
 		}
 	}
-	return nil
+	return false
 }

@@ -1,0 +1,127 @@
+package gate
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+)
+
+// serving returns a line whose version 1 serves and is past its first rows.
+func serving(t *testing.T) *Line {
+	t.Helper()
+	l := newTestLine(t, Config{}, nil)
+	offered(t, l, 1)
+	rows(t, l, leastJudged+youngRows, 0.75, 0.5, 0.5)
+	if l.Champion().Version != 1 {
+		t.Fatalf("version %d serves", l.Champion().Version)
+	}
+	return l
+}
+
+// rowsUntilWithdrawn counts rows on which each version loses one nat against the baseline.
+func rowsUntilWithdrawn(t *testing.T, l *Line) (n int, last Outcome) {
+	t.Helper()
+	for n = 1; n < 1000; n++ {
+		if outs := rows(t, l, 1, 0.75, 1.75, 1.75); len(outs) > 0 {
+			return n, outs[0]
+		}
+	}
+	return n, last
+}
+
+// The limit for a withdrawal follows the account's record up to mostLimit, and not the time since the last version.
+func TestLimitFollowsTheRecord(t *testing.T) {
+	for _, c := range []struct{ record, want int }{{0, 9}, {5, 14}, {40, 49}, {145, 151}} {
+		l := serving(t)
+		for high := 1; high <= c.record; high++ { // each stretch is a little worse than the last
+			rows(t, l, high, 0.75, 1.75, 1.75)
+			rows(t, l, 1, 1000, 0.5, 0.5)
+		}
+		l.s.Since = 1e9
+		n, o := rowsUntilWithdrawn(t, l)
+		if n != c.want || !o.Decision.Withdrawn {
+			t.Errorf("record %d: withdrawn after %d rows, want %d: %+v", c.record, n, c.want, o.Decision)
+		}
+		// The reason has the rows and losses of the bad stretch, not those since the last takeover.
+		v := o.Decision.Evidence[0].Values
+		if v["rows"] != float64(n) || v["loss"] != 1.75 || v["constant_loss"] != 0.75 || !strings.Contains(o.Decision.Reason, "1.75 against 0.75") {
+			t.Errorf("record %d: %q, %v", c.record, o.Decision.Reason, v)
+		}
+	}
+}
+
+// Rows with and without live updates are in separate accounts, and neither kind erases the other's.
+func TestKindsOfRowsAreKeptApart(t *testing.T) {
+	l := serving(t)
+	step := func(updated bool, loss float32) []Outcome {
+		at := l.Counted()[0]
+		outs, err := l.Step(Answered{
+			Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true, Updated: updated,
+			Prior: []float32{1}, Newest: []float32{loss}, Labels: []float32{float32(at % 2)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return outs
+	}
+	for i := 1; i <= 9; i++ {
+		if outs := step(true, 2); len(outs) > 0 != (i == 9) {
+			t.Fatalf("after %d bad rows with updates: %+v", i, outs)
+		}
+		step(false, 0)
+	}
+}
+
+// A state of an earlier release has no records. An import that serves in it is withdrawn at once if it fails, and is not replaced by an
+// equal version of the line.
+func TestStateOfAnEarlierRelease(t *testing.T) {
+	load := func() *Line {
+		var s LineState
+		const stored = `{"serves":1,"newest":1,"kept":2,"counted":[1000000],"caught":true,"judged":1000000,"lost":[{},{},{}],"whole":[0,0,0],` +
+			`"since":700000,"units":{"rows":1e6,"weight":1e6,"loss":7e5},"means":{"rows":900000,"weight":9e5,"newest":0.5,"constant":0.7},"label":{}}`
+		if err := json.Unmarshal([]byte(stored), &s); err != nil {
+			t.Fatal(err)
+		}
+		l := newTestLine(t, Config{Champion: Serving{Version: 2, Cut: tidemill.Cut{0}}}, &s)
+		l.SetAnchorOutside(true)
+		return l
+	}
+	if n, _ := rowsUntilWithdrawn(t, load()); n != 9 {
+		t.Errorf("withdrawn after %d rows", n)
+	}
+	if outs := rows(t, load(), 20_000, 0.7, 0.5, 0.5); len(outs) != 0 {
+		t.Errorf("an equal version: %+v", outs)
+	}
+}
+
+// The last version of a table serves despite two bursts, unless it is itself worse than the baseline or most versions were.
+func TestWholeRecord(t *testing.T) {
+	for name, c := range map[string]struct {
+		losses []float32 // of each version on the 100 rows after it; the baseline has 0.7
+		last   float64   // the last version's loss on the newest rows
+		serves bool
+	}{
+		"two bursts":   {[]float32{3, 0.4, 0.4, 0.4, 0.4, 2}, 0.3, true},
+		"diverged":     {[]float32{3, 0.4, 0.4, 0.4, 0.4, 2}, 2, false},
+		"three bursts": {[]float32{3, 0.4, 0.4, 3, 0.4, 0.4, 3}, 0.3, false},
+		"one lucky":    {[]float32{3, 0.1, 2}, 0.3, false},
+	} {
+		l := newTestLine(t, Config{}, nil)
+		var outs []Outcome
+		for i := range len(c.losses) + 1 {
+			var err error
+			outs, err = l.Step(Offer{Version: int64(i + 1), Cut: tidemill.Cut{int64(100 * i)}, Last: i == len(c.losses), Mechanics: fine, Loss: c.last, Baseline: 0.7})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if i < len(c.losses) {
+				pastRows(t, l, 100, 0.7, c.losses[i])
+			}
+		}
+		if serves := l.Champion().Version != 0; serves != c.serves || serves && !strings.Contains(outs[len(outs)-1].Decision.Reason, "4 of 6 versions") {
+			t.Errorf("%s: version %d serves after %+v", name, l.Champion().Version, outs)
+		}
+	}
+}

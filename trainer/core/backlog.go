@@ -1,0 +1,96 @@
+package core
+
+// This file plans cuts while an endless job is behind its stream. Each cut becomes a version, and the judge scores the rows after it
+// with that version. The cuts get closer towards the end, so that the newest version is judged on the newest rows.
+
+const (
+	// minBacklog is the least number of waiting rows that make a backlog.
+	minBacklog = 2500
+	// Cuts are a quarter of the backlog's trained rows apart, and at least firstStep. Near its end they halve the remaining rows, down
+	// to lastStep.
+	firstStep = 4000
+	lastStep  = 250
+)
+
+// backlog tracks how far the job is behind. Positions are sums of the parts' offsets.
+type backlog struct {
+	active bool  // cuts are being planned
+	began  int64 // the position at which the end of the stream was last in sight, before active was set
+	end    int64 // the position of the last planned cut; 0 while that is unknown
+	tick   int64 // the position at the last timed snapshot
+	usual  int64 // the rows of the snapshot interval before that
+}
+
+// position returns the sum of the offsets below which rows are granted.
+func (c *Core) position() (at int64) {
+	for p := range c.parts {
+		at += c.parts[p].next
+	}
+	return at
+}
+
+// waiting returns the number of known rows that are not granted yet, and whether the stream has no others.
+func (c *Core) waiting() (rows int64, all bool) {
+	if all = c.lanes() == 0 || c.log.caughtUp; c.lanes() > 0 {
+		rows = c.log.queue.Rows()
+	}
+	for p := c.lanes(); p < len(c.parts); p++ {
+		for _, o := range c.parts[p].offers {
+			rows += o.Step * o.Count
+		}
+	}
+	return rows, all
+}
+
+// tickBacklog ends a snapshot interval.
+func (c *Core) tickBacklog() {
+	if b, at := &c.backlog, c.position(); b.tick > 0 {
+		b.usual, b.tick = max(0, at-b.tick), at
+	}
+}
+
+// watchBacklog starts, extends and ends a backlog. A job is behind if more rows wait than it usually trains between two snapshots.
+func (c *Core) watchBacklog() {
+	if !c.cfg.CutBacklogs {
+		return
+	}
+	b, at := &c.backlog, c.position()
+	if at < c.cfg.Existing || at == 0 { // Config.Proofs has the cuts in these rows
+		return
+	}
+	if b.tick == 0 {
+		*b = backlog{began: at, tick: at}
+	}
+	if b.active && b.end > 0 && at-c.rows >= b.end {
+		b.active, b.began = false, at
+	}
+	waiting, all := c.waiting()
+	if !b.active && all {
+		b.began = at
+	}
+	// The last term stops a stream that has just become fast from counting as one backlog after another.
+	limit := max(minBacklog, b.usual, (at-b.tick)/4)
+	if waiting > limit || !b.active && at-b.began+waiting > limit {
+		b.active, b.end = true, 0
+	}
+	if b.active && b.end == 0 && all {
+		b.end = at + waiting
+	}
+}
+
+// untilBacklogCut returns how many rows may be granted at a position before the next planned cut, or false if none is planned.
+func (c *Core) untilBacklogCut(at int64) (int64, bool) {
+	b, last := &c.backlog, at-c.rows
+	if !b.active || b.end > 0 && last >= b.end {
+		return 0, false
+	}
+	step := max(firstStep, (last-b.began)/4)
+	switch rest := b.end - last; {
+	case b.end == 0:
+	case rest < 2*lastStep:
+		step = rest
+	default:
+		step = min(step, rest/2)
+	}
+	return step - c.rows, true
+}
