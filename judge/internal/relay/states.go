@@ -43,7 +43,7 @@ func (r *Relay) SetJudging(j Judging) {
 	if r.judging = j; j.Shadow != was.Shadow {
 		r.changed.Store(true)
 	}
-	if j.Wanted != was.Wanted {
+	if j.Wanted != was.Wanted || j.Shadow != was.Shadow {
 		r.signal()
 	}
 	r.mu.Unlock()
