@@ -9,6 +9,7 @@ import (
 )
 
 // codec reads or writes values one after the other, little-endian: what is written and how it is read are the same lines of code.
+// Writing must not assign to the values, because trees are grown from them at the same time.
 type codec struct {
 	data    []byte
 	writing bool
@@ -62,8 +63,9 @@ func (c *codec) count(n *int, most int) {
 
 func (c *codec) whole(v *int64) {
 	w := uint64(*v)
-	c.word(&w)
-	*v = int64(w)
+	if c.word(&w); !c.writing {
+		*v = int64(w)
+	}
 }
 
 func (c *codec) flag(b *bool) {
@@ -71,14 +73,16 @@ func (c *codec) flag(b *bool) {
 	if *b {
 		n = 1
 	}
-	c.count(&n, 1)
-	*b = n == 1
+	if c.count(&n, 1); !c.writing {
+		*b = n == 1
+	}
 }
 
 func (c *codec) float(v *float64) {
 	w := math.Float64bits(*v)
-	c.word(&w)
-	*v = math.Float64frombits(w)
+	if c.word(&w); !c.writing {
+		*v = math.Float64frombits(w)
+	}
 }
 
 func (c *codec) word16(v *uint16) {
@@ -99,8 +103,9 @@ func (c *codec) word32(v *uint32) {
 
 func (c *codec) float32(v *float32) {
 	w := math.Float32bits(*v)
-	c.word32(&w)
-	*v = math.Float32frombits(w)
+	if c.word32(&w); !c.writing {
+		*v = math.Float32frombits(w)
+	}
 }
 
 // floats is as many as v has.
