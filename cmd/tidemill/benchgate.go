@@ -1,53 +1,132 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/gatebench"
 )
 
 func newBenchGate(a *app) *cobra.Command {
-	cfg := bench.GateConfig{}
+	var (
+		cfg  bench.GateConfig
+		line bool
+		rows int
+		data string
+	)
 	cmd := &cobra.Command{
 		Use:   "gate",
-		Short: "Measure the gate's error rate and time to decision on simulated streams",
-		Long: `Run the gate on simulated streams whose true losses are known: balanced and rare labels, weights,
-multiple classes, amounts, revenue, persistent errors and bursts of attacks.
+		Short: "Measure the gate's errors and the loss that it serves, on simulated streams",
+		Long: `Run the gate on streams whose true losses are known. The results are the same on every run.
 
-Two figures are printed for each stream. FALSE-PER-1000 is the number of candidates published out of
-1,000 that are worse than the champion by exactly the margin. MEDIAN-ROWS is the number of rows
-needed to publish a candidate that is 20 % better.`,
+The first table is for the test of single versions (gate.prove: not_worse). FALSE-PER-1000 is the
+number of candidates published out of 1,000 that are worse than the champion by exactly the margin.
+MEDIAN-ROWS is the number of rows needed to publish a candidate that is 20 % better.
+
+The other two tables are for the default gate. On streams that never change, it should withdraw no
+version and let the newest one serve. INVERTED is the number of rows that it needs to notice
+inverted labels afterwards. On streams that do change, SERVED is the loss of the answers divided by
+that of a constant baseline, as the geometric mean over eight paces of versions. WORST-NATS is the
+largest loss against the baseline in any stretch of rows.
+
+--line prints only the default gate's results. --json, --streams and --candidates without --line
+print only the first table.`,
 		Example: `  tidemill bench gate
-  tidemill bench gate --seed 99 --json`,
+  tidemill bench gate --line --data data --json`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cfg.Candidates < 1 || !(cfg.Gate.Alpha > 0 && cfg.Gate.Alpha < 1) {
-				return tidemill.Invalid("--candidates is above 0, and --alpha between 0 and 1", "leave them out for their defaults")
+			if cfg.Candidates < 1 || rows < 1 || !(cfg.Gate.Alpha > 0 && cfg.Gate.Alpha < 1) {
+				return tidemill.Invalid("--candidates and --rows are above 0, and --alpha between 0 and 1", "leave them out for their defaults")
 			}
-			results, err := bench.Gate(cmd.Context(), cfg)
-			if err != nil {
-				return err
+			changed := cmd.Flags().Changed
+			narrowed := changed("streams") || changed("candidates")
+			if line && narrowed || !line && (a.json || narrowed) && (changed("rows") || changed("data")) {
+				return tidemill.Invalid("--streams and --candidates are for the first table, --rows and --data for the others", "run the command once with --line and once without")
 			}
-			return a.result(results, func(w io.Writer) {
-				var rows [][]string
-				for _, r := range results {
-					median := "–"
-					if r.MedianRows != nil {
-						median = count(int64(*r.MedianRows))
-					}
-					rows = append(rows, []string{r.Stream, fmt.Sprintf("%.1f", r.FalsePer1000), median, count(int64(r.Candidates)), count(int64(r.MaxRows))})
+			if !line {
+				if err := a.benchProof(cmd.Context(), cfg); err != nil || a.json || narrowed {
+					return err
 				}
-				table(w, "STREAM FALSE-PER-1000 MEDIAN-ROWS CANDIDATES MAX-ROWS", rows)
-			})
+			}
+			return a.benchLine(cmd.Context(), cfg, rows, data)
 		},
 	}
-	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 7, "seed of the streams")
-	cmd.Flags().IntVar(&cfg.Candidates, "candidates", 1000, "maximum number of candidates per kind and stream")
-	cmd.Flags().StringSliceVar(&cfg.Streams, "streams", nil, "streams to simulate, such as 1%,revenue (default all)")
-	cmd.Flags().Float64Var(&cfg.Gate.Alpha, "alpha", 0.01, "error probability per decision, as gate.alpha")
+	f := cmd.Flags()
+	f.Uint64Var(&cfg.Seed, "seed", 7, "seed of the simulated losses")
+	f.IntVar(&cfg.Candidates, "candidates", 1000, "maximum number of candidates per kind and stream")
+	f.StringSliceVar(&cfg.Streams, "streams", nil, "streams of the first table, such as 1%,revenue (default all)")
+	f.Float64Var(&cfg.Gate.Alpha, "alpha", 0.01, "error probability, as gate.alpha")
+	f.BoolVar(&line, "line", false, "measure only the default gate")
+	f.IntVar(&rows, "rows", 10_000_000, "rows of each stream that never changes")
+	f.StringVar(&data, "data", "", "folder with ml-100k-events.csv, which adds the stream movies")
+	_ = cmd.MarkFlagDirname("data")
 	return cmd
+}
+
+// benchProof measures the test of single versions.
+func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
+	results, err := bench.Gate(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.result(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			median := "–"
+			if r.MedianRows != nil {
+				median = count(int64(*r.MedianRows))
+			}
+			rows = append(rows, []string{r.Stream, fmt.Sprintf("%.1f", r.FalsePer1000), median, count(int64(r.Candidates)), count(int64(r.MaxRows))})
+		}
+		table(w, "STREAM FALSE-PER-1000 MEDIAN-ROWS CANDIDATES MAX-ROWS", rows)
+	})
+}
+
+// benchLine measures the default gate.
+func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
+	var out struct {
+		Steady    []gatebench.SteadyResult `json:"steady"`
+		Cases     []gatebench.Case         `json:"cases"`
+		Served    float64                  `json:"served"`
+		Ungated   float64                  `json:"ungated"`
+		WorstNats float64                  `json:"worst_nats"`
+	}
+	if data != "" {
+		data = filepath.Join(data, "ml-100k-events.csv")
+	}
+	if out.Cases, err = gatebench.Replay(ctx, cfg.Gate, data); err != nil {
+		return err
+	}
+	if out.Steady, err = gatebench.Steady(ctx, cfg.Gate, rows, cfg.Seed); err != nil {
+		return err
+	}
+	out.Served, out.Ungated, out.WorstNats = gatebench.Summary(out.Cases)
+	return a.result(out, func(w io.Writer) {
+		var steady, replayed [][]string
+		for _, r := range out.Steady {
+			steady = append(steady, []string{
+				r.Stream, count(int64(r.Rows)), count(int64(r.Withdrawals)), count(int64(r.Rollbacks)), fmt.Sprintf("%.2f %%", 100*r.Newest),
+				count(int64(r.InvertedRows)), fmt.Sprintf("%.0f", r.WorstNats),
+			})
+		}
+		summarize := func(name string, cases []gatebench.Case) {
+			served, ungated, worst := gatebench.Summary(cases)
+			replayed = append(replayed, []string{name, count(int64(len(cases))), fmt.Sprintf("%.4f", served), fmt.Sprintf("%.4f", ungated), fmt.Sprintf("%.0f", worst)})
+		}
+		for cases := range slices.Chunk(out.Cases, gatebench.Paces) {
+			summarize(cases[0].Stream, cases)
+		}
+		summarize("all", out.Cases)
+		fmt.Fprintln(w)
+		table(w, "STEADY-STREAM ROWS WITHDRAWALS ROLLBACKS NEWEST-SERVES INVERTED WORST-NATS", steady)
+		fmt.Fprintln(w)
+		table(w, "STREAM CASES SERVED WITHOUT-GATE WORST-NATS", replayed)
+	})
 }

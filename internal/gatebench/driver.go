@@ -1,0 +1,70 @@
+package gatebench
+
+import (
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// driver feeds a gate.Line as the judge does, from one partition.
+type driver struct {
+	*gate.Line
+	rows gate.Answered // the rows that flush passes on next
+	// withdrawals and rollbacks count the takeovers by the baseline and by the anchor.
+	withdrawals, rollbacks int
+	err                    error // the first error of the gate
+}
+
+func newDriver(spec tidemill.GateSpec, logLoss bool) *driver {
+	d := &driver{}
+	d.Line, d.err = gate.NewLine(gate.Config{Model: "bench", Partitions: 1, Gate: spec}, logLoss, nil)
+	return d
+}
+
+func (d *driver) step(e gate.Event) {
+	outs, err := d.Step(e)
+	if d.err == nil {
+		d.err = err
+	}
+	for _, o := range outs {
+		switch {
+		case o.Champion == nil:
+		case o.Champion.Kind == gate.KindWithdraw:
+			d.withdrawals++
+		case o.Champion.Kind == gate.KindRollback:
+			d.rollbacks++
+		}
+	}
+}
+
+// offer passes on an intact version. worse is as in gate.Offer.
+func (d *driver) offer(version int64, worse []float64) {
+	fine := gate.FindingOf(nil)
+	d.step(gate.Offer{Version: version, Cut: tidemill.Cut{0}, Last: true, Worse: worse, Mechanics: gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}})
+}
+
+// add notes a row's label and its losses. The anchor's loss is ignored while there is no anchor.
+func (d *driver) add(label, baseline, newest, anchor float64) {
+	r := &d.rows
+	r.Labels, r.Prior = append(r.Labels, float32(label)), append(r.Prior, float32(baseline))
+	r.Newest, r.Kept = append(r.Newest, float32(newest)), append(r.Kept, float32(anchor))
+}
+
+// flush has the gate count the noted rows.
+func (d *driver) flush() {
+	e, at := d.rows, d.Counted()[0]
+	e.Range, e.By, e.Live = tidemill.Range{First: at, Next: at + int64(len(e.Labels))}, d.Newest().Version, true
+	if d.Anchor().Version == 0 {
+		e.Kept = nil
+	}
+	d.step(e)
+	r := &d.rows
+	r.Labels, r.Prior, r.Newest, r.Kept = r.Labels[:0], r.Prior[:0], r.Newest[:0], r.Kept[:0]
+}
+
+// excess tracks the largest sum of a sequence over any stretch.
+type excess struct{ sum, most float64 }
+
+func (e *excess) add(x float64) {
+	e.sum = max(0, e.sum+x)
+	e.most = max(e.most, e.sum)
+}
