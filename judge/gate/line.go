@@ -19,6 +19,7 @@ const (
 const (
 	lostLimit    = 8     // nats by which an account must pass its own record, at the default gate.alpha
 	mostLimit    = 150   // nats that no limit exceeds, except for Debt
+	updatedLimit = 50    // nats that a line with live updates loses at least before it is replaced
 	lostShare    = 0.002 // share of the baseline's loss between two versions that a takeover by a version needs at least
 	youngRows    = 300   // rows after a takeover in which a version is withdrawn at lostLimit, whatever the record
 	slackShare   = 0.02  // share by which the newest versions may trail an anchor of their own line and still count as equal

@@ -72,19 +72,24 @@ func (l *Line) baseLimit() float64 {
 }
 
 // limit is the lead that predictor a needs to replace the champion. If a version serves, the account has to pass its own record: a sum
-// that chance has produced on this stream before is no evidence.
+// that chance has produced on this stream before is no evidence. A line with live updates gets more room, because it learns from the
+// rows that count against it and has usually recovered before a replacement could help.
 func (l *Line) limit(a int) float64 {
 	s := &l.s
 	record := min(mostLimit, l.leastLimit+s.Record[a])
+	least := l.leastLimit
+	if s.Updated && s.Serves == byNewest {
+		least = max(least, updatedLimit)
+	}
 	switch {
 	case s.Serves == byConstant:
 		return l.baseLimit() + debtShare*s.Debt
 	case a != byConstant:
-		return max(l.baseLimit(), record)
+		return max(least, l.baseLimit(), record)
 	case s.Means.Rows < youngRows:
-		return l.leastLimit
+		return least
 	}
-	return max(l.leastLimit, record)
+	return max(least, record)
 }
 
 // least is how many rows are judged before a version serves.

@@ -66,11 +66,37 @@ func TestKindsOfRowsAreKeptApart(t *testing.T) {
 		}
 		return outs
 	}
-	for i := 1; i <= 9; i++ {
-		if outs := step(true, 2); len(outs) > 0 != (i == 9) {
+	for i := 1; i <= updatedLimit+1; i++ { // each row costs one nat, and the heaviest is left out
+		if outs := step(true, 2); len(outs) > 0 != (i == updatedLimit+1) {
 			t.Fatalf("after %d bad rows with updates: %+v", i, outs)
 		}
 		step(false, 0)
+	}
+}
+
+// A short run of bad rows withdraws a stored version, but not a line with live updates, which learns from these rows. The higher
+// limit does not apply to the return.
+func TestLiveUpdatesGetRoomToRecover(t *testing.T) {
+	for updated, want := range map[bool]int{false: lostLimit + 1, true: updatedLimit + 1} {
+		l := serving(t)
+		rowsUntilSwitch := func(loss float32) (n int) {
+			for was := l.Frozen(); l.Frozen() == was && n < 1000; n++ {
+				at := l.Counted()[0]
+				if _, err := l.Step(Answered{
+					Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true, Updated: updated,
+					Prior: []float32{1}, Newest: []float32{loss}, Labels: []float32{float32(at % 2)},
+				}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return n
+		}
+		if n := rowsUntilSwitch(2); n != want {
+			t.Errorf("updates %t: withdrawn after %d rows, want %d", updated, n, want)
+		}
+		if n, most := rowsUntilSwitch(0), lostLimit+2+int(debtShare*float64(want)+1); n > most {
+			t.Errorf("updates %t: back after %d rows, want at most %d", updated, n, most)
+		}
 	}
 }
 
