@@ -78,7 +78,7 @@ func (s *Spec) Remembers() bool {
 // SameTask reports whether two specs predict the same label on the same rows with the same weights, so that their losses can be compared.
 func (s *Spec) SameTask(o *Spec) bool {
 	label := o.Label
-	label.Missing = s.Label.Missing
+	label.Missing, label.Delay = s.Label.Missing, s.Label.Delay
 	return s.Stream.Topic == o.Stream.Topic && reflect.DeepEqual(s.Stream.Kafka, o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
 		s.Weight == o.Weight && s.Where == o.Where
 }
@@ -143,6 +143,8 @@ type LabelSpec struct {
 	// Regression: Offset is subtracted from each label before it is narrowed to 32 bits, for labels that lie far from 0 and close
 	// together. The model computes differences from it; answers have it added again, in 64 bits.
 	Offset float64 `json:"offset,omitempty" yaml:"offset"`
+	// Delay is how late labels arrive. Training and the gate take it into account.
+	Delay Delay `json:"delay,omitzero" yaml:"delay"`
 }
 
 // MissingSkip passes over rows without a label.

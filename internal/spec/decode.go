@@ -30,6 +30,7 @@ type decoder struct {
 var (
 	typeDuration  = reflect.TypeFor[time.Duration]()
 	typeInterval  = reflect.TypeFor[tidemill.Interval]()
+	typeDelay     = reflect.TypeFor[tidemill.Delay]()
 	typeBudget    = reflect.TypeFor[tidemill.BadBudget]()
 	typeOptimizer = reflect.TypeFor[tidemill.OptimizerChoice]()
 	typeTables    = reflect.TypeFor[map[string]tidemill.OptimizerChoice]()
@@ -167,6 +168,8 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		d.duration(path, n, v)
 	case v.Type() == typeInterval:
 		d.interval(path, n, v.Addr().Interface().(*tidemill.Interval))
+	case v.Type() == typeDelay:
+		d.delay(path, n, v.Addr().Interface().(*tidemill.Delay))
 	case v.Type() == typeBudget:
 		d.budget(path, n, v.Addr().Interface().(*tidemill.BadBudget))
 	case v.Type() == typeOptimizer:

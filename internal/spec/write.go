@@ -98,6 +98,8 @@ func flow(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:
 		return x.String()
+	case tidemill.Delay:
+		return x.String()
 	case tidemill.BadBudget:
 		return x.String()
 	case tidemill.Interval:
@@ -206,13 +208,13 @@ func pairs(path []string, v reflect.Value, zero bool) []Pair {
 	if v.IsZero() && !zero {
 		return nil
 	}
-	whole := []reflect.Type{typeInterval, typeBudget, typeOptimizer, typeDuration}
+	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration}
 	if v.Kind() != reflect.Struct || slices.Contains(whole, v.Type()) {
 		p := Pair{Path: path, Value: flow(v)}
 		switch {
 		case v.Kind() == reflect.String:
 			p.Text, p.Value = true, v.String()
-		case v.Type() == typeBudget, v.Type() == typeDuration:
+		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration:
 			p.Text = true
 		}
 		return []Pair{p}
