@@ -24,14 +24,15 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// gatedJob predicts y from one column. Its arguments are the model, the column and further keys.
+// gatedJob predicts y from one column. Its arguments are the model, the column and further keys. With a higher learning rate the versions
+// would be so noisy that a lucky anchor stays better than the newest ones.
 const gatedJob = `
 model: %s
 stream: {topic: counts}
 label: {column: y}
 features: [{column: %s, hash: {}}]
 architecture: {kind: logistic}
-optimizer: {sparse: {sgd: {lr: 2}}, dense: {sgd: {lr: 0.01}}}
+optimizer: {sparse: {sgd: {lr: 0.5}}, dense: {sgd: {lr: 0.01}}}
 shards: 2
 train: {batch: 16, lanes: 1, snapshot: {every: 3s}}
 %s
@@ -121,8 +122,9 @@ func playGate(t *testing.T, seed uint64) {
 
 	f.feed(ctx, 15*time.Second)
 	for i := 0; !c.newestServes(); i++ {
-		if i == 30 {
-			c.errorf("the newest version does not serve")
+		if i == 300 { // an anchor with the true probabilities gives way slowly, by the slack of 2 % of its loss
+			rec, err := registry.Serving(ctx, c.store.in, jobName)
+			c.errorf("the newest version does not serve: %+v, %v", rec, err)
 			break
 		}
 		f.feed(ctx, 2*time.Second)
