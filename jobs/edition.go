@@ -14,8 +14,14 @@ import (
 
 // lowerRules gives a job that starts from nothing and names no rules those of the oldest member.
 func (j *newJob) lowerRules(ctx context.Context) (err error) {
-	if j.oldest, err = jobrecord.OldestMembers(ctx, j.svc.cfg.Sessions); err != nil || j.from.Name != "" {
+	if j.oldest, err = jobrecord.OldestMembers(ctx, j.svc.cfg.Sessions); err != nil {
 		return err
+	}
+	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.Rules < tidemill.RulesLanes { // lower rules would not have the key
+		return j.unknownKey("label.delay")
+	}
+	if j.from.Name != "" {
+		return nil
 	}
 	was := j.doc.Spec.Rules
 	if j.doc.Within(j.oldest.Rules); j.doc.Spec.Rules != was {
@@ -46,17 +52,22 @@ func newerKey(s *tidemill.Spec) string {
 	return ""
 }
 
+// unknownKey is the error for a key that the oldest members do not know.
+func (j *newJob) unknownKey(key string) error {
+	return &tidemill.InputError{
+		Place:  j.doc.Place(key),
+		What:   fmt.Sprintf("the job needs %s, which the older programs on %s do not know", key, strings.Join(j.oldest.Members, ", ")),
+		Remedy: "upgrade these nodes first",
+	}
+}
+
 // checkRules refuses a job whose rules or keys some member does not know.
 func (j *newJob) checkRules(context.Context) error {
 	if len(j.oldest.Members) == 0 {
 		return nil
 	}
 	if key := newerKey(j.doc.Spec); key != "" && j.oldest.Rules < tidemill.RulesTrees {
-		return &tidemill.InputError{
-			Place:  j.doc.Place(key),
-			What:   fmt.Sprintf("the job needs %s, which the older programs on %s do not know", key, strings.Join(j.oldest.Members, ", ")),
-			Remedy: "upgrade these nodes first",
-		}
+		return j.unknownKey(key)
 	}
 	if rules := j.doc.Spec.Rules; rules > j.oldest.Rules {
 		return &tidemill.InputError{

@@ -15,6 +15,7 @@ import (
 
 // A new job gets the newest rules that every member knows, and one that names newer ones is refused.
 func TestRulesOfAMixedCluster(t *testing.T) {
+	const delayed = "model: m\nstream: {topic: t}\nlabel: {column: y, delay: 50 rows}\n"
 	const open, written = "model: m\nstream: {topic: t}\nlabel: {column: y}\n", "features: [{column: x}]\narchitecture: {kind: logistic}\n"
 	speaks := tidemill.Protocols{Min: 1, Max: 1}
 	for _, c := range []struct {
@@ -28,6 +29,8 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 		{"the features are open", open, 0, tidemill.RulesStart, false},
 		{"the file names old rules", open + written + "rules: 0\n", 0, tidemill.RulesBare, false},
 		{"a part of a time is new", open + "features: [{column: t, part: week}]\narchitecture: {kind: logistic}\n", 0, tidemill.RulesStart, true},
+		{"all know the label's delay", delayed + written, tidemill.RulesNow, tidemill.RulesNow, false},
+		{"the label's delay is new", delayed, tidemill.RulesTrees, tidemill.RulesNow, true},
 		{"the file names new rules", open + written + "rules: 2\n", 0, tidemill.RulesTrees, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
@@ -50,14 +53,16 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 			check(err)
 			was := doc.Spec.Rules
 			j := &newJob{svc: &Service{cfg: Config{Sessions: sessions}}, doc: doc}
-			check(j.lowerRules(t.Context()))
-			if doc.Open() {
+			err = j.lowerRules(t.Context())
+			if err == nil && doc.Open() {
 				check(doc.Fill(func(s *tidemill.Spec) error {
 					s.Features, s.Architecture.Kind = []tidemill.FeatureSpec{{Name: "x", Column: "x"}}, tidemill.Logistic
 					return nil
 				}))
 			}
-			err = j.checkRules(t.Context())
+			if err == nil {
+				err = j.checkRules(t.Context())
+			}
 			if doc.Spec.Rules != c.want || errors.Is(err, tidemill.ErrInvalid) != c.refused {
 				t.Errorf("rules %d, %v", doc.Spec.Rules, err)
 			}

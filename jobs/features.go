@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -33,8 +34,12 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	if j.origin != nil {
 		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
 			return doc.Fill(func(s *tidemill.Spec) error {
+				delay := s.Label.Delay
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
 				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
+				if s.Label.Delay = delay; delay.Time > 0 && s.Time.Column == "" {
+					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
+				}
 				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // later editions choose the same features
 					s.Rules = was.Rules
 				}
@@ -106,6 +111,9 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	return doc.Fill(func(s *tidemill.Spec) error {
 		if err := autospec.Choose(s, schema, sample, labels); err != nil {
 			return err
+		}
+		if s.Label.Delay.Time > 0 && s.Time.Column == "" && len(sample) > 0 {
+			s.Time.Column = autospec.EventTime(s, schema, sample[0])
 		}
 		if j.oldest.Rules < tidemill.RulesTrees && len(j.oldest.Members) > 0 {
 			s.Features = slices.DeleteFunc(s.Features, newerPart)

@@ -88,7 +88,8 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return string(spec.Write(&a.Spec)), nil
+	text, err := svc.fileOf(ctx, &a.Spec)
+	return string(text), err
 }
 
 // written reads the job that a command brings, as YAML or as a statement in SQL. Errors that name places in it are to pass through

@@ -82,7 +82,7 @@ func (svc *Service) rehearse(ctx context.Context, s *Submission, rows *sql.Rows)
 		return false, err
 	}
 	svc.awaitCleanup(ctx, doc.Spec.Model)
-	j := &newJob{svc: svc, doc: doc, from: s.From}
+	j := &newJob{svc: svc, doc: doc, from: s.From, join: joinDelay(rows.Name, rows.Within, rows.Time)}
 	defer j.close()
 	topic, err := svc.cfg.Source.Open(ctx, rows.Name)
 	if hadTopic = err == nil; errors.Is(err, tidemill.ErrNotFound) {

@@ -83,6 +83,7 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.readOrigin,
 		j.findHost,
 		j.completeLabel,
+		j.implyDelay,
 		j.chooseFeatures,
 		j.followEvents,
 		j.checkRules,
@@ -136,6 +137,7 @@ type newJob struct {
 	hostLabel bool           // the job takes that model's label
 
 	oldest jobrecord.Oldest // the members that know the fewest rules
+	join   labelDelay       // of the job's own pipe, before that exists
 
 	topic source.Topic // openTopic opens it unless it is set
 	info  source.Info

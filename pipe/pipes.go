@@ -314,7 +314,10 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Reads.Stream.Kafka == nil,
 	}
 	if l := rec.Reads.Labels; l != nil {
-		st.Labels = l.Topic
+		st.Labels, st.Within = l.Topic, l.Within
+		if i := slices.IndexFunc(rec.Select, func(it Item) bool { return it.Column == l.RowTime }); i >= 0 {
+			st.TimeColumn = rec.Select[i].Name
+		}
 	}
 	var s wire.Piping
 	if held != nil && json.Unmarshal(held.Value, &s) == nil && s.Lineage == rec.Lineage && !tidemill.JobOver(rec.State) {

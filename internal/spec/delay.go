@@ -2,6 +2,7 @@ package spec
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -33,4 +34,21 @@ func (d *decoder) delay(path string, n ast.Node, v *tidemill.Delay) {
 		return
 	}
 	*v = delay
+}
+
+// delay checks label.delay. A submit may still supply the time column, from a label join or from the data, so that is only required
+// of a spec that is checked against its topic.
+func (c *checker) delay(withTopic bool) {
+	const path = "label.delay"
+	switch d := c.s.Label.Delay; {
+	case d.IsZero():
+	case d.Time < 0 || d.Rows < 0 || d.Time != 0 && d.Rows != 0 || d.Forever && (d.Time != 0 || d.Rows != 0):
+		c.add(path, delayForms, "label.delay is negative, or has more than one value")
+	case c.s.Rules < tidemill.RulesLanes:
+		c.add(path, "write rules: 3, or leave it out", "label.delay needs rules: %d, and the job has rules: %d", tidemill.RulesLanes, c.s.Rules)
+	case d.Time > 0 && d.Time < time.Millisecond:
+		c.add(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
+	case d.Time > 0 && c.s.Time.Column == "" && withTopic:
+		c.add(path, "name the column in time.column, or state the delay in rows, such as 50 rows", "a label.delay of %s needs a column with the rows' event time", d)
+	}
 }

@@ -63,8 +63,10 @@ func (d *Document) Within(rules int) {
 	d.Spec = s
 }
 
-// Label has the file say that of its label. What else follows from that changes, too; what was set since the file was read stays.
+// Label has the file say that of its label. What else follows from that changes, too; what was set since the file was read stays,
+// and so does the label's delay.
 func (d *Document) Label(l tidemill.LabelSpec) {
+	l.Delay = d.Spec.Label.Delay
 	if reflect.DeepEqual(d.Spec.Label, l) {
 		return
 	}

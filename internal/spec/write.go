@@ -17,7 +17,12 @@ import (
 
 // Write returns s as a file that Parse reads as the same job, each default written out. Where features were chosen from the
 // data, comments say why. Offsets that from was resolved to are left out: another submit finds its own.
-func Write(s *tidemill.Spec) []byte {
+func Write(s *tidemill.Spec) []byte { return write(s, false) }
+
+// WriteZeroDelay is Write for a job without a label delay whose topic would imply one. The file states the 0.
+func WriteZeroDelay(s *tidemill.Spec) []byte { return write(s, true) }
+
+func write(s *tidemill.Spec, zeroDelay bool) []byte {
 	c := clone(s)
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
@@ -44,7 +49,11 @@ func Write(s *tidemill.Spec) []byte {
 		if k == "label" && c.Choice != nil {
 			fmt.Fprintf(&b, "# %s\n", oneLine(c.Choice.Label))
 		}
-		fmt.Fprintf(&b, "%s: %s\n", k, flow(v.Field(i)))
+		value := flow(v.Field(i))
+		if k == "label" && zeroDelay {
+			value = strings.TrimSuffix(value, "}") + ", delay: 0}"
+		}
+		fmt.Fprintf(&b, "%s: %s\n", k, value)
 	}
 	return b.Bytes()
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tidemill/tidemill/internal/expr"
 )
@@ -18,6 +19,10 @@ type Rows struct {
 	Topic string // with the events
 	Label string // column
 	SQL   string // the pipe
+
+	Within time.Duration // how long after its row a label may come
+	Time   string        // column with a row's event time
+
 	t     *Translation
 	parts []copied
 }
@@ -61,7 +66,7 @@ func (r *reader) rowsOf(s *statement) *Rows {
 	if it == nil {
 		return nil
 	}
-	rows := &Rows{Name: s.model.text + rowsEnd, Topic: s.topic.text, Label: it.name.text}
+	rows := &Rows{Name: s.model.text + rowsEnd, Topic: s.topic.text, Label: it.name.text, Within: it.late.Within, Time: it.late.RowTime}
 	var b strings.Builder
 	add := func(from, to int) {
 		text := strings.TrimSpace(r.text[from:to])

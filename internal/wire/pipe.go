@@ -64,4 +64,7 @@ type PipeStatus struct {
 	Member        string           // who runs it; "": nobody at present
 	Trouble       string
 	Submitted     time.Time
+
+	Within     time.Duration // how long after its row a label may come; 0 without Labels
+	TimeColumn string        // column of Into with the time that Within counts from; "" if the pipe does not write it
 }

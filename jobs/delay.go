@@ -1,0 +1,111 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+// This file sets label.delay for a job whose file does not state it.
+
+// labelDelay is a delay that follows from something other than the job's file.
+type labelDelay struct {
+	delay  tidemill.Delay
+	column string // the rows' event time; "" if the job's topic has no such column
+	origin string // where the delay comes from, for notes
+}
+
+// joinDelay returns the delay of a label join that waits for within.
+func joinDelay(topic string, within time.Duration, column string) labelDelay {
+	return labelDelay{tidemill.Delay{Time: within}, column, "the interval of the label join that fills topic " + topic}
+}
+
+// topicDelay returns the delay of the label join that fills a job's topic, or the zero value if there is none.
+func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (labelDelay, error) {
+	if svc.cfg.Pipes == nil || s.Kafka != nil {
+		return labelDelay{}, nil
+	}
+	pipes, err := svc.cfg.Pipes.List(ctx)
+	var longest labelDelay
+	for i := range pipes {
+		if p := &pipes[i]; p.Into == s.Topic && p.Within > longest.delay.Time {
+			longest = joinDelay(s.Topic, p.Within, p.TimeColumn)
+		}
+	}
+	return longest, err
+}
+
+// implyDelay gives a rival the delay of its model, and any other job that of the label join which fills its topic. A value in the job's
+// file wins, also 0. A delay in event time gets the time column of the same origin, unless the file names one.
+func (j *newJob) implyDelay(ctx context.Context) (err error) {
+	doc, implied := j.doc, j.join
+	switch {
+	case j.host != nil && j.host.Rules >= tidemill.RulesLanes:
+		implied = labelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
+	case implied.delay.IsZero():
+		if implied, err = j.svc.topicDelay(ctx, &doc.Spec.Stream); err != nil {
+			return err
+		}
+	}
+	delay, column := doc.Spec.Label.Delay, doc.Spec.Time.Column
+	if column == "" {
+		column = j.topicColumn(implied.column)
+	}
+	switch {
+	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
+	case j.rules() < tidemill.RulesLanes:
+		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its losses may be lower than those of its clients", implied.delay, j.rules()))
+	case implied.delay.Time > 0 && column == "":
+		j.note(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
+	default:
+		delay = implied.delay
+		j.note(fmt.Sprintf("label.delay is %s, %s", delay, implied.origin))
+	}
+	doc.Change(func(s *tidemill.Spec) {
+		if s.Label.Delay = delay; delay.Time > 0 {
+			s.Time.Column = column
+		}
+	})
+	if delay.Forever && !doc.Spec.Train.UntilEnd && doc.Spec.Train.End == nil {
+		j.note("label.delay is forever, which is meant for a job that ends. This job goes on, and uses new labels later than it could: " +
+			"write how late labels arrive, such as 7d or 50 rows, or 0 if they are known at once")
+	}
+	return nil
+}
+
+// topicColumn returns the topic's spelling of a column's name, in which case is ignored, or "" if it has no such column.
+func (j *newJob) topicColumn(name string) string {
+	if j.info.Schema.HasField(name) {
+		return name
+	}
+	for _, f := range j.info.Schema.Fields() {
+		if strings.EqualFold(f.Name, name) {
+			return f.Name
+		}
+	}
+	return ""
+}
+
+// rules returns the edition that the job will have. A job that starts from a snapshot keeps the snapshot's, unless its file names one.
+func (j *newJob) rules() int {
+	if j.origin != nil && (!j.doc.Says("rules") || j.doc.Open() && j.origin.Spec.Rules < tidemill.RulesTrees) {
+		return j.origin.Spec.Rules
+	}
+	return j.doc.Spec.Rules
+}
+
+// fileOf returns a job's file. Where a label join would imply a delay that the job does not have, the file states the 0.
+func (svc *Service) fileOf(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
+	if !s.Label.Delay.IsZero() || s.Rules < tidemill.RulesLanes {
+		return spec.Write(s), nil
+	}
+	implied, err := svc.topicDelay(ctx, &s.Stream)
+	if implied.delay.IsZero() {
+		return spec.Write(s), err
+	}
+	return spec.WriteZeroDelay(s), err
+}
