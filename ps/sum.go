@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/kernel"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/ps/core"
@@ -34,7 +35,7 @@ const (
 // summable reports whether the values pushed for a rule are summed over a round. Counts and pages are applied push by push.
 func summable(rule optim.Rule) bool {
 	switch rule.(type) {
-	case optim.Tally, optim.Latest:
+	case optim.Tally, engine.Dated, optim.Latest:
 		return false
 	}
 	return true

@@ -263,6 +263,7 @@ func (b *batcher) compute(ctx context.Context) error {
 		b.m.Plan.Start(b.in, b.state)
 		b.keys()
 		if b.deriver != nil {
+			b.derived.Partition = max(0, b.o.source)
 			b.deriver.Final(b.o.rank(b.rng.Next-1)+1 == b.o.final)
 		}
 		b.result = b.step.Step(b.derived, b.look, &b.params)

@@ -137,6 +137,9 @@ func (p *part) view(in *engine.Inputs, offsets *[]int32) {
 	if len(b.Weights) > 0 {
 		in.Weights = b.Weights[p.lo:p.hi]
 	}
+	if in.Times = nil; len(b.Times) > 0 {
+		in.Times = b.Times[p.lo:p.hi]
+	}
 }
 
 // add appends the part's inputs to in.
@@ -156,6 +159,9 @@ func (p *part) add(in *engine.Inputs) {
 	in.Labels = append(in.Labels, b.Labels[p.lo:p.hi]...)
 	if len(b.Weights) > 0 {
 		in.Weights = append(in.Weights, b.Weights[p.lo:p.hi]...)
+	}
+	if len(b.Times) > 0 {
+		in.Times = append(in.Times, b.Times[p.lo:p.hi]...)
 	}
 	in.N += p.hi - p.lo
 }

@@ -58,24 +58,47 @@ type wanted struct {
 	task   string
 	ignore []string
 	from   string // where in the topic to begin; "": where the job's start says
+	delay  labelDelayFlag
 }
+
+// labelDelayFlag is the value of a flag that sets label.delay.
+type labelDelayFlag struct {
+	tidemill.Delay
+	given bool
+}
+
+// Set implements pflag.Value.
+func (f *labelDelayFlag) Set(text string) (err error) {
+	f.Delay, err = spec.ParseDelay(text)
+	f.given = true
+	return err
+}
+
+// Type implements pflag.Value.
+func (*labelDelayFlag) Type() string { return "delay" }
 
 func (j *wanted) flags(f *pflag.FlagSet) {
 	f.StringVar(&j.label, "label", "", "column to predict; all other settings are inferred from the data")
 	f.StringVar(&j.model, "model", "", "name of the model")
 	f.StringVar(&j.task, "task", "", "type of task: binary, regression or multiclass (default: inferred from the label's values)")
 	f.StringSliceVar(&j.ignore, "ignore", nil, "columns to leave out, such as one that leaks the label")
+	f.Var(&j.delay, "delay", "how late labels arrive (label.delay): 0, a duration such as 7d, a number of rows such as '50 rows', or forever")
 }
 
 // given reports whether any of the flags was used.
 func (j *wanted) given() bool {
-	return j.topic != "" || j.label != "" || j.model != "" || j.task != "" || len(j.ignore) > 0
+	return j.topic != "" || j.label != "" || j.model != "" || j.task != "" || len(j.ignore) > 0 || j.delay.given
 }
 
 // yaml writes the job. It names no rules: the trainer picks the newest edition that all nodes know.
 func (j *wanted) yaml() []byte {
-	text := spec.Write(&tidemill.Spec{
-		Model: j.model, Stream: tidemill.StreamSpec{Topic: j.topic, From: j.from}, Label: tidemill.LabelSpec{Column: j.label, Type: j.task}, Ignore: j.ignore,
+	write := spec.Write
+	if j.delay.given && j.delay.IsZero() {
+		write = spec.WriteZeroDelay
+	}
+	text := write(&tidemill.Spec{
+		Model: j.model, Stream: tidemill.StreamSpec{Topic: j.topic, From: j.from}, Ignore: j.ignore,
+		Label: tidemill.LabelSpec{Column: j.label, Type: j.task, Delay: j.delay.Delay},
 	})
 	return bytes.Replace(text, []byte("\nrules: 0\n"), []byte("\n"), 1)
 }

@@ -47,7 +47,11 @@ serves until Ctrl-C and keeps its data.
 A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
 or shuffled. Running the command again on the same table trains nothing twice. If the table has
 grown, only the new rows are trained. A table with different rows creates new versions of the model.
-Another --label, --task or --ignore trains anew. Ctrl-C stops training; the same command continues.
+Another --label, --task, --ignore or --delay trains anew. Ctrl-C stops training; the same command
+continues.
+
+The model is trained to answer rows that come long after the table, without any further labels
+(--delay forever). If it will keep learning from labels that arrive after a known time, give that time.
 
 A job file is written next to the first input file. Edit it to change any inferred setting.
 
@@ -80,6 +84,7 @@ of the predictions).`,
 		},
 	}
 	fl := cmd.Flags()
+	l.job.delay.Forever = true
 	l.job.flags(fl)
 	l.peer.flags(cmd)
 	l.peer.streamFlags(cmd, &l.url)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
@@ -15,7 +16,7 @@ import (
 )
 
 // This file decides whether learn reuses an earlier job, continues it, or starts a new one. The flags that say how to read the files are
-// compared through the rows, by tableload. --label, --task and --ignore are compared here.
+// compared through the rows, by tableload. --label, --task, --ignore and --delay are compared here.
 
 // submit starts the job, or takes up the one that has learned from these rows before. before is how many rows it had learned.
 func (l *learner) submit(ctx context.Context, c *cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
@@ -44,9 +45,17 @@ func (l *learner) submit(ctx context.Context, c *cluster, stream source.Stream, 
 		if !predicts {
 			continue
 		}
-		if was.Topic != l.job.topic || !l.ignores(was.Choice) {
+		sameDelay, err := l.sameDelay(ctx, c, was)
+		if err != nil {
+			return st, 0, err
+		}
+		if was.Topic != l.job.topic || !l.ignores(was.Choice) || !sameDelay {
 			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.job.topic {
-				continue // still learning from elsewhere, or of the same rows with other columns
+				continue // still learning from elsewhere, or of the same rows with other columns or another delay
+			}
+			if !sameDelay {
+				l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, with another label delay than before: its versions go on", name))
+				break
 			}
 			l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, from other rows or columns than before: its versions go on", name))
 			reads, err := l.reads(ctx, stream, was)
@@ -79,10 +88,47 @@ func (l *learner) submit(ctx context.Context, c *cluster, stream source.Stream, 
 	if l.named && l.job.model != asked {
 		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or still learns: this one is %s", asked, l.job.model))
 	}
+	st, err = l.start(ctx, c, job)
+	l.submitted = err == nil
+	return st, before, err
+}
+
+// start submits the job. The default delay is left out where it is refused: by older programs in the cluster, or for a job that continues
+// one of an older edition. A trainer of an older program reports that only as an unknown key.
+func (l *learner) start(ctx context.Context, c *cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.job.yaml()
 	sub, err := c.submit(ctx, job)
-	l.submitted = err == nil
-	return sub.Status, before, err
+	if l.job.delay.given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
+		return sub.Status, err
+	}
+	l.job.delay = labelDelayFlag{}
+	job.YAML = l.job.yaml()
+	if sub, err = c.submit(ctx, job); err == nil {
+		l.notes = append(l.notes, "the job has an older edition of the rules, in which each label counts as known at once: the model may do worse on later rows than its loss says")
+	}
+	return sub.Status, err
+}
+
+// sameDelay reports whether a job has the label delay that this command asks for. Without --delay, so does any job of an edition without delays.
+func (l *learner) sameDelay(ctx context.Context, c *cluster, st jobs.Status) (bool, error) {
+	s, err := submittedSpec(ctx, c, st.Job)
+	if err != nil {
+		return false, err
+	}
+	return s.Label.Delay == l.job.delay.Delay || !l.job.delay.given && s.Rules < tidemill.RulesLanes, nil
+}
+
+// submittedSpec returns the spec of a job.
+func submittedSpec(ctx context.Context, c *cluster, job string) (*tidemill.Spec, error) {
+	text, err := about(ctx, c, job, c.jobs.Spec)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := spec.Parse([]byte(text), "the job")
+	if err != nil {
+		return nil, err
+	}
+	return doc.Spec, nil
 }
 
 // predicts reports whether a job has the label and the task that this command asks for. Without --task, a job whose task was inferred too
@@ -94,15 +140,11 @@ func (l *learner) predicts(ctx context.Context, c *cluster, st jobs.Status) (boo
 	if l.job.task == "" && !autospec.TaskGiven(st.Choice) {
 		return true, nil
 	}
-	text, err := about(ctx, c, st.Job, c.jobs.Spec)
+	s, err := submittedSpec(ctx, c, st.Job)
 	if err != nil {
 		return false, err
 	}
-	doc, err := spec.Parse([]byte(text), "the job")
-	if err != nil {
-		return false, err
-	}
-	return cmp.Or(doc.Spec.Label.Type, tidemill.Binary) == l.task, nil
+	return cmp.Or(s.Label.Type, tidemill.Binary) == l.task, nil
 }
 
 // ignores reports whether a job leaves out the columns that this command ignores, and was told to ignore no others.

@@ -7,6 +7,8 @@
 package engine
 
 import (
+	"math"
+
 	"github.com/tidemill/tidemill"
 )
 
@@ -33,7 +35,15 @@ type Inputs struct {
 	// Keys [N] are what the random numbers of each example are functions of: its place in the
 	// stream (Key). Only a Step of a model with dropout looks at them.
 	Keys []uint64
+	// Times [N] are the examples' event times in Unix milliseconds, or NoTime. They are filled in with the labels, and only for a
+	// Learner whose label delay is a duration.
+	Times []int64
+	// Partition is the partition that the examples come from, if the job reads its partitions independently; else 0.
+	Partition int
 }
+
+// NoTime is the event time of an example that has none.
+const NoTime = math.MinInt64
 
 // Key is the key of the example at an offset of a partition.
 func Key(seed uint64, partition int, offset int64) uint64 {
@@ -45,7 +55,7 @@ func (in *Inputs) Reset(fields, width int) {
 	in.N, in.Fields, in.Width = 0, fields, width
 	in.Dense, in.IDs, in.Values = in.Dense[:0], in.IDs[:0], in.Values[:0]
 	in.Offsets = append(in.Offsets[:0], 0)
-	in.Labels, in.Weights, in.Keys = in.Labels[:0], in.Weights[:0], in.Keys[:0]
+	in.Labels, in.Weights, in.Keys, in.Times = in.Labels[:0], in.Weights[:0], in.Keys[:0], in.Times[:0]
 }
 
 // Lookup is one table's view of a batch: the distinct ids it needs and where each occurrence

@@ -14,6 +14,9 @@ type Learner interface {
 	// TableRule and TensorRule say how the owner of parameters applies what a Step computed for them.
 	TableRule(table int) optim.Rule
 	TensorRule(tensor int) optim.Rule
+	// ConvertRow fills in dst, a row of one of the model's tables, from src. That is the same row of a model which differs only in
+	// having a label delay where this one has none, or none where this one has.
+	ConvertRow(table int, dst, src []float32)
 }
 
 // Learned is state that a home shard keeps beside parameters. It has one writer at a time.

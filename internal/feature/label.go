@@ -161,8 +161,11 @@ func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
 
 // Labels fills in.Labels and in.Weights from rows; without a weight column Weights is empty. A
 // null weight counts as 1, so rows older than the column keep theirs. A row that Check would
-// refuse is an error.
+// refuse is an error. For an engine that needs them it also fills in.Times.
 func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
+	if in.Times = in.Times[:0]; p.timed {
+		in.Times = p.Times(in.Times, rows)
+	}
 	w := p.borrow()
 	defer p.pool.Put(w)
 	n := int(rows.NumRows())

@@ -39,6 +39,7 @@ type Plan struct {
 	label  label
 	weight int         // index in columns, or -1
 	time   int         // index in columns, or -1
+	timed  bool        // the engine needs the examples' event times
 	clock  *zone.Clock // of the job
 
 	// What is learned, in the order of the features that learn it.
@@ -106,6 +107,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	}
 	if s.Time.Column != "" {
 		p.time = p.use(schema, s.Time.Column)
+		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto
 	}
 	byName := make(map[string]int)
 	for i := range s.Features {

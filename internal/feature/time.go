@@ -1,16 +1,16 @@
 package feature
 
 import (
+	"github.com/apache/arrow-go/v18/arrow"
 	"math"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // NoTime is the event time of a row that has none.
-const NoTime = math.MinInt64
+const NoTime = engine.NoTime
 
 // EventTimes returns the least and greatest event time of rows in Unix milliseconds. ok is
 // false where the spec names no time column, or no row has a time. A time column holds

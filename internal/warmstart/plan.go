@@ -77,6 +77,7 @@ type Plan struct {
 	keepDense  bool
 	same       map[string]bool // features whose learned state stays
 	whole      bool            // all that was learned stays as it is: of an engine that learns
+	redated    bool            // of such an engine: only one of the jobs has a label delay, so table rows are converted
 	retired    []snapshot.RetiredFeature
 	past
 }
@@ -217,6 +218,9 @@ func (p *Plan) label() {
 			return "squared"
 		}
 		return s.Architecture.Loss
+	}
+	if a.Label.Delay != b.Label.Delay {
+		p.add(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
 	}
 	switch {
 	case a.Label.Type != b.Label.Type:
@@ -378,7 +382,11 @@ func (p *Plan) learners() {
 	}
 	p.whole = true
 	p.add(Carried, what, "")
+	p.redated = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
+
+// converts reports whether the engine converts the rows of an old table.
+func (p *Plan) converts(table int) bool { return p.redated && p.from.Layout.Tables[table].Lasts == 0 }
 
 // absent returns what of a is not in b.
 func absent(a, b []string) []string {
@@ -400,7 +408,7 @@ func (p *Plan) layoutTables() {
 			continue
 		}
 		t := p.to.Layout.Tables[p.tables[i]]
-		if t.Dim != old.Dim {
+		if t.Dim != old.Dim && !p.converts(i) {
 			p.add(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
 			continue
 		}

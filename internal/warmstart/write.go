@@ -145,7 +145,11 @@ func (c *converter) convert(table int, row []float32) []float32 {
 	c.row = slices.Grow(c.row[:0], width)[:width]
 	out := c.row
 	w := now.Weight(out)
-	copy(w, old.Weight(row))
+	if c.p.converts(table) {
+		c.p.to.Engine.(engine.Learner).ConvertRow(to, w, old.Weight(row))
+	} else {
+		copy(w, old.Weight(row))
+	}
 	if f, ok := quant.Parse(now.Values); ok {
 		f.Nearest(w) // as the parameter server, which packs them, has to find them
 	}

@@ -13,6 +13,10 @@ type delta struct {
 	gains   []float64 // [columns]: how much loss each saves by itself; none once pairs are settled
 	codes   []uint32  // [rows × told], the categories of groups that trees see
 	heads   []said    // by class; none of an unset one
+
+	// Under an embargo: the median event time of the rows or engine.NoTime, and engine.Inputs.Partition.
+	time      int64
+	partition int
 }
 
 // said is a delta's part for one class.
@@ -62,6 +66,10 @@ func (d *delta) walk(p *plan, c *codec) {
 	c.sizedWords(&d.codes, d.rows*len(p.told))
 	if p.parts > boosted {
 		c.flag(&d.final)
+	}
+	if p.embargo() {
+		c.whole(&d.time)
+		c.count(&d.partition, mostClocks)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return

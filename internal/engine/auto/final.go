@@ -7,6 +7,9 @@ func (l *learned) end() {
 	if s.ended++; s.ended < int64(l.plan.ends) {
 		return
 	}
+	if l.plan.embargo() { // the last version uses all labels
+		l.nextEpoch()
+	}
 	if s.ended = 0; s.steps == 0 && s.seen < s.due { // too few rows for any trees
 		return
 	}

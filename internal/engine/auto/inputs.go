@@ -35,6 +35,7 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	fields := p.columns + mostPairs + len(p.texts)
 	*out = engine.Inputs{
 		N: in.N, Fields: fields, Width: in.Width, Dense: in.Dense, Labels: in.Labels, Weights: in.Weights, Keys: in.Keys,
+		Times: in.Times, Partition: in.Partition,
 		IDs: out.IDs[:0], Offsets: append(out.Offsets[:0], 0),
 	}
 	s.places = grow(s.places, in.N*p.numbers)
@@ -111,10 +112,11 @@ func (h *head) average(p *plan, n, sum float64) float64 {
 // inputs fills in x [N × inputs] of a class, and in alone [N × columns] the label average of each column.
 func (s *stepper) inputs(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
-	stride := valueDim * p.classes
+	dim := p.valueDim()
+	stride := dim * p.classes
 	s.averages = grow(s.averages, len(look[values].Unique))
 	for u := range s.averages {
-		row := params.Rows[values][u*stride+k*valueDim:]
+		row := params.Rows[values][u*stride+k*dim:]
 		s.averages[u] = h.average(p, float64(row[0]), float64(row[1]))
 	}
 	s.x, s.alone = grow(s.x, in.N*p.inputs), grow(s.alone, in.N*p.columns)

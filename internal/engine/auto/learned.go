@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
@@ -19,6 +20,7 @@ type learned struct {
 	next    int64     // row from which they are chosen again; 0: never
 	skipped int64     // batches that had other pairs than those in force
 	seasons seasons   // of jobs that have trees
+	epochs  epochs    // under an embargo
 
 	delta   delta
 	scratch []float64
@@ -95,19 +97,29 @@ func (l *learned) walk(c *codec) {
 	c.floats(l.gains)
 	c.whole(&l.next)
 	c.whole(&l.skipped)
+	if l.plan.embargo() {
+		l.epochs.walk(c)
+	}
 }
 
-// format begins the whole state and its public part; a delta has its own, and so have both of a job with trees.
+// format begins the whole state and its public part; a delta has its own, and so have both of a job with trees, and of one
+// with an embargo.
 const (
 	formatState       = 1
 	formatDelta       = 2
 	formatGrownState  = 3
 	formatGrownDelta  = 4
 	formatGrownRecent = 5
+	formatDatedState  = 6
+	formatDatedDelta  = 7
 )
 
 func (p *plan) begin(c *codec, format uint64) {
-	if p.parts > boosted && format <= formatDelta {
+	switch {
+	case format > formatDelta:
+	case p.embargo():
+		format += formatDatedState - formatState
+	case p.parts > boosted:
 		format += formatGrownState - formatState
 	}
 	is := format
@@ -165,8 +177,22 @@ func (l *learned) LoadRecent(data []byte) error {
 	return nil
 }
 
+// loadLearned also converts the state of a job without trees, and that of a job which differs in having an embargo.
 func loadLearned(p *plan, data []byte) (*learned, error) {
-	if was := p.withoutTrees(); was != nil && len(data) >= 8 && binary.LittleEndian.Uint64(data) == formatState {
+	var format uint64
+	if len(data) >= 8 {
+		format = binary.LittleEndian.Uint64(data)
+	}
+	if p.embargo() && (format == formatState || format == formatGrownState) || !p.embargo() && p.parts > boosted && format == formatDatedState {
+		was := *p
+		was.delay = tidemill.Delay{Forever: !p.embargo()}
+		l, err := loadLearned(&was, data)
+		if err == nil {
+			l.switchEmbargo(p)
+		}
+		return l, err
+	}
+	if was := p.withoutTrees(); was != nil && format == formatState {
 		l, err := loadLearned(was, data)
 		if err == nil {
 			l.plant(p)
@@ -231,6 +257,9 @@ func (l *learned) Merge(data []byte) error {
 		return err
 	}
 	if d.rows == 0 {
+		if d.final && l.plan.embargo() { // else the last version would lack the labels of a whole epoch
+			l.end()
+		}
 		return nil
 	}
 	if l.plan.parts > boosted {
@@ -260,6 +289,9 @@ func (l *learned) Merge(data []byte) error {
 	l.weight = l.total / float64(l.rows)
 	if l.next > 0 && l.rows >= l.next {
 		l.choose()
+	}
+	if l.plan.embargo() {
+		l.advance(d)
 	}
 	if l.plan.parts > boosted && l.rows >= pruneAt && l.rows-int64(d.rows) < pruneAt {
 		l.prune()
@@ -415,14 +447,16 @@ func (l *learned) solve(k int, d *delta) {
 			l.seasons.echoes[k].add(clip(g/said.sd, 3))
 		}
 		w := d.weights[i] * unit
-		score := dot(h.now.w, now[:p.nowSize])
-		h.trusts[0] = h.trusts[0].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
-		g, info := p.miss(score, y(i))
-		g = p.bound(g, said.sd, l.rows, mixReach)
-		h.now.step(now[:p.nowSize], w*g, w*info, forgetMix, said.info*unit, l.scratch[:p.nowSize])
-		score = dot(c.served.w, served[:p.servedSize])
+		if !p.embargo() {
+			score := dot(h.now.w, now[:p.nowSize])
+			h.trusts[0] = h.trusts[0].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
+			g, info := p.miss(score, y(i))
+			g = p.bound(g, said.sd, l.rows, mixReach)
+			h.now.step(now[:p.nowSize], w*g, w*info, forgetMix, said.info*unit, l.scratch[:p.nowSize])
+		}
+		score := dot(c.served.w, served[:p.servedSize])
 		h.trusts[1] = h.trusts[1].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
-		g, info = p.miss(score, y(i))
+		g, info := p.miss(score, y(i))
 		g = p.bound(g, said.sd, l.rows, mixReach)
 		c.served.step(served[:p.servedSize], w*g, w*info, forgets, said.info*unit, l.scratch[:p.servedSize])
 	}

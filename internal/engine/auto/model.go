@@ -52,13 +52,17 @@ const memory = 500
 
 // TableRule implements engine.Learner.
 func (m *Model) TableRule(table int) optim.Rule {
+	rule := optim.Tally{Size: m.plan.valueDim(), Memory: memory, Shares: !m.plan.regression}
 	switch table {
 	case pairs:
-		return optim.Tally{Size: pairDim, Memory: memory}
+		rule = optim.Tally{Size: pairDim, Memory: memory}
 	case words:
-		return optim.Tally{Size: 1 + m.plan.classes, Memory: float32(math.Inf(1))}
+		rule = optim.Tally{Size: 1 + m.plan.classes, Memory: float32(math.Inf(1))}
 	}
-	return optim.Tally{Size: valueDim, Memory: memory, Shares: !m.plan.regression}
+	if m.plan.embargo() {
+		return engine.Dated{Tally: rule}
+	}
+	return rule
 }
 
 // TensorRule implements engine.Learner.

@@ -53,7 +53,11 @@ type plan struct {
 	// plain leaves out what keeps few or odd rows from turning the weights too far, which the program that tests compare with
 	// does not have.
 	plain bool
+	delay tidemill.Delay // of the labels
 }
+
+// embargo reports whether table rows hold back their newest labels (embargo.go).
+func (p *plan) embargo() bool { return !p.delay.IsZero() }
 
 // firstEdges is how many values a number's first edges are made of.
 func (p *plan) firstEdges() int64 {
@@ -109,6 +113,9 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 			p.parts++
 		}
 	}
+	if s.Rules >= tidemill.RulesLanes {
+		p.delay = s.Label.Delay
+	}
 	p.nowSize, p.servedSize = p.parts+1, p.parts
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {
 		p.seeds = append(p.seeds, tidemill.Hash("auto "+name))
@@ -147,15 +154,29 @@ func (p *plan) pairID(a, b uint64) uint64 { return tidemill.Mix(a*golden+b) & (p
 
 // Tables and tensors, by their place in the model.
 const (
-	values = iota // [weight, label sum, fast weight] of each class
+	values = iota // [weight, label sum, fast weight] of each class; no fast weight under an embargo
 	pairs         // [information, sum of the slow part's residuals] of each class
 	words         // [rows, weight of each class]; where there are texts
 )
 
 const (
 	valueDim = 3
+	countDim = 2 // of a value without its fast weight
 	pairDim  = 2
 )
+
+// valueDim is the length of one class's part in a row of table values.
+func (p *plan) valueDim() int {
+	if p.embargo() {
+		return countDim
+	}
+	return valueDim
+}
+
+// dim is the length of a table's plain rows, which the parts compute with. Under an embargo the stored rows are longer.
+func (p *plan) dim(table int) int {
+	return [...]int{values: p.valueDim() * p.classes, pairs: pairDim * p.classes, words: 1 + p.classes}[table]
+}
 
 const (
 	hidden = iota // [classes × wide × units]
@@ -163,7 +184,12 @@ const (
 )
 
 func (p *plan) tables() []tidemill.TableSpec {
-	all := []tidemill.TableSpec{{Name: "values", Dim: valueDim * p.classes}, {Name: "pairs", Dim: pairDim * p.classes}, {Name: "words", Dim: 1 + p.classes}}
+	all := []tidemill.TableSpec{{Name: "values"}, {Name: "pairs"}, {Name: "words"}}
+	for t := range all {
+		if all[t].Dim = p.dim(t); p.embargo() {
+			all[t].Dim = engine.DatedDim(p.dim(t))
+		}
+	}
 	if len(p.texts) == 0 {
 		return all[:words]
 	}

@@ -10,19 +10,27 @@ import (
 func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	p, d := s.plan, &s.delta
 	for t := range look {
-		dim := p.tables()[t].Dim
+		dim := p.dim(t)
 		s.res.RowGrads[t] = grow(s.res.RowGrads[t], len(look[t].Unique)*dim)
 		clear(s.res.RowGrads[t])
 	}
 	for k := range s.res.DenseGrads {
 		clear(s.res.DenseGrads[k])
 	}
+	pulled := params
+	params = s.settle(pulled)
 	s.begin(in)
 	s.mixed = grow(s.mixed, in.N*p.classes)
 	for k := range p.classes {
 		s.forward(k, in, look, params)
-		s.read(k, in, look, params, true)
-		s.inOrder(k, in, look, params)
+		if p.embargo() {
+			s.withEmbargo(k, in, look, pulled, params)
+		} else {
+			if len(p.texts) > 0 {
+				s.read(k, in, look, params.Rows[words], p.dim(words), true)
+			}
+			s.inOrder(k, in, look, params)
+		}
 		if d.unset {
 			continue
 		}
@@ -30,6 +38,9 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 		s.sum(k, in)
 		s.remember(k, in, look)
 		s.descend(k, in, params)
+	}
+	if p.embargo() {
+		s.date()
 	}
 	s.predict(in.N)
 	s.judge(in.Labels)
@@ -48,6 +59,9 @@ func (s *stepper) begin(in *engine.Inputs) {
 	p, v, d := s.plan, s.view, &s.delta
 	d.rows, d.choice, d.unset, d.total = in.N, v.choice, p.regression && v.rows == 0, 0
 	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.told, s.final
+	if p.embargo() {
+		d.time, d.partition = s.medianTime(in.Times), in.Partition
+	}
 	s.weights = grow(s.weights, in.N)
 	for i := range s.weights {
 		w := 1.0
@@ -73,6 +87,14 @@ func (s *stepper) begin(in *engine.Inputs) {
 	}
 }
 
+// tellHead starts a class's part of the delta, with room for the scores of n rows.
+func (s *stepper) tellHead(k, n int) *said {
+	h, said := &s.view.heads[k], &s.delta.heads[k]
+	said.info, said.sd, said.prior = h.info, h.sd, h.prior
+	said.scores, said.averages = grow(said.scores, n*s.plan.parts), append(said.averages[:0], s.averaged...)
+	return said
+}
+
 // inOrder goes through the rows one after the other: predicts, and only then looks at the label.
 func (s *stepper) inOrder(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p, h, unset := s.plan, &s.view.heads[k], s.delta.unset
@@ -88,10 +110,7 @@ func (s *stepper) inOrder(k int, in *engine.Inputs, look []engine.Lookup, params
 	if !p.regression {
 		rate *= 4
 	}
-	said := &s.delta.heads[k]
-	said.info, said.sd, said.prior = h.info, h.sd, h.prior
-	trust := h.trusts[0]
-	said.scores, said.averages = grow(said.scores, in.N*p.parts), append(said.averages[:0], s.averaged...)
+	said, trust := s.tellHead(k, in.N), h.trusts[0]
 	for i := range in.N {
 		ids := index[in.Offsets[i*in.Fields]:in.Offsets[i*in.Fields+p.columns]]
 		sum := 0.0

@@ -39,6 +39,10 @@ type stepper struct {
 	mix     solver    // the worker's own copy
 	px      []float64
 
+	settled    engine.Params // under an embargo: see settle
+	plainGrads []float32     // scratch of date
+	times      []int64       // scratch of medianTime
+
 	final bool // the next batch is the last of its partition
 	delta delta
 	res   engine.Result
@@ -138,18 +142,27 @@ func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engi
 
 // serve makes the predictions that a version answers with.
 func (s *stepper) serve(in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
-	s.mixed = grow(s.mixed, in.N*s.plan.classes)
-	for k := range s.plan.classes {
+	p := s.plan
+	params = s.settle(params)
+	s.mixed = grow(s.mixed, in.N*p.classes)
+	for k := range p.classes {
 		s.forward(k, in, look, params)
-		s.read(k, in, look, params, false)
-		h := &s.view.heads[k]
-		for i := range in.N {
-			at := &s.scores[i]
-			mix := [mostParts]float64{h.sd, at[slow], at[paired], at[network], at[boosted], at[worded]}
-			s.mixed[i*s.plan.classes+k] = h.trusts[1].blend(s.plan, h.prior, dot(h.served, mix[:s.plan.servedSize]))
+		if len(p.texts) > 0 {
+			s.read(k, in, look, params.Rows[words], p.dim(words), false)
 		}
+		s.mixServed(k, in.N)
 	}
 	s.predict(in.N)
+}
+
+// mixServed computes the served mix of a class's scores, for n rows.
+func (s *stepper) mixServed(k, n int) {
+	h := &s.view.heads[k]
+	for i := range n {
+		at := &s.scores[i]
+		mix := [mostParts]float64{h.sd, at[slow], at[paired], at[network], at[boosted], at[worded]}
+		s.mixed[i*s.plan.classes+k] = h.trusts[1].blend(s.plan, h.prior, dot(h.served, mix[:s.plan.servedSize]))
+	}
 }
 
 // predict makes predictions of the mixed scores.

@@ -17,6 +17,7 @@ type view struct {
 	pairs  [mostPairs][2]int32
 	heads  []head // by class
 	grown  grown
+	epoch  int64 // the current one, under an embargo
 }
 
 // head is what is solved for one class, with the scale of its labels.
@@ -85,6 +86,9 @@ func (v *view) walk(c *codec, known uint64) {
 		for i := range h.trusts {
 			c.float((*float64)(&h.trusts[i]))
 		}
+	}
+	if v.plan.embargo() {
+		c.whole(&v.epoch)
 	}
 	if v.plan.parts > boosted {
 		v.grown.walk(v.plan, c, known)

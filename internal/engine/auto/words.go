@@ -15,12 +15,9 @@ const firstWords = 12
 //	xⱼ = 1 + ln((1 + rows) / (1 + rows with j)), divided by the length of x
 //
 // and those of a row that is learned all move by one step g along x, which solves g = label - prediction after the step. Rows of a
-// batch see those before them, in the stepper's own copy.
-func (s *stepper) read(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params, learn bool) {
+// batch see those before them, in the stepper's own copy. The rows of the words begin every stride values in table.
+func (s *stepper) read(k int, in *engine.Inputs, look []engine.Lookup, table []float32, stride int, learn bool) {
 	p, h := s.plan, &s.view.heads[k]
-	if len(p.texts) == 0 {
-		return
-	}
 	learn = learn && !s.delta.unset
 	dim, from, index := 1+p.classes, h.odds, look[words].Index
 	if p.regression {
@@ -28,7 +25,7 @@ func (s *stepper) read(k int, in *engine.Inputs, look []engine.Lookup, params *e
 	}
 	s.word = grow(s.word, 2*len(look[words].Unique)) // rows with the word, and its weight
 	for u := range len(s.word) / 2 {
-		s.word[2*u], s.word[2*u+1] = float64(params.Rows[words][u*dim]), float64(params.Rows[words][u*dim+1+k])
+		s.word[2*u], s.word[2*u+1] = float64(table[u*stride]), float64(table[u*stride+1+k])
 	}
 	for i := range in.N {
 		at := &s.scores[i][worded]
@@ -73,7 +70,7 @@ func (s *stepper) read(k int, in *engine.Inputs, look []engine.Lookup, params *e
 	}
 	grads := s.res.RowGrads[words]
 	for u := range len(s.word) / 2 {
-		grads[u*dim] = float32(s.word[2*u] - float64(params.Rows[words][u*dim]))
-		grads[u*dim+1+k] = float32(s.word[2*u+1] - float64(params.Rows[words][u*dim+1+k]))
+		grads[u*dim] = float32(s.word[2*u] - float64(table[u*stride]))
+		grads[u*dim+1+k] = float32(s.word[2*u+1] - float64(table[u*stride+1+k]))
 	}
 }

@@ -15,6 +15,7 @@ import warnings
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -426,6 +427,7 @@ class Client:
         ignore: Sequence[str] = (),
         seed: int = 1,
         progress: bool | None = None,
+        delay: str | timedelta | None = None,
     ) -> Learned:
         """Learns to predict the column `label` of a table, serves the model and returns it, with how
         well it does beside a constant. What each column is, and how it is learned, is chosen from the
@@ -435,8 +437,11 @@ class Client:
         reads, CSV too. The same table again gives the same model at once. `model` is its name, by which
         a table that has grown goes on learning; `task` is binary, regression or multiclass where the
         label does not say; `ignore` names columns to leave out, such as one that is known only after the
-        label. A table without times that is sorted by its label is shuffled, by `seed`."""
-        return learn(self, data, label, model, task, ignore, seed, progress)
+        label. A table without times that is sorted by its label is shuffled, by `seed`.
+
+        `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default,
+        "forever", trains a model that answers without learning further labels."""
+        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay)
 
     def import_model(
         self,

@@ -12,6 +12,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -120,15 +121,25 @@ class Learned:
 
 
 def learn(
-    client: Client, data: Any, label: str, model: str, task: str, ignore: Sequence[str], seed: int, progress: bool | None
+    client: Client,
+    data: Any,
+    label: str,
+    model: str,
+    task: str,
+    ignore: Sequence[str],
+    seed: int,
+    progress: bool | None,
+    *,
+    delay: str | timedelta | None = None,
 ) -> Learned:
     """Has the program learn the table on the client's node."""
     if task not in TASKS:
         raise InvalidError(f"unknown task {task!r} (use binary, regression or multiclass, or leave it out)")
     if isinstance(ignore, str):
         ignore = [ignore]
+    late = delay_text(delay)
     if isinstance(data, (str, Path)):
-        return run(client, [str(data)], label, pa.string(), model, task, ignore, seed, progress)
+        return run(client, [str(data)], label, pa.string(), model, task, ignore, seed, progress, delay=late)
     odd: dict[str, str] = {}
     table = to_table(data, odd=odd)
     if label in odd:
@@ -140,22 +151,30 @@ def learn(
     table = table.select(schema.filled(table.schema).names)
     if label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no value at all, so there is nothing to learn")
-    model = model or name_of(table, label, task, ignore, seed)
+    model = model or name_of(table, label, task, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
-        done = run(client, [str(path)], label, table.schema.field(label).type, model, task, ignore, seed, progress)
+        done = run(client, [str(path)], label, table.schema.field(label).type, model, task, ignore, seed, progress, delay=late)
         done.columns.update(dict.fromkeys(odd, "left out"))
         done.notes.extend(f"left out: {why}" for why in odd.values())
         return done
 
 
-def name_of(table: pa.Table, label: str, task: str, ignore: Sequence[str], seed: int) -> str:
+def delay_text(delay: str | timedelta | None) -> str:
+    """Returns a label delay as the program reads it, or "" for None."""
+    if isinstance(delay, timedelta):
+        return f"{delay // timedelta(milliseconds=1)}ms"
+    return "" if delay is None else str(delay)
+
+
+def name_of(table: pa.Table, label: str, task: str, ignore: Sequence[str], seed: int, *, delay: str = "") -> str:
     """Names a model that the caller has not named. Another table or other settings give another model: under the same name,
     a version that was trained with the old settings could keep serving."""
     name = f"{re.sub(r'[^A-Za-z0-9_.-]+', '-', label).strip('-._')[:60] or 'model'}-{identity.of_table(table)[:8]}"
-    if task or ignore or seed != 1:
-        name += "-" + hashlib.sha256(json.dumps([task, sorted(set(ignore)), int(seed)]).encode()).hexdigest()[:6]
+    late = [] if delay in ("", "forever") else [delay]
+    if task or ignore or seed != 1 or late:
+        name += "-" + hashlib.sha256(json.dumps([task, sorted(set(ignore)), int(seed), *late]).encode()).hexdigest()[:6]
     return name
 
 
@@ -169,6 +188,8 @@ def run(
     ignore: Sequence[str],
     seed: int,
     progress: bool | None,
+    *,
+    delay: str = "",
 ) -> Learned:
     """Runs `tidemill learn`. `kind` is the type that classes have in the caller's table."""
     command = [str(find_binary()), "learn", *files, "--label", label, "--exit", "--json", "--seed", str(seed)]
@@ -177,6 +198,8 @@ def run(
         command += ["--model", model]
     if task:
         command += ["--task", task]
+    if delay:
+        command += [f"--delay={delay}"]
     for name in ignore:
         command += ["--ignore", f'"{name}"' if "," in name else name]
     show = progress if progress is not None else sys.stderr is not None and sys.stderr.isatty()

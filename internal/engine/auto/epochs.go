@@ -1,0 +1,110 @@
+package auto
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill/internal/engine"
+)
+
+// The home shard of a job with a label delay cuts the stream into epochs. An epoch ends when it is as long as the delay, or when the job's
+// rows have grown by an eighth, whichever comes first. The second rule lets a job learn from a backlog that is shorter than its delay.
+const (
+	epochGrowth = 8
+	// foreverRows is the longest epoch at a delay of forever, so that an endless job with that delay still uses new labels.
+	foreverRows = 1 << 20
+	// mostClocks bounds the partitions that are followed in one epoch, and their numbers.
+	mostClocks = 1 << 20
+)
+
+// epochs is the progress of the current epoch.
+type epochs struct {
+	began  int64   // number of rows that the job had learned when the epoch began
+	clocks []clock // by ascending partition; only for a delay in event time
+}
+
+// clock is the progress of one partition in the current epoch. A job that reads its topic as one log has a single partition.
+type clock struct {
+	partition int
+	from      int64 // event time of its first batch in the epoch, in Unix milliseconds
+	rows      int64 // in its batches of the epoch that had a time
+	passed    bool  // its last batch was a delay or more away from the first
+}
+
+func (e *epochs) walk(c *codec) {
+	c.whole(&e.began)
+	n := len(e.clocks)
+	c.count(&n, mostClocks)
+	for i := 0; i < n && c.err == nil; i++ {
+		if i == len(e.clocks) {
+			e.clocks = append(e.clocks, clock{})
+		}
+		k := &e.clocks[i]
+		c.count(&k.partition, mostClocks)
+		c.whole(&k.from)
+		c.whole(&k.rows)
+		c.flag(&k.passed)
+	}
+}
+
+// tick records a batch's time, and reports whether the epoch has lasted for the delay.
+//
+// Partitions that are read independently can be at different times, so each is measured from its own first batch. The epoch has lasted
+// once the partitions with more than half of its rows have passed the delay: an idle partition cannot hold it open, and a sparse one cannot
+// cut it short. A step back in time counts like a step forward, so one wrong time in the future does not stop the epochs.
+func (e *epochs) tick(d *delta, delay int64) bool {
+	at, found := slices.BinarySearchFunc(e.clocks, d.partition, func(k clock, p int) int { return cmp.Compare(k.partition, p) })
+	if !found {
+		e.clocks = slices.Insert(e.clocks, at, clock{partition: d.partition, from: d.time})
+	}
+	k := &e.clocks[at]
+	k.rows += int64(d.rows)
+	if k.passed = math.Abs(float64(d.time)-float64(k.from)) >= float64(delay); !k.passed {
+		return false
+	}
+	var lead int64
+	for _, k := range e.clocks {
+		if k.passed {
+			lead += k.rows
+		} else {
+			lead -= k.rows
+		}
+	}
+	return lead > 0
+}
+
+// advance begins the next epoch if the batch that was just merged ends the current one.
+func (l *learned) advance(d *delta) {
+	delay, e := l.plan.delay, &l.epochs
+	longest := (e.began + epochGrowth - 1) / epochGrowth
+	switch {
+	case delay.Rows > 0:
+		longest = min(longest, delay.Rows)
+	case delay.Forever:
+		longest = min(longest, foreverRows)
+	}
+	timed := delay.Time > 0 && d.time != engine.NoTime
+	if timed && e.tick(d, delay.Time.Milliseconds()) || l.rows-e.began >= longest {
+		l.nextEpoch()
+		if timed {
+			e.clocks = append(e.clocks, clock{partition: d.partition, from: d.time})
+		}
+	}
+}
+
+// nextEpoch makes the labels of all rows so far visible.
+func (l *learned) nextEpoch() {
+	l.epoch++
+	l.epochs = epochs{began: l.rows, clocks: l.epochs.clocks[:0]}
+}
+
+// medianTime returns the median of the batch's event times, which a few wrong ones do not move, or engine.NoTime if it has none.
+func (s *stepper) medianTime(times []int64) int64 {
+	s.times = slices.DeleteFunc(append(s.times[:0], times...), func(t int64) bool { return t == engine.NoTime })
+	if len(s.times) == 0 {
+		return engine.NoTime
+	}
+	slices.Sort(s.times)
+	return s.times[(len(s.times)-1)/2]
+}

@@ -1,0 +1,50 @@
+package engine
+
+import "github.com/tidemill/tidemill/ps/optim"
+
+// Dated is a Tally whose rows also keep the sums that they had when an epoch began. Readers can then leave out everything that was added
+// in the current epoch. A row is
+//
+//	[current sums | sums when the row's epoch began | stamp of the row's epoch]
+//
+// A gradient has the same length, with the Tally's gradient in front and the stamp of its batch last. The second part is copied at the
+// row's first update in an epoch, so the end of an epoch changes no row. A row that was never updated has stamp 0.
+type Dated struct{ optim.Tally }
+
+const (
+	// stamps is the number of different stamps. A float32 holds each of them exactly. A row that is not updated for a multiple of so
+	// many epochs is read without its last epoch once more, for a short time.
+	stamps = 1 << 23
+	// mostStale is the number of epochs by which a row can be ahead of a batch, at a staleness other than 0.
+	mostStale = 1 << 10
+)
+
+// Stamp returns the value that stands for an epoch in rows and gradients. It is never 0.
+func Stamp(epoch int64) float32 { return float32(1 + epoch&(stamps-1)) }
+
+// reached reports whether a row was last updated in the epoch with a stamp, or in a later one.
+func reached(row, stamp float32) bool {
+	return row != 0 && (int32(row)-int32(stamp))&(stamps-1) < mostStale
+}
+
+// DatedDim returns the length of a row that has dim sums.
+func DatedDim(dim int) int { return 2*dim + 1 }
+
+// Apply implements optim.Rule. The gradient of a batch from an earlier epoch counts for the row's epoch.
+func (r Dated) Apply(w, state, g []float32, scale float32) {
+	dim := len(w) / 2
+	if stamp := g[2*dim]; stamp != 0 && !reached(w[2*dim], stamp) {
+		copy(w[dim:], w[:dim])
+		w[2*dim] = stamp
+	}
+	r.Tally.Apply(w[:dim], state, g[:dim], scale)
+}
+
+// Settled returns the sums of a dated row without those of the epoch with a stamp. The result is a part of row.
+func Settled(row []float32, stamp float32) []float32 {
+	dim := len(row) / 2
+	if reached(row[2*dim], stamp) {
+		return row[dim : 2*dim]
+	}
+	return row[:dim]
+}
