@@ -1,19 +1,7 @@
 -- The job of job.sql where fraud shows later, as a chargeback within seven days of the payment.
-CREATE MODEL chargeback WITH (
-  architecture.kind = 'logistic',
-  train.batch = 64,
-  train.snapshot = '{every: 10000 rows}',
-  gate.prove = 'harm',
-  gate.min_examples = 5000,
-  features.amount.log1p = TRUE,
-  features.card_1h.name = 'often',
-  features.card_1h.bucketize = '{edges: [2, 3, 4, 6, 9]}',
-  features.card_1d.name = 'day',
-  features.card_1d.bucketize = '{edges: [2, 3, 5, 8, 12, 20]}',
-  features.spent_1h.name = 'spent',
-  features.spent_1h.log1p = TRUE
-) AS
-SELECT amount, shop, country,
+-- The join sets label.delay to its interval.
+CREATE MODEL chargeback AS
+SELECT card, amount, shop, country,
        COUNT(*) OVER hour AS card_1h,
        COUNT(*) OVER day AS card_1d,
        SUM(amount) OVER hour AS spent_1h,

@@ -144,11 +144,13 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 	for _, c := range []struct {
 		name, train, rest string
 		servers           int
+		delay             int64 // of labels, in rows
 		restart, expires  bool
 	}{
 		{name: "logistic", rest: "architecture: {kind: logistic}"},
 		{name: "deepfm", rest: "architecture: {kind: deepfm, dim: 4, hidden: [16]}"},
 		{name: "auto", rest: "architecture: {kind: auto}"},
+		{name: "delayed", rest: "architecture: {kind: auto}", delay: 100},
 		{name: "averaged", rest: "architecture: {kind: logistic}\noptimizer: {sparse: {ftrl: {alpha: 0.1}}, average: {decay: 0.999}}"},
 		{name: "expired", rest: "architecture: {kind: logistic}\ntables: {weights: {expire: {every: 1000, uses: 4}}}", expires: true},
 		{name: "full", train: ", max_rows: 200", rest: "architecture: {kind: logistic}\ntables: {weights: {expire: {every: 1000, uses: 4}}}\nshards: 8", expires: true},
@@ -189,7 +191,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 				}
 			}
 			burst(rows)
-			s.submit(parse(t, fmt.Appendf(nil, deltaJob, c.name, c.train, c.rest), func(s *tidemill.Spec) { s.Train.UntilEnd = false }))
+			s.submit(parse(t, fmt.Appendf(nil, deltaJob, c.name, c.train, c.rest), func(s *tidemill.Spec) { s.Train.UntilEnd, s.Label.Delay.Rows = false, c.delay }))
 			f := &followed{}
 			begin := func() (end func()) {
 				ctx, stop := context.WithCancel(t.Context())

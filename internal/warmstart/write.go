@@ -396,7 +396,9 @@ func (c *converter) home() (map[string][]byte, error) {
 		if state, err = c.p.to.LoadLearned(data); err != nil {
 			return nil, err
 		}
-		if recent, ok := c.aux[snapshot.AuxRecent]; ok {
+		// Rows that were kept without a label delay have label averages that give their own labels away.
+		leaky := c.p.redated && !c.p.to.Spec.Label.Delay.IsZero()
+		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent
 		}
 	} else if ok && !c.p.from.Solves() && !c.p.to.Solves() {

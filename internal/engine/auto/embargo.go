@@ -75,7 +75,22 @@ func (l *learned) switchEmbargo(p *plan) {
 	l.plan, l.epoch, l.epochs = p, 0, epochs{began: l.rows}
 	l.seasons = newSeasons(p)
 	l.wait()
+	if !p.embargo() {
+		return
+	}
+	// The solvers have learned to rely on labels that they no longer get. With the variances of a young job they unlearn that in a few
+	// thousand rows.
+	by := float64(l.rows) / youngRows
+	for k := range l.classes {
+		c := &l.classes[k]
+		c.slow.doubt(by, 2/float64(p.inputs))
+		c.pairs.doubt(by, 0.1)
+		c.served.doubt(max(by, 100), mixVariance)
+	}
 }
+
+// youngRows is the age whose variances the solvers get when a job gains an embargo.
+const youngRows = 8192
 
 // ConvertRow implements engine.Learner. All labels of the old row are visible in the new one. Fast weights are dropped, or begin at 0.
 func (m *Model) ConvertRow(table int, dst, src []float32) {

@@ -37,6 +37,20 @@ func (s *solver) walk(c *codec) {
 	}
 }
 
+// doubt multiplies the variance of each weight by a factor, but raises none above most and lowers none. Correlations stay as they are.
+func (s *solver) doubt(by, most float64) {
+	n := len(s.w)
+	roots := make([]float64, n)
+	for i := range roots {
+		roots[i] = math.Sqrt(max(1, min(by, most/max(s.p[i*n+i], 1e-300))))
+	}
+	for i := range n {
+		for j := range n {
+			s.p[i*n+j] *= roots[i] * roots[j]
+		}
+	}
+}
+
 // step takes a row with gradient g and information h, both times its weight. px [n] is scratch memory. forget bounds how sure
 // it gets: a row always corrects about that share of its own residual, where unit is the information of an ordinary row. 0 never forgets.
 //

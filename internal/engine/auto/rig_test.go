@@ -25,6 +25,7 @@ type rows struct {
 	ids                      []uint64
 	width, fields            int
 	texts                    [][]uint64 // ids of one more field; nil: there is none
+	times                    []int64    // in milliseconds; nil: there are none
 }
 
 func (r *rows) len() int { return len(r.labels) }
@@ -45,6 +46,9 @@ func (r *rows) inputs(at []int) *engine.Inputs {
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		in.Labels = append(in.Labels, r.labels[i])
+		if r.times != nil {
+			in.Times = append(in.Times, r.times[i])
+		}
 		if r.weights != nil {
 			in.Weights = append(in.Weights, r.weights[i])
 		}
@@ -60,6 +64,12 @@ func newRig(t testing.TB, label string, r *rows, classes, workers int) *rig {
 // newRigBy is newRig of a job with other rules.
 func newRigBy(t testing.TB, rules int, label string, r *rows, classes, workers int) *rig {
 	t.Helper()
+	return newRigOf(t, &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: label}}, r, classes, workers)
+}
+
+// newRigOf is newRig of a job with any spec.
+func newRigOf(t testing.TB, s *tidemill.Spec, r *rows, classes, workers int) *rig {
+	t.Helper()
 	shape := engine.Shape{Width: r.width, Fields: r.fields, Outputs: classes, IsCross: make([]bool, r.fields)}
 	for j := range r.width {
 		shape.DenseNames = append(shape.DenseNames, string(rune('a'+j)))
@@ -73,7 +83,7 @@ func newRigBy(t testing.TB, rules int, label string, r *rows, classes, workers i
 		shape.IsMulti = make([]bool, shape.Fields)
 		shape.IsMulti[r.fields] = true
 	}
-	m, err := Compile(&tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: label}}, shape, kernel.Best(), "")
+	m, err := Compile(s, shape, kernel.Best(), "")
 	if err != nil {
 		t.Fatal(err)
 	}

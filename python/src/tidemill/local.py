@@ -11,6 +11,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
+from datetime import timedelta
 from pathlib import Path
 from types import TracebackType
 from typing import Any
@@ -61,10 +62,11 @@ def learn(
     ignore: Sequence[str] = (),
     seed: int = 1,
     progress: bool | None = None,
+    delay: str | timedelta | None = None,
 ) -> Learned:
     """Is `Client.learn` on a node that this process starts and that ends with it. For a model that stays,
     use a node that does: `tidemill.connect(…).learn(…)`."""
-    return shared().learn(data, label=label, model=model, task=task, ignore=ignore, seed=seed, progress=progress)
+    return shared().learn(data, label=label, model=model, task=task, ignore=ignore, seed=seed, progress=progress, delay=delay)
 
 
 class LocalNode:

@@ -1,0 +1,134 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// delayedJob is a job of architecture auto on shopData, with the card.
+func delayedJob(t *testing.T, model, topic, delay, rest string, change func(*tidemill.Spec)) *spec.Document {
+	t.Helper()
+	return parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: fraud, positive: ['1'], negative: ['0'], delay: %s}\n%s", model, topic, delay, rest), change)
+}
+
+const (
+	cardFeatures = "time: {column: ts}\nfeatures: [{column: amount}, {column: card}]\narchitecture: {kind: auto}\n"
+	cardWindows  = "time: {column: ts}\ncolumns: [{name: n, count: '*', by: [card], within: 12s}]\nfeatures: [{column: n}, {column: card}]\narchitecture: {kind: auto}\n"
+)
+
+// With a label delay, many partitions give the bits of one, and versions can be rebuilt.
+func TestLabelDelayIsReproducible(t *testing.T) {
+	text := shopData(testrun.Seed(t), 3000, 500)
+	s := start(t, t.TempDir(), node.Config{})
+	s.byShop("one", "0", 1, text)
+	s.byShop("many", "0", 12, text)
+	digests := map[string]string{}
+	for name, c := range map[string]struct{ delay, rest string }{
+		"none":    {"0", cardFeatures},
+		"time":    {"90s", cardFeatures},
+		"rows":    {"50 rows", cardFeatures},
+		"forever": {"forever", cardFeatures},
+		"long":    {"7d", cardWindows},
+		"windows": {"90s", cardWindows},
+		"lanes":   {"90s", cardFeatures + "train: {lanes: 3, round: 30}\n"},
+	} {
+		s.submit(delayedJob(t, name+"1", "one", c.delay, c.rest, nil))
+		s.submit(delayedJob(t, name, "many", c.delay, c.rest, nil))
+		one, many := s.finish(name+"1"), s.finish(name)
+		if many.Digest != one.Digest || many.Progress.Loss != one.Progress.Loss {
+			t.Errorf("%s: digest %s and loss %v; in one partition %s and %v", name, many.Digest, many.Progress.Loss, one.Digest, one.Progress.Loss)
+		}
+		if other, ok := digests[one.Digest]; ok {
+			t.Errorf("%s and %s have one digest", name, other)
+		}
+		digests[one.Digest] = name
+	}
+	s.submit(delayedJob(t, "apart", "many", "90s", cardFeatures, unordered))
+	s.finish("apart")
+	for _, name := range []string{"time1", "windows", "lanes", "apart"} {
+		s.rebuilds(name)
+	}
+}
+
+// A warm start can add a delay, change it and remove it. The model keeps what it has learned.
+func TestWarmStartChangesTheDelay(t *testing.T) {
+	const each = 1500
+	text := shopData(5, 4*each, 0)
+	s := start(t, t.TempDir(), node.Config{})
+	from := ""
+	for i, delay := range []string{"0", "1m0s", "50 rows", "0"} {
+		name := fmt.Sprint("m", i)
+		s.byShop("pay", name, 1, lines(text, i*each, (i+1)*each))
+		st, err := s.submitFrom(delayedJob(t, name, "pay", delay, cardWindows, nil), from, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if told := strings.Contains(fmt.Sprint(st.Carried), "and is "+delay); told != (i > 0) {
+			t.Errorf("%s: %v", name, st.Carried)
+		}
+		done := s.finish(name)
+		if done.Examples != int64((i+1)*each) || !(done.Progress.Loss < 0.8*done.Progress.PriorLoss) {
+			t.Errorf("%s: %d examples, %+v", name, done.Examples, done.Progress)
+		}
+		from = fmt.Sprintf("%s/%d", name, done.Snapshot)
+	}
+}
+
+// A label join implies the delay and its time column, unless the job states a delay or has an older edition.
+func TestLabelJoinImpliesTheDelay(t *testing.T) {
+	s := start(t, t.TempDir(), node.Config{})
+	s.produce("pay", 1, []byte("id,amount,ts\n1,10,2026-01-01T00:00:00Z\n2,20,2026-01-02T00:00:00Z\n3,30,2026-01-09T00:00:00Z\n"))
+	s.produce("backs", 1, []byte("payment,ts\n1,2026-01-02T00:00:00Z\n9,2026-02-01T00:00:00Z\n"))
+	const label = "EXISTS (SELECT 1 FROM backs b WHERE b.payment = pay.id AND b.ts BETWEEN pay.TS AND pay.TS + INTERVAL '2' DAY) AS label FROM pay"
+	submit := func(text, rivalOf string) jobs.SubmitStatus {
+		t.Helper()
+		st, err := s.jobs().Accept(s.ctx, &jobs.Submission{YAML: []byte(text), File: "job", UntilEnd: true, RivalOf: rivalOf})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return st
+	}
+	for _, pipe := range []string{"renamed SELECT amount, ts AS paid, ", "timeless SELECT amount, "} {
+		s.reach(submit("INSERT INTO "+pipe+label, "").Job, tidemill.JobFinished)
+	}
+	twoDays := tidemill.Delay{Time: 48 * time.Hour}
+	for _, c := range []struct {
+		text, rivalOf string
+		want          tidemill.Delay
+		column, note  string
+	}{
+		{text: "CREATE MODEL a AS SELECT amount, " + label, want: twoDays, column: "ts", note: "label.delay is 2d"},
+		{text: "CREATE MODEL b WITH (label.delay = 0) AS SELECT amount, " + label},
+		{text: "CREATE MODEL c WITH (label.delay = '1h') AS SELECT amount, " + label, want: tidemill.Delay{Time: time.Hour}, column: "ts"},
+		{text: "CREATE MODEL d WITH (rules = 2) AS SELECT amount, " + label, note: "labels arrive 2d late"},
+		{text: "CREATE MODEL e AS SELECT amount, label FROM renamed", want: twoDays, column: "paid"},
+		{text: "CREATE MODEL f AS SELECT amount, label FROM timeless", note: "no time column"},
+		{text: "CREATE MODEL g AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Time: time.Hour}, column: "ts", note: "that of model c"},
+		{text: "CREATE MODEL h WITH (label.delay = '5 rows') AS SELECT id, " + label, rivalOf: "c", want: tidemill.Delay{Rows: 5}},
+	} {
+		st := submit(c.text, c.rivalOf)
+		if !strings.Contains(strings.Join(st.Notes, "\n"), c.note) {
+			t.Errorf("%s: notes %q", st.Job, st.Notes)
+		}
+		for _, job := range []string{st.Job, st.Job + "2"} { // and once more from the file that the job prints
+			text, err := s.jobs().Spec(s.ctx, job)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := parse(t, []byte(text), nil).Spec; got.Label.Delay != c.want || got.Time.Column != c.column {
+				t.Errorf("%s has delay %s by column %q", job, got.Label.Delay, got.Time.Column)
+			}
+			if job == st.Job {
+				submit(strings.Replace(text, "model: "+job, "model: "+job+"2", 1), "")
+			}
+		}
+	}
+}

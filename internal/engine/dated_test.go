@@ -1,0 +1,38 @@
+package engine
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/tidemill/tidemill/ps/optim"
+)
+
+// A reader sees the sums of all earlier epochs and nothing of its own, also where the stamps wrap around and beyond what a float32 counts.
+func TestDated(t *testing.T) {
+	rule := Dated{optim.Tally{Size: 2, Memory: 1000}}
+	for _, first := range []int64{0, stamps - 3, stamps - mostStale/2, 1<<24 - 2, 1<<40 - 1} {
+		row := make([]float32, DatedDim(2))
+		push := func(epoch int64) { rule.Apply(row, nil, []float32{1, 2, 0, 0, Stamp(first + epoch)}, 1) }
+		sees := func(epoch int64, n float32) {
+			t.Helper()
+			if got := Settled(row, Stamp(first+epoch)); !slices.Equal(got, []float32{n, 2 * n}) {
+				t.Errorf("epoch %d + %d sees %v of row %v, want %v pushes", first, epoch, got, row, n)
+			}
+		}
+		push(0)
+		push(0)
+		sees(0, 0)
+		sees(1, 2)
+		push(1)
+		sees(1, 2)
+		push(4)
+		sees(4, 3)
+		push(3) // of a stale batch
+		sees(3, 3)
+		sees(4, 3)
+		sees(5, 5)
+		sees(stamps/2+9, 5) // long unused
+		push(stamps/2 + 9)
+		sees(stamps/2+9, 5)
+	}
+}
