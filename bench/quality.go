@@ -214,13 +214,13 @@ type learning struct {
 	}
 }
 
-// startLearn has a file learned. An error says why it was not.
+// startLearn has a file learned. An error says why it was not. Each label is known at once, as it is for the other online learners.
 func startLearn(ctx context.Context, cfg *QualityConfig, name, label string) (_ *learning, err error) {
 	l := &learning{binary: cfg.Binary}
 	if l.dir, err = os.MkdirTemp(cfg.Dir, "node"); err != nil {
 		return nil, err
 	}
-	l.cmd = exec.CommandContext(ctx, cfg.Binary, "learn", name, "--label", label, "--json", "--data-dir", l.dir, "--seed", fmt.Sprint(cfg.Seed), "--no-job-file")
+	l.cmd = exec.CommandContext(ctx, cfg.Binary, "learn", name, "--label", label, "--delay", "0", "--json", "--data-dir", l.dir, "--seed", fmt.Sprint(cfg.Seed), "--no-job-file")
 	l.cmd.Cancel = func() error { return l.cmd.Process.Signal(syscall.SIGTERM) }
 	l.cmd.Stderr = &l.stderr
 	stdout, err := l.cmd.StdoutPipe()

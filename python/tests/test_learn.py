@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -123,3 +124,15 @@ def test_changed_settings_make_another_model(client: tidemill.Client) -> None:
     assert honest.model != leaky.model
     assert honest.columns["kind"] == "left out"
     assert client.learn(frame, label="tall", ignore=["code", "kind"]).model == honest.model
+
+
+def test_the_label_delay(client: tidemill.Client) -> None:
+    frame = flowers(600, seed=8)
+    frame["ts"] = pd.date_range("2026-01-01", periods=len(frame), freq="h")
+    plain = client.learn(frame, label="tall")
+    late = client.learn(frame, label="tall", delay=timedelta(days=2))
+    assert "delay: forever" in plain.spec
+    assert "delay: 2d" in late.spec
+    assert late.model != plain.model
+    with pytest.raises(tidemill.InvalidError, match="is not a label delay"):
+        client.learn(frame, label="tall", delay="soon")
