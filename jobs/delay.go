@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
@@ -75,6 +77,20 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 			"write how late labels arrive, such as 7d or 50 rows, or 0 if they are known at once")
 	}
 	return nil
+}
+
+// inferTimeColumn returns the first column of times by which the topic is in order, or "". The features of s were chosen.
+func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
+	for _, u := range s.Choice.Columns {
+		if !autospec.HoldsTimes(u) {
+			continue
+		}
+		s.Time.Column = u.Name
+		if name, err := merged.Column(ctx, &s, j.topic, j.info); name != "" || err != nil {
+			return name, err
+		}
+	}
+	return "", nil
 }
 
 // topicColumn returns the topic's spelling of a column's name, in which case is ignored, or "" if it has no such column.

@@ -112,8 +112,10 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		if err := autospec.Choose(s, schema, sample, labels); err != nil {
 			return err
 		}
-		if s.Label.Delay.Time > 0 && s.Time.Column == "" && len(sample) > 0 {
-			s.Time.Column = autospec.EventTime(s, schema, sample[0])
+		if s.Label.Delay.Time > 0 && s.Time.Column == "" {
+			if s.Time.Column, err = j.inferTimeColumn(ctx, *s); err != nil {
+				return err
+			}
 		}
 		if j.oldest.Rules < tidemill.RulesTrees && len(j.oldest.Members) > 0 {
 			s.Features = slices.DeleteFunc(s.Features, newerPart)

@@ -308,7 +308,7 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		found.parts = append(found.parts, tidemill.PartWeek, tidemill.PartMonth)
 	}
 	if len(found.parts) == 0 {
-		c.use(name, tidemill.AsLeftOut, what+" of one hour: later ones will be others")
+		c.use(name, tidemill.AsLeftOut, what+ofOneHour)
 		return
 	}
 	why := fmt.Sprintf("%s: the %s count", what, listed(found.parts))
@@ -319,6 +319,14 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		why += ", the time itself never comes again"
 	}
 	c.add(found, why)
+}
+
+// ofOneHour ends the reason for leaving out a column whose times in the sample all lie in one hour.
+const ofOneHour = " of one hour: later ones will be others"
+
+// HoldsTimes reports whether a column may be the rows' event time, even if the model does not use it.
+func HoldsTimes(u tidemill.ColumnUse) bool {
+	return u.As == tidemill.AsTime || u.As == tidemill.AsLeftOut && strings.HasSuffix(u.Why, ofOneHour)
 }
 
 // leastYears is how many years the times of a column span whose number may tell something.

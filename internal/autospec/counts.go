@@ -63,7 +63,7 @@ func (k *Key) Columns() []tidemill.MemorySpec { return k.counts }
 func FindKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*Keys, error) {
 	var times []int64
 	found := &Keys{}
-	if found.Time, times = timeColumn(s, schema, log, tidemill.AsTime); len(times) < minCountRows {
+	if found.Time, times = timeColumn(s, schema, log); len(times) < minCountRows {
 		return found, nil
 	}
 	found.rows = len(times)
@@ -163,20 +163,13 @@ func WithCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Spec {
 	return &c
 }
 
-// EventTime returns the first column of times or dates by which the rows of log are in order, or "". The features of s were chosen.
-func EventTime(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) string {
-	name, _ := timeColumn(s, schema, log, tidemill.AsTime, tidemill.AsDate)
-	return name
-}
-
 // timeColumn returns the column with the time by which the rows are in order, and their times; none where there is no such column.
-// Unless s names one, the candidates are the columns that were inferred to be of one of the kinds.
-func timeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, kinds ...string) (string, []int64) {
+func timeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (string, []int64) {
 	names := []string{s.Time.Column}
 	if s.Time.Column == "" {
 		names = nil
 		for _, c := range s.Choice.Columns {
-			if slices.Contains(kinds, c.As) {
+			if c.As == tidemill.AsTime {
 				names = append(names, c.Name)
 			}
 		}

@@ -132,3 +132,18 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		}
 	}
 }
+
+// A job without features finds the time column for its delay, also where the rows span too little time for it to be a feature.
+func TestDelayInfersTheTimeColumn(t *testing.T) {
+	text := []byte("seen,created_at,x,fraud\n")
+	for i := range 200 {
+		seen := time.Date(2026, 3, 1+i*37%100/5, i*7%24, 0, 0, 0, time.UTC).AddDate(0, 0, -i)
+		text = fmt.Appendf(text, "%s,%d,%d.5,%d\n", seen.Format(time.RFC3339), 1_780_002_000+i, i%7, i%2)
+	}
+	s := start(t, t.TempDir(), node.Config{})
+	s.produce("pay", 1, text)
+	s.submit(delayedJob(t, "m", "pay", "10s", "", nil))
+	if yaml, err := s.jobs().Spec(s.ctx, "m"); err != nil || !strings.Contains(yaml, "time: {column: created_at}") {
+		t.Errorf("%v\n%s", err, yaml)
+	}
+}

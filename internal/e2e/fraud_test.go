@@ -72,7 +72,7 @@ func TestFraud(t *testing.T) {
 	s.submit(parse(t, yaml, nil))
 	s.submit(parse(t, yaml, func(sp *tidemill.Spec) {
 		sp.Model, sp.Columns = "plain", nil
-		sp.Features = sp.Features[:3]
+		sp.Features = sp.Features[:4]
 	}))
 	s.submit(parse(t, []byte("{model: open, stream: {topic: payments}, label: {column: fraud}, train: {until_end: true}}"), nil))
 	jobs := []string{"fraud", "plain", "chargeback", "open"}

@@ -134,5 +134,5 @@ def test_the_label_delay(client: tidemill.Client) -> None:
     assert "delay: forever" in plain.spec
     assert "delay: 2d" in late.spec
     assert late.model != plain.model
-    with pytest.raises(tidemill.InvalidError, match="is not a label delay"):
+    with pytest.raises(InvalidError, match="is not a label delay"):
         client.learn(frame, label="tall", delay="soon")
