@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -146,4 +147,17 @@ func TestDelayInfersTheTimeColumn(t *testing.T) {
 	if yaml, err := s.jobs().Spec(s.ctx, "m"); err != nil || !strings.Contains(yaml, "time: {column: created_at}") {
 		t.Errorf("%v\n%s", err, yaml)
 	}
+}
+
+// A model file can be imported beside a job with a delay, and takes over once it is proven better.
+func TestImportBesideADelay(t *testing.T) {
+	rng := rand.New(rand.NewPCG(41, 1))
+	s := start(t, t.TempDir(), node.Config{})
+	s.add("rows", customers(rng, 2000, false))
+	s.submit(parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), endless))
+	s.until("the job's model serves", func() bool { return s.status("m").Champion > 0 })
+	file := s.imports("m", "lightgbm_binary.txt", jobs.Import{})
+	s.until("the file is under test", func() bool { return len(s.contenders("m")) == 2 })
+	s.add("rows", customers(rng, 1500, false))
+	s.until("the file serves", func() bool { return s.Serving().Live("m") == file.Version })
 }
