@@ -145,7 +145,11 @@ func (c *converter) convert(table int, row []float32) []float32 {
 	c.row = slices.Grow(c.row[:0], width)[:width]
 	out := c.row
 	w := now.Weight(out)
-	copy(w, old.Weight(row))
+	if c.p.converts(table) {
+		c.p.to.Engine.(engine.Learner).ConvertRow(to, w, old.Weight(row))
+	} else {
+		copy(w, old.Weight(row))
+	}
 	if f, ok := quant.Parse(now.Values); ok {
 		f.Nearest(w) // as the parameter server, which packs them, has to find them
 	}
@@ -392,7 +396,9 @@ func (c *converter) home() (map[string][]byte, error) {
 		if state, err = c.p.to.LoadLearned(data); err != nil {
 			return nil, err
 		}
-		if recent, ok := c.aux[snapshot.AuxRecent]; ok {
+		// Rows that were kept without a label delay have label averages that give their own labels away.
+		leaky := c.p.redated && !c.p.to.Spec.Label.Delay.IsZero()
+		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent
 		}
 	} else if ok && !c.p.from.Solves() && !c.p.to.Solves() {
