@@ -23,7 +23,6 @@ const (
 
 // answer runs the request on v, which the caller has pinned.
 func (v *version) answer(ctx context.Context, model string, client any, c *Call, q *queue, grown *Growth) (*Answer, error) {
-	c.explains = v.explains(c)
 	if err := v.checkMade(c.Made); err != nil {
 		return nil, err
 	}
@@ -32,8 +31,8 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 		err = v.widen(c.Inputs, place, grown)
 	}
 	work := rows
-	if err == nil && c.explains {
-		work, err = v.effort(rows)
+	if err == nil && (c.explains || c.words) {
+		work, err = v.effort(c, rows)
 	}
 	if err != nil {
 		return nil, err
@@ -44,7 +43,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	if err != nil {
 		return nil, err
 	}
-	t.long = c.explains
+	t.long = c.explains || c.words
 	began := q.now()
 	if a.Values, err = v.compute(ctx, c, place, rows, t); err != nil {
 		return nil, err
@@ -104,7 +103,13 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	}
 	if err == nil && c.explains {
 		var m *Made
-		if m, err = v.contribute(ctx, batch, h.scorer, t); err == nil {
+		if m, err = v.contribute(ctx, batch, c.background, h.scorer, t); err == nil {
+			c.made = append(c.made, *m)
+		}
+	}
+	if err == nil && c.words {
+		var m *Made
+		if m, err = v.explainWords(ctx, batch, h.scorer, t); err == nil {
 			c.made = append(c.made, *m)
 		}
 	}

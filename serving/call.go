@@ -17,16 +17,18 @@ import (
 type Call struct {
 	Protocol string // as metrics name it
 	Model    string
-	Version  string // "", "champion" or a number
+	Version  string // "", "champion", "previous", a label or a number, optionally after "hold:"
 	Client   string // the connection that it came by; not needed over gRPC
 	ID       string // that the client gave the request, or ""
 	Inputs   []Input
 	Made     []string // columns of Description.Made that the answer is to have, and ContributionsName
 
-	explains bool // contributions were asked for
-	made     []Made
-	sampled  bool
-	features []string // of a sampled one: each row as a JSON object
+	explains   bool        // contributions were asked for
+	words      bool        // those of words were asked for
+	background *background // for contributions; nil if a constant answers
+	made       []Made
+	sampled    bool
+	features   []string // of a sampled one: each row as a JSON object
 }
 
 // Sampled is an answered request, so that what came of it can be joined to it later.
@@ -124,7 +126,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	default:
 		return nil, s.full()
 	}
-	v, err := m.acquireFor(ctx, c.Version)
+	v, err := s.acquire(ctx, m, c.Version)
 	if err != nil {
 		return nil, err
 	}
@@ -134,6 +136,11 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(knows(created, watermark)) > s.cfg.MaxStaleness
 	if stale && s.cfg.RefuseStale {
 		return nil, fmt.Errorf("version %d of model %s knows no event after %s, which is too old here: %w", v.number, m.name, knows(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
+	}
+	if c.explains, c.words = v.takeOutput(c, ContributionsName), v.takeOutput(c, wordsName); c.explains && v.constant == nil {
+		if c.background, err = s.backgroundOf(ctx, m, v); err != nil {
+			return nil, err
+		}
 	}
 	grown := s.Growth()
 	defer grown.Release()

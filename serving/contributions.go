@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -25,54 +24,30 @@ const ContributionsName = "contributions"
 // maxExplained is how many rows a request for contributions has at most: one takes as long as thousands of predictions.
 const maxExplained = 64
 
-// background is the rows that a version's contributions are measured against: those that it carries for being tried.
-type background struct {
-	once sync.Once
-	rows arrow.RecordBatch // with the columns that predictions need; nil where there are none
-	err  error
-}
-
-// explains takes the name of contributions out of what a call asks for, and reports whether it was there.
-func (v *version) explains(c *Call) bool {
-	at := slices.Index(c.Made, ContributionsName)
-	if at < 0 || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == ContributionsName }) {
+// takeOutput removes a built-in output from the columns that a call asks for, and reports whether it was there. A column that the version
+// makes under the same name goes first.
+func (v *version) takeOutput(c *Call, name string) bool {
+	at := slices.Index(c.Made, name)
+	if at < 0 || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
 		return false
 	}
 	c.Made = slices.Delete(slices.Clone(c.Made), at, at+1)
 	return true
 }
 
-// effort returns how many predictions those of rows and contributions to them take.
-func (v *version) effort(rows int) (int, error) {
+// effort returns the number of predictions that a call with contributions takes at most.
+func (v *version) effort(c *Call, rows int) (int, error) {
 	if rows > maxExplained {
 		return 0, tidemill.Invalid("contributions to the predictions of %d rows", "ask about at most 64 rows at a time", rows)
 	}
-	if v.constant != nil {
-		return rows, nil
+	each := 1
+	if c.background != nil {
+		each += attribution.Scored(len(v.model.Columns()), int(c.background.rows.NumRows()))
 	}
-	others, err := v.against()
-	if err != nil {
-		return 0, err
+	if c.words {
+		each += len(v.texts()) * attribution.WordsScored
 	}
-	return rows * (1 + attribution.Scored(len(v.model.Columns()), int(others.NumRows()))), nil
-}
-
-// against returns the background rows.
-func (v *version) against() (arrow.RecordBatch, error) {
-	b := &v.background
-	b.once.Do(func() {
-		all, err := v.model.Probe()
-		if err != nil || all == nil {
-			b.err = err
-			return
-		}
-		defer all.Release()
-		b.rows, b.err = v.explained(all)
-	})
-	if b.rows == nil && b.err == nil {
-		return nil, tidemill.Invalid("version %d carries no rows to compare others with", "ask a version that was made while the topic had rows", v.number)
-	}
-	return b.rows, b.err
+	return rows * each, nil
 }
 
 // explained returns rows with the columns that predictions need alone, in types that are the same for all requests. The caller releases it.
@@ -135,9 +110,9 @@ func (c *column) plain(values arrow.Array) (arrow.Array, error) {
 }
 
 // contribute computes the contributions to the predictions of rows, which were made.
-func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, s *predict.Scorer, t *turn) (*Made, error) {
+func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, against *background, s *predict.Scorer, t *turn) (*Made, error) {
 	columns := v.model.Columns()
-	m := &Made{Name: ContributionsName, Datatype: "FP64", Width: []int64{int64(len(columns) + 1)}}
+	m := &Made{Name: ContributionsName, Datatype: "FP64", Classes: v.classes, Width: []int64{int64(len(columns) + 1)}}
 	if k := v.model.Outputs(); k > 1 {
 		m.Width = append(m.Width, int64(k))
 	}
@@ -157,10 +132,7 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, s *pre
 		}
 		return m, nil
 	}
-	others, err := v.against()
-	if err != nil {
-		return nil, err
-	}
+	m.Background = against.source
 	all, err := v.explained(rows)
 	if err != nil {
 		return nil, err
@@ -168,7 +140,7 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, s *pre
 	defer all.Release()
 	for i := range all.NumRows() {
 		row := all.NewSlice(i, i+1)
-		values, err := attribution.Contributions(row, others, s.Scores, func(scored int) error { return t.next(ctx, scored) })
+		values, err := attribution.Contributions(row, against.rows, s.Scores, func(scored int) error { return t.next(ctx, scored) })
 		row.Release()
 		if err != nil {
 			return nil, err

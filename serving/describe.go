@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -17,6 +18,7 @@ type Description struct {
 	Model    string
 	Version  int64   // the one described; 0: a constant
 	Versions []int64 // all that answer, ascending
+	Held     bool    // the request asked to hold the version
 	Kind     string  // of its architecture
 	Created  time.Time
 	// Watermark: the version has seen every event up to this time; zero: not known.
@@ -71,13 +73,14 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 	if err != nil {
 		return nil, err
 	}
-	v, err := m.acquireFor(ctx, version)
+	v, err := s.acquire(ctx, m, version)
 	if err != nil {
 		return nil, err
 	}
 	defer v.release()
 	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made}
 	d.Created, d.Watermark = v.fresh()
+	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.unit(), Listed: c.role == roleNow}
 		if c.role.optional() {

@@ -7,7 +7,7 @@
 // made them. Each protocol has its own package (oip, tfs, kserve) and declares its routes and
 // methods (Protocol), which the listener uses for access control.
 //
-// Invariants: traffic reaches a version only through a champion record. A request pins one version
+// Invariants: a request that names no version reaches one only through a champion record. A request pins one version
 // for its whole life, and a version is released only after its last reader. A replica returns to an
 // older version only if a record says so. A version that cannot be loaded leaves the serving one
 // untouched, and loading never makes a replica unready.

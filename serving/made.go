@@ -25,6 +25,8 @@ type Made struct {
 	Nulls          string   // the positions of missing elements, with commas between them
 	Width          []int64  // of contributions: the dimensions after the rows
 	Columns        []string // of contributions: what they are of
+	Classes        []string // of contributions: as in Description
+	Background     string   // of contributions: "recent" or "probes"; "" if a constant answers
 }
 
 // Shape returns that of the tensor.

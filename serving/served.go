@@ -34,11 +34,15 @@ type served struct {
 	deltas   chan arrival
 	expiry   <-chan time.Time // fires when the applied deltas are to be discarded; nil while their source answers
 
-	mu     sync.Mutex       // guards under, kept, labels and past
-	under  *version         // what the champion lies over, where deltas have come since; else nil
-	kept   []*version       // former champions, the last one first
-	labels map[string]label // versions that people have named
-	past   *past            // that the last loaded version needs, or nil
+	loads   chan loadRequest
+	stopped chan struct{} // closed when that goroutine has ended
+
+	mu     sync.Mutex             // guards under, kept, labels, held and past
+	held   map[int64]*heldVersion // by number
+	under  *version               // what the champion lies over, where deltas have come since; else nil
+	kept   []*version             // former champions, the last one first
+	labels map[string]label       // versions that people have named
+	past   *past                  // that the last loaded version needs, or nil
 
 	anchor int64 // the version that takes over where the newest ones fall behind it; guarded by mu
 
@@ -47,7 +51,8 @@ type served struct {
 	memory snapshot.Memory // of versions that went, for those that come
 	loaded time.Time       // when a version was last loaded; of the goroutine that follows the model
 
-	traffic traffic
+	traffic     traffic
+	backgrounds backgrounds
 }
 
 // version is a loaded version. It is counted: the registry holds one reference while it keeps
@@ -67,8 +72,6 @@ type version struct {
 	// computes: some columns are computed of each row, and kept with the batch that they are of.
 	computes bool
 	hands    sync.Pool // of *hand
-
-	background background // for contributions
 
 	// constant, by output, is the answer to every row, where nothing does better; nil: model answers.
 	constant []float32
@@ -312,6 +315,11 @@ func (m *served) clear() {
 		}
 	}
 	m.labels = nil
+	for _, h := range m.held {
+		h.timer.Stop()
+		gone = append(gone, h.v)
+	}
+	clear(m.held)
 	m.mu.Unlock()
 	for _, v := range gone {
 		v.release()

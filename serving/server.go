@@ -28,7 +28,8 @@ import (
 type Config struct {
 	// Store holds the models. Required.
 	Store *blob.Bucket
-	// Source holds the topics whose rows columns that remember follow; nil: they know no more than the job's newest snapshot.
+	// Source holds the topics, for windowed aggregates and for the background of contributions. If it is nil, windows know no more than the
+	// job's newest snapshot, and the background is a version's probe rows.
 	Source source.Stream
 	// Deltas calls f with what changes of a model between its numbered versions, until ctx ends or f fails; nil: only those serve.
 	// tidemill.ErrNotFound: no job trains the model.
@@ -260,7 +261,10 @@ func (s *Server) add(name string) (m *served, added bool) {
 	if m := s.models[name]; m != nil {
 		return m, false
 	}
-	m = &served{name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan arrival)}
+	m = &served{
+		name: name, hint: make(chan struct{}, 1), started: make(chan struct{}), deltas: make(chan arrival),
+		loads: make(chan loadRequest), stopped: make(chan struct{}), held: map[int64]*heldVersion{},
+	}
 	s.models[name] = m
 	s.health.SetServingStatus("model/"+name, healthpb.HealthCheckResponse_NOT_SERVING)
 	return m, true

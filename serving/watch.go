@@ -77,6 +77,7 @@ func (s *Server) scan(ctx context.Context, follow func(name string)) error {
 // follow applies a model's champion records until ctx ends. It is the one writer of what the
 // model serves.
 func (s *Server) follow(ctx context.Context, m *served) {
+	defer close(m.stopped)
 	chain, err := registry.Champions(s.cfg.Store, m.name)
 	if err != nil { // names were checked
 		s.log.Error("a model cannot be followed", "model", m.name, "error", err)
@@ -103,6 +104,9 @@ func (s *Server) follow(ctx context.Context, m *served) {
 			told = true
 		case d := <-m.deltas:
 			d.done <- s.arrive(ctx, m, d.Delta)
+			continue
+		case req := <-m.loads:
+			req.done <- s.loadHeld(ctx, m, req.number)
 			continue
 		case <-m.expiry:
 			s.expire(m)

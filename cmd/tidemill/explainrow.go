@@ -34,6 +34,12 @@ type explained struct {
 	// relative to the mean over classes, or the number itself.
 	Contributions []contribution `json:"contributions,omitempty"` // the largest first
 	Base          any            `json:"base_value,omitempty"`
+	// Class is the positive class of a binary model, or the likeliest of several. Classes names the entries of a multiclass model's lists.
+	Class   string   `json:"class,omitempty"`
+	Classes []string `json:"classes,omitempty"`
+	// Background is "recent", or "probes" if the serving node could not read the topic.
+	Background string           `json:"background,omitempty"`
+	Words      []oipclient.Word `json:"words,omitempty"` // of each text, the largest contribution first
 }
 
 // explainedRows is how many rows a request for contributions has: each takes as long as thousands of predictions.
@@ -45,24 +51,40 @@ func (a *app) shower(makes []oipclient.Input) func(context.Context, *question, [
 	for _, c := range makes {
 		made = append(made, c.Name)
 	}
-	contributing := !slices.Contains(made, oipclient.Contributing) // else that is a column of the model's own
+	detail := oipclient.OfWords
+	if slices.Contains(made, oipclient.Contributing) { // a column of the model has that name
+		detail = oipclient.NoDetail
+	}
 	ask := func(ctx context.Context, q *question, columns []string, part arrow.RecordBatch) (*oipclient.Explained, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		return whileNotReady(ctx, readyTimeout, func() (*oipclient.Explained, error) {
-			return q.client.Explain(ctx, q.model, q.version, columns, part, made, contributing)
+		version := q.version
+		if q.pins {
+			version = q.pinned.Name()
+		}
+		e, err := whileNotReady(ctx, readyTimeout, func() (*oipclient.Explained, error) {
+			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
 		})
+		if err == nil && q.pins {
+			err = q.pinned.Answered(e.Version)
+		}
+		return e, err
 	}
+	told := false
 	return func(ctx context.Context, q *question, columns []string, c file.Chunk) error {
 		for from := int64(0); from < c.Rows.NumRows(); from += explainedRows {
 			part := file.Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, min(from+explainedRows, c.Rows.NumRows()))}
 			e, err := ask(ctx, q, columns, part.Rows)
-			if contributing && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) { // the node is older, or the version; or the row is wrong
+			for detail > oipclient.NoDetail && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) { // the node or the version is older, or the row is wrong
 				why := err
-				contributing = false
-				if e, err = ask(ctx, q, columns, part.Rows); err == nil {
+				detail--
+				if e, err = ask(ctx, q, columns, part.Rows); err == nil && detail == oipclient.NoDetail {
 					a.say("the contributions of the columns are not available: %v", rpc.FromStatus(why))
 				}
+			}
+			if err == nil && !told && e.Contributions != nil && e.Contributions.Background == "probes" {
+				told = true
+				a.say("the serving node cannot read recent rows of the topic, so contributions compare with its first rows")
 			}
 			if err == nil {
 				err = a.showAll(e, part)
@@ -101,6 +123,14 @@ func (a *app) show(e *oipclient.Explained, c file.Chunk, i int) error {
 			out.MemoryThrough = &at
 		}
 		out.Contributions, out.Base = contributionsOf(e, i)
+		if out.Class = className(e, i); e.Contributions != nil {
+			if out.Background = e.Contributions.Background; e.Outputs > 1 {
+				out.Classes = e.Contributions.Classes
+			}
+		}
+		if e.Words != nil {
+			out.Words = e.Words[i]
+		}
 		return a.line(out)
 	}
 	if row > 0 {
@@ -118,9 +148,69 @@ func (a *app) show(e *oipclient.Explained, c file.Chunk, i int) error {
 		lines = append(lines, []string{"memory through", upTo})
 	}
 	lines = append(lines, []string{"prediction", fmt.Sprintf("%s, by version %d", words(e.Answer, i), e.Version)})
+	if class := className(e, i); class != "" {
+		lines = append(lines, []string{"class", fmt.Sprintf("%s, with probability %.4g", clip(class, 40), e.Predictions[i*e.Outputs+likeliest(e, i)])})
+	}
 	table(a.out, "COLUMN VALUE", lines)
 	a.contributions(e, c, i)
+	a.wordContributions(e, i)
 	return nil
+}
+
+// likeliest returns the output of row i with the highest prediction.
+func likeliest(e *oipclient.Explained, i int) int {
+	row := e.Predictions[i*e.Outputs : (i+1)*e.Outputs]
+	return slices.Index(row, slices.Max(row))
+}
+
+// className returns the class that the tables of row i are about: the positive one, or the likeliest of several. It is "" for regression.
+func className(e *oipclient.Explained, i int) string {
+	switch {
+	case e.Contributions == nil || e.Contributions.Classes == nil:
+		return ""
+	case e.Outputs == 1:
+		return e.Contributions.Classes[1]
+	}
+	return e.Contributions.Classes[likeliest(e, i)]
+}
+
+// signed is figure with a plus before a positive number.
+func signed(x float64) string {
+	if x < 0 {
+		return figure(&x)
+	}
+	return "+" + figure(&x)
+}
+
+// wordsShown is the number of a row's words that are printed.
+const wordsShown = 10
+
+// wordContributions prints the words of row i that change its score the most.
+func (a *app) wordContributions(e *oipclient.Explained, i int) {
+	if e.Words == nil {
+		return
+	}
+	number := func(w oipclient.Word) float64 {
+		if byClass, ok := w.Value.([]any); ok && len(byClass) == e.Outputs {
+			w.Value = byClass[likeliest(e, i)]
+		}
+		x, _ := w.Value.(float64)
+		return x
+	}
+	all := slices.DeleteFunc(slices.Clone(e.Words[i]), func(w oipclient.Word) bool { return math.Abs(number(w)) < 1e-5 })
+	if len(all) == 0 {
+		return
+	}
+	slices.SortStableFunc(all, func(a, b oipclient.Word) int { return cmp.Compare(math.Abs(number(b)), math.Abs(number(a))) })
+	var lines [][]string
+	for _, w := range all[:min(len(all), wordsShown)] {
+		lines = append(lines, []string{clip(w.Word, 40), clip(w.Column, 40), signed(number(w))})
+	}
+	fmt.Fprintln(a.out)
+	table(a.out, "WORD COLUMN CONTRIBUTION", lines)
+	if more := len(all) - wordsShown; more > 0 {
+		fmt.Fprintf(a.out, "%d more words: --json lists them\n", more)
+	}
 }
 
 // contribution is what a column adds to the score that a prediction is made of.
@@ -158,9 +248,11 @@ func contributionsOf(e *oipclient.Explained, i int) (all []contribution, base an
 }
 
 // scoreName says what contributions add up to, which follows from the prediction.
-func scoreName(prediction []float32, sum float64) string {
+func scoreName(prediction []float32, sum float64, class string) string {
 	p := float64(prediction[0])
 	switch {
+	case len(prediction) > 1 && class != "":
+		return "score of class " + clip(class, 40)
 	case len(prediction) > 1:
 		return "score of the likeliest class"
 	case math.Abs(1/(1+math.Exp(-sum))-p) < 1e-5 && math.Abs(sum-p) > 1e-5:
@@ -178,12 +270,7 @@ func (a *app) contributions(e *oipclient.Explained, c file.Chunk, i int) {
 	if all == nil {
 		return
 	}
-	best := 0 // of several classes the likeliest
-	for k, p := range e.Predictions[i*e.Outputs : (i+1)*e.Outputs] {
-		if p > e.Predictions[i*e.Outputs+best] {
-			best = k
-		}
-	}
+	best := likeliest(e, i)
 	number := func(v any) float64 {
 		if of, ok := v.([]float64); ok {
 			return of[best]
@@ -192,12 +279,6 @@ func (a *app) contributions(e *oipclient.Explained, c file.Chunk, i int) {
 	}
 	if e.Outputs > 1 {
 		slices.SortStableFunc(all, func(a, b contribution) int { return cmp.Compare(math.Abs(number(b.Value)), math.Abs(number(a.Value))) })
-	}
-	signed := func(x float64) string {
-		if x < 0 {
-			return figure(&x)
-		}
-		return "+" + figure(&x)
 	}
 	start := number(base)
 	sum := start
@@ -222,7 +303,7 @@ func (a *app) contributions(e *oipclient.Explained, c file.Chunk, i int) {
 	if more := len(all) - contributionsShown; more > 0 {
 		lines = append(lines, []string{fmt.Sprintf("%d more columns", more), "", signed(rest)})
 	}
-	lines = append(lines, []string{"base value", "", figure(&start)}, []string{scoreName(e.Predictions[i*e.Outputs:(i+1)*e.Outputs], sum), "", figure(&sum)})
+	lines = append(lines, []string{"base value", "", figure(&start)}, []string{scoreName(e.Predictions[i*e.Outputs:(i+1)*e.Outputs], sum, className(e, i)), "", figure(&sum)})
 	fmt.Fprintln(a.out)
 	table(a.out, "COLUMN VALUE CONTRIBUTION", lines)
 }

@@ -10,8 +10,8 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/spf13/cobra"
@@ -20,14 +20,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
-
-// predictRows is how many rows one request carries; a model may allow fewer than its default
-// of 1024.
-const predictRows = 256
 
 // predicted is the answer to one row.
 type predicted struct {
@@ -53,16 +48,25 @@ Rows have the same columns as the topic; columns that the model does not use are
 read from --row, --file or standard input (csv with a header, unless --format says otherwise).
 
 V is a version number, previous, or a version label; the default is the serving version. If the node
-requires a token, set $TIDEMILL_TOKEN.`,
+requires a token, set $TIDEMILL_TOKEN.
+
+One stored version answers all rows of a file, without live updates, and V may be any version whose
+files are retained. Rows from --row or standard input go to the model as it serves at that moment.
+
+Each row is an independent request. Its windowed aggregates cover the topic as it is now, and not the
+other rows of the input. With --replay they are computed along the input instead, starting from the
+topic's rows before it, as tidemill evaluate does.`,
 		Example: `  tidemill predict elec2 --row nswprice=0.06,nswdemand=0.44,period=0.02,vicprice=0.003,vicdemand=0.42,transfer=0.41
   tidemill predict clicks --file new.csv --json
   tidemill predict clicks --file new.csv --output scored.parquet
+  tidemill predict fraud --file yesterday.csv --replay
   tail -n 5 events.jsonl | tidemill predict clicks@7 --format jsonl`,
 		Args: args(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error { return a.about(cmd.Context(), &p, &r, given[0], false) },
 	}
-	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its address is read")
-	securityFlags(cmd, &p.security)
+	p.flags(cmd)
+	p.streamFlags(cmd, &r.streamURL)
+	cmd.Flags().BoolVar(&r.replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
 	r.flags(cmd)
 	readFlags(cmd, &r.read)
 	cmd.Flags().StringVar(&r.output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
@@ -77,15 +81,9 @@ type rowFlags struct {
 	typed                 []string
 	output                string // a table for the rows with their predictions; "": none
 	read                  file.Options
-
-	arrow io.Reader // rows from elsewhere, as an Arrow stream; nil: those that are named above
-	asks  asker     // what becomes of them; nil: their predictions are printed
-	// then is called after all rows were asked about; nil: that was all.
-	then func(ctx context.Context, q question) error
+	replay                bool
+	streamURL             string
 }
-
-// asker asks about a chunk of rows, of which the model wants the named columns.
-type asker func(ctx context.Context, q *question, columns []string, c file.Chunk) error
 
 func (r *rowFlags) flags(cmd *cobra.Command) {
 	fl := cmd.Flags()
@@ -95,62 +93,73 @@ func (r *rowFlags) flags(cmd *cobra.Command) {
 	fl.StringVar(&r.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
 }
 
-// about asks serving about the rows that r names, of the version that of does.
-func (a *app) about(ctx context.Context, p *peer, r *rowFlags, of string, shows bool) error {
+// newQuestion connects to a serving node, and returns the context for requests to it. The caller closes the question.
+func (p *peer) newQuestion(ctx context.Context, r *rowFlags, of string) (context.Context, question, error) {
 	model, version, err := parseAnswering(of)
 	if err != nil {
-		return err
-	}
-	if len(r.typed) > 0 && r.path != "" {
-		return tidemill.Invalid("--row and --file at once", "give one or the other")
+		return ctx, question{}, err
 	}
 	addr := r.serving
 	if addr == "" {
 		if addr, err = p.serving(); err != nil {
-			return err
+			return ctx, question{}, err
 		}
 	}
 	conn, err := p.dial(addr)
 	if err != nil {
-		return err
+		return ctx, question{}, err
 	}
-	defer conn.Close()
-	r.read.Format, r.read.Parquet = file.Format(r.format), parquet.Open
-	q := question{client: oipclient.New(conn), model: model, version: version, addr: addr, opts: r.read, shows: shows, asks: r.asks}
-	var in io.Reader = a.in
-	name := "standard input"
-	switch {
-	case len(r.typed) > 0:
-		if in, q.opts.Format, err = typedRows(r.typed); err != nil {
-			return err
-		}
-		name, q.opts.NoHeader, q.opts.Header = "--row", false, q.opts.Format == file.CSV
-	case r.arrow != nil:
-		in, name, q.opts.Format, q.once = r.arrow, r.path, file.Arrow, version == ""
-	case r.path != "" && r.path != "-":
-		if err := checkInputs([]string{r.path}); err != nil {
-			return err
-		}
-		f, err := os.Open(r.path)
-		if err != nil {
-			return inputFile(r.path, err)
-		}
-		defer f.Close()
-		in, name, q.once = f, r.path, version == ""
-	case r.format == "":
-		q.opts.Format = file.CSV
-	}
+	q := question{client: oipclient.New(conn), conn: conn, model: model, version: version, addr: addr, opts: r.read, peer: p, streamURL: r.streamURL}
+	q.opts.Format, q.opts.Parquet = file.Format(r.format), parquet.Open
 	if r.serving == "" {
 		q.why = func(ctx context.Context) error { return p.unserved(ctx, model) }
 	}
 	if token := os.Getenv("TIDEMILL_TOKEN"); token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}
-	if r.output == "" {
-		if err := a.predict(ctx, q, name, in); err != nil || r.then == nil {
-			return err
+	return ctx, q, nil
+}
+
+// input opens the rows that r names, and sets their format in q. The caller calls done.
+func (a *app) input(r *rowFlags, q *question) (name string, in io.Reader, done func(), err error) {
+	switch {
+	case len(r.typed) > 0:
+		in, q.opts.Format, err = typedRows(r.typed)
+		q.opts.NoHeader, q.opts.Header = false, q.opts.Format == file.CSV
+		return "--row", in, func() {}, err
+	case r.path != "" && r.path != "-":
+		if err := checkInputs([]string{r.path}); err != nil {
+			return "", nil, nil, err
 		}
-		return r.then(ctx, q)
+		f, err := os.Open(r.path)
+		if err != nil {
+			return "", nil, nil, inputFile(r.path, err)
+		}
+		return r.path, f, func() { _ = f.Close() }, nil
+	case r.format == "":
+		q.opts.Format = file.CSV
+	}
+	return "standard input", a.in, func() {}, nil
+}
+
+// about prints or writes the predictions of a version for the rows that r names. With shows it prints their explanations.
+func (a *app) about(ctx context.Context, p *peer, r *rowFlags, of string, shows bool) error {
+	if len(r.typed) > 0 && r.path != "" {
+		return tidemill.Invalid("--row and --file at once", "give one or the other")
+	}
+	ctx, q, err := p.newQuestion(ctx, r, of)
+	if err != nil {
+		return err
+	}
+	defer q.conn.Close()
+	name, in, done, err := a.input(r, &q)
+	if err != nil {
+		return err
+	}
+	defer done()
+	q.shows, q.replays, q.pins = shows, r.replay, r.replay || r.path != "" && r.path != "-"
+	if r.output == "" {
+		return a.predict(ctx, q, name, in)
 	}
 	if q.to, err = newScored(r.output); err != nil {
 		return err
@@ -232,19 +241,27 @@ func typedRows(typed []string) (io.Reader, file.Format, error) {
 
 func isObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row), "{") }
 
-// question is what is asked, and whom.
+// question is a serving node, a version of a model, and the way to ask it about rows.
 type question struct {
 	client  *oipclient.Client
+	conn    io.Closer // of client
 	model   string
 	version string
 	addr    string
 	opts    file.Options
-	shows   bool    // what the model makes of a row, too
-	asks    asker   // nil: predictions are printed, or written
-	to      *scored // where rows are written with their predictions; nil: the predictions are printed
-	once    bool    // all rows are to be answered by one state of the model
-	// why says why nothing answers. The error is ErrNotReady where waiting helps, and nil where nobody can tell.
+	shows   bool    // explanations are printed too
+	to      *scored // the table for rows and their predictions; nil: the predictions are printed
+	// why explains why no version answers. It returns ErrNotReady if waiting helps, and nil if the reason is unknown.
 	why func(ctx context.Context) error
+
+	pins   bool                  // one stored version answers all rows
+	pinned *oipclient.Pinned     // that version; set by describe
+	takes  oipclient.Description // set by describe
+
+	// With replays, windows are computed along the rows. peer and streamURL reach the job and its topic.
+	replays   bool
+	peer      *peer
+	streamURL string
 }
 
 // arrowTypes maps datatypes of tensors to the columns that are read for them. The others are
@@ -254,15 +271,20 @@ var arrowTypes = map[string]arrow.DataType{
 	"BOOL": arrow.FixedWidthTypes.Boolean, "BYTES": arrow.BinaryTypes.String,
 }
 
-// predict reads all rows from in and prints their predictions.
-func (a *app) predict(ctx context.Context, q question, name string, in io.Reader) error {
+// describe finds the columns that a version takes, and sets their types in q.opts. If q.pins is set, it pins the version; the caller
+// then closes q.pinned.
+func (a *app) describe(ctx context.Context, q *question) error {
 	told := false
-	takes, err := whileNotReady(ctx, readyTimeout, func() (oipclient.Description, error) {
-		takes, err := q.client.Describe(ctx, q.model, q.version)
+	takes, err := whileNotReady(ctx, readyTimeout, func() (takes oipclient.Description, err error) {
+		if !q.pins {
+			takes, err = q.client.Describe(ctx, q.model, q.version)
+		} else if q.pinned, err = q.client.Pin(ctx, q.model, q.version); err == nil {
+			takes = q.pinned.Description
+		}
 		if !errors.Is(err, tidemill.ErrNotReady) && (q.version != "" || !errors.Is(err, tidemill.ErrNotFound)) {
 			return takes, err
 		}
-		if q.why != nil {
+		if q.why != nil && q.version == "" {
 			if why := q.why(ctx); why != nil {
 				err = why
 			}
@@ -276,14 +298,11 @@ func (a *app) predict(ctx context.Context, q question, name string, in io.Reader
 	if err != nil {
 		return q.explain(ctx, err)
 	}
-	q.opts.Types = map[string]arrow.DataType{}
-	var columns []string
-	atOnce := predictRows
+	q.takes, q.opts.Types, q.opts.Names = takes, map[string]arrow.DataType{}, nil
 	for _, i := range takes.Wants {
-		columns = append(columns, i.Name)
+		q.opts.Names = append(q.opts.Names, i.Name)
 		t := arrowTypes[i.Datatype]
 		if i.List {
-			atOnce = 1 // the lists of one request have to be equally long
 			if t == nil {
 				t = arrow.PrimitiveTypes.Int64
 			}
@@ -298,77 +317,88 @@ func (a *app) predict(ctx context.Context, q question, name string, in io.Reader
 			q.opts.Types[i.Name] = t
 		}
 	}
-	q.opts.Names = columns
-	rows, err := file.OpenRows(name, in, q.opts)
+	return nil
+}
+
+// openRows opens an input, and prints the warnings about how it is read.
+func (a *app) openRows(name string, in io.Reader, opts file.Options) (file.Rows, error) {
+	rows, err := file.OpenRows(name, in, opts)
 	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for _, i := range takes.Fills {
-		if rows.Schema().HasField(i.Name) {
-			columns = append(columns, i.Name)
-		}
+		return nil, err
 	}
 	for _, d := range file.Describe(rows).Warnings {
 		a.say("%s: %s", name, d)
 	}
-	ask := a.ask
+	return rows, nil
+}
+
+// eachChunk calls f with all rows, at most n at a time. f does not release them.
+func eachChunk(ctx context.Context, rows file.Rows, n int, f func(file.Chunk) error) error {
+	for ctx.Err() == nil {
+		c, err := rows.Next(n)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		err = f(c)
+		if c.Rows.Release(); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// predict reads all rows from in, and prints or writes their predictions.
+func (a *app) predict(ctx context.Context, q question, name string, in io.Reader) error {
+	if err := a.describe(ctx, &q); err != nil {
+		return err
+	}
+	if q.pins {
+		defer q.pinned.Close()
+	}
+	ask, header := a.ask, func() {}
 	switch {
-	case q.asks != nil:
-		ask = q.asks
 	case q.shows:
-		ask = a.shower(takes.Makes)
+		ask = a.shower(q.takes.Makes)
 	case q.to != nil:
 		ask = a.score(q.to)
 	case !a.json:
-		fmt.Fprintln(a.out, "PREDICTION  VERSION")
+		header = sync.OnceFunc(func() { fmt.Fprintln(a.out, "PREDICTION  VERSION") })
 	}
-	next, err := rows.Next(atOnce)
-	for err == nil {
-		c := next
-		// What was learned since the last version changes all the time. Who asks more than once asks the version.
-		if next = (file.Chunk{}); q.once {
-			next, err = rows.Next(atOnce)
-		}
-		if q.once && err == nil && q.version == "" {
-			q.version = "champion"
-		}
-		asked := ask(ctx, &q, columns, c)
-		c.Rows.Release()
-		if asked != nil {
-			if next.Rows != nil {
-				next.Rows.Release()
-			}
-			return asked
-		}
-		if !q.once {
-			next, err = rows.Next(atOnce)
-		}
+	each := func(c file.Chunk) error {
+		header()
+		return ask(ctx, &q, q.takes.Columns(c.Rows.Schema()), c)
 	}
-	if errors.Is(err, io.EOF) {
-		return nil
+	if q.replays {
+		return a.replayed(ctx, &q, name, in, each)
 	}
-	return err
+	rows, err := a.openRows(name, in, q.opts)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	if windows := q.takes.Windows(rows.Schema()); len(windows) > 0 && name != "--row" && !q.shows {
+		a.say("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", clip(strings.Join(windows, ", "), 80))
+	}
+	header()
+	return eachChunk(ctx, rows, q.takes.RequestRows(), each)
 }
 
 // answers returns the predictions of one chunk of rows.
 func (a *app) answers(ctx context.Context, q *question, columns []string, c file.Chunk) (oipclient.Answer, error) {
+	if q.pins {
+		ans, err := q.pinned.Predict(ctx, c.Rows)
+		return ans, q.explain(ctx, err)
+	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	ans, err := whileNotReady(ctx, readyTimeout, func() (oipclient.Answer, error) {
-		ans, err := q.client.Predict(ctx, q.model, q.version, columns, c.Rows)
-		if q.once && q.version != "" && q.version != "champion" && errors.Is(rpc.FromStatus(err), tidemill.ErrNotFound) {
-			a.say("version %s has been replaced and is no longer loaded; row %d and those after it are answered by its successor", q.version, c.First)
-			q.version = "champion"
-			return q.client.Predict(ctx, q.model, q.version, columns, c.Rows)
-		}
-		return ans, err
+		return q.client.Predict(ctx, q.model, q.version, columns, c.Rows)
 	})
 	if err != nil {
 		return ans, q.explain(ctx, err)
-	}
-	if q.once && q.version != "" && ans.Version > 0 { // a constant has no number
-		q.version = strconv.FormatInt(ans.Version, 10)
 	}
 	return ans, whole(ans, c)
 }

@@ -16,66 +16,62 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 // summaryPage is what a report is made of.
 type summaryPage struct {
-	Model      string         `json:"model"`
-	Serves     string         `json:"serves"`
-	History    *history.Model `json:"history"`
-	Evaluation *evaluation    `json:"evaluation,omitempty"`
-	Figures    []chart.Figure `json:"figures"`        // what the page draws
-	HTML       string         `json:"html,omitempty"` // the file that was written
+	Model      string             `json:"model"`
+	Serves     string             `json:"serves"`
+	History    *history.Model     `json:"history"`
+	Evaluation *replay.Evaluation `json:"evaluation,omitempty"`
+	Figures    []chart.Figure     `json:"figures"`        // what the page draws
+	HTML       string             `json:"html,omitempty"` // the file that was written
 }
 
 func newReport(a *app) *cobra.Command {
 	var (
-		p              peer
-		r              rowFlags
-		by, from, page string
-		all            bool
+		p    peer
+		f    evaluateFlags
+		page string
 	)
 	cmd := &cobra.Command{
 		Use:   "report MODEL[@V] [FILE|TOPIC]",
 		Short: "Write an HTML report with charts about a model",
 		Long: `Write one HTML file about a model: its loss over time next to a constant baseline, its calibration,
 lag and freshness. Given a file or topic of labelled rows, the report also has the metrics of
-tidemill evaluate and the importance of each column.
+tidemill evaluate, the precision-recall and ROC curves, and the importance of each column.
 
-The file is self-contained and has no scripts. It contains the names of columns and classes, and the
-values of the --by column, but no other data from the rows.`,
+The file is self-contained and has no scripts. It contains the names of columns and classes, the
+job's condition and the values of the --by column, but no other data from the rows.`,
 		Example: `  tidemill report churn --html churn.html
   tidemill report churn last-month.csv --by country --html churn.html
   tidemill report churn --json`,
 		Args: args(1, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if len(given) > 1 {
-				r.path = given[1]
+				f.path = given[1]
 			}
 			if page == "" && !a.json {
 				return tidemill.Invalid("no file to write the report to", "name one with --html FILE")
 			}
-			if r.path == "" && (by != "" || all) {
-				return tidemill.Invalid("--by and --all are about labelled rows", "name a file or topic that has them")
+			if err := f.check(cmd); err != nil {
+				return err
 			}
-			return a.report(cmd.Context(), &p, &r, given[0], from, by, page, all)
+			if f.path == "" && (f.By != "" || f.All || f.Label != "" || len(f.Goals) > 0) {
+				return tidemill.Invalid("--by, --all, --label and the flags for thresholds are about labelled rows", "name a file or topic that has them")
+			}
+			f.Importance = true
+			return a.report(cmd.Context(), &p, &f, given[0], page)
 		},
 	}
-	p.flags(cmd)
-	readFlags(cmd, &r.read)
-	fl := cmd.Flags()
-	fl.StringVar(&page, "html", "", "file to write the page to")
-	fl.StringVar(&r.serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
-	fl.StringVar(&r.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	fl.StringVar(&by, "by", "", "also report the metrics for each value of this column")
-	fl.BoolVar(&all, "all", false, "for a topic, include the rows that the version was trained on")
-	p.streamFlags(cmd, &from)
-	cmd.ValidArgsFunction = p.completeModel
+	f.add(cmd, &p)
+	cmd.Flags().StringVar(&page, "html", "", "file to write the page to")
 	return cmd
 }
 
-func (a *app) report(ctx context.Context, p *peer, r *rowFlags, of, url, by, page string, all bool) error {
+func (a *app) report(ctx context.Context, p *peer, f *evaluateFlags, of, page string) error {
 	model, _, err := parseAnswering(of)
 	if err != nil {
 		return err
@@ -89,12 +85,12 @@ func (a *app) report(ctx context.Context, p *peer, r *rowFlags, of, url, by, pag
 	if out.History, out.Serves, err = c.history(ctx, model); err != nil {
 		return err
 	}
-	if r.path != "" {
-		if out.Evaluation, err = a.graded(ctx, c, p, r, of, url, by, all, true); err != nil {
+	if f.path != "" {
+		if out.Evaluation, err = a.evaluate(ctx, c, p, f, of); err != nil {
 			return err
 		}
 	}
-	drawn := out.page(r.path)
+	drawn := out.page(f.path)
 	rows, past := drawn.Figures()
 	out.Figures = slices.Concat(rows, past)
 	if page != "" {
@@ -151,9 +147,9 @@ func (a commander) Command(ctx context.Context, job, verb string, args map[strin
 func (r *summaryPage) page(rows string) *chart.Report {
 	page := &chart.Report{Model: r.History, Serves: r.Serves, Zone: time.Local}
 	if e := r.Evaluation; e != nil {
-		page.Evaluation = &chart.Evaluation{Of: filepath.Base(rows), Version: e.Version, Result: e.Result, By: e.By, Importance: e.Importance}
-		for _, s := range e.Slices[:min(len(e.Slices), mostReported)] {
-			page.Evaluation.Slices = append(page.Evaluation.Slices, chart.Slice{Value: s.Value, Result: s.Result})
+		page.Evaluation = &chart.Evaluation{
+			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
+			By: e.By, Slices: e.Slices[:min(len(e.Slices), mostReported)], Importance: e.Importance, Remarks: e.Remarks(count),
 		}
 	}
 	return page

@@ -231,8 +231,9 @@ number of payments in the last hour), the time up to which windowed aggregates a
 prediction.
 
 The second table shows each column's contribution to the prediction (Shapley values). The base value
-is the mean output on sample rows stored with the version. The base value and the contributions add
-up to the log-odds of a probability, or to the predicted number.`,
+is the mean output on a sample of the topic's recent rows. The base value and the contributions add
+up to the log-odds of the named class, or to the predicted number. A third table shows the words of
+a text that change the prediction the most.`,
 		Example: `  tidemill explain clicks
   tidemill explain clicks@12 --json
   tidemill explain fraud --row '{"card": "c0441", "shop": "s03", "country": "home", "amount": 80}'`,

@@ -77,7 +77,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 		return nil, err
 	}
 	defer batch.Release()
-	m := &measurer{rows: batch, labels: s.labels, weights: s.weights, label: label, ask: ask}
+	m := &measurer{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, ask: ask}
 	out := &Importance{Loss: "log_loss", Rows: batch.NumRows(), Repeats: Repeats, Columns: make([]Column, len(columns))}
 	if label.Type == tidemill.Regression {
 		out.Loss = "rmse"
@@ -146,6 +146,7 @@ type measurer struct {
 	rows            arrow.RecordBatch
 	labels, weights []float64
 	label           tidemill.LabelSpec
+	derived         map[string][]string
 	ask             Predict
 	before          []float32 // what is predicted for the rows as they are
 }
@@ -162,26 +163,27 @@ func (m *measurer) known(of []int) []float32 {
 
 // predict asks about some rows, row of[i] with the value that row from[i] has in a column.
 func (m *measurer) predict(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
-	at := m.rows.Schema().FieldIndices(column)
-	if len(at) == 0 {
-		return nil, tidemill.Invalid("the rows have no column %q", "", column)
-	}
 	changed, err := rows.Take(m.rows, of, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { changed.Release() }()
-	other, err := pickColumn(m.rows, at[0], from)
-	if err != nil {
-		return nil, fmt.Errorf("column %q: %w", column, err)
+	for _, name := range append([]string{column}, m.derived[column]...) {
+		at := m.rows.Schema().FieldIndices(name)
+		if len(at) == 0 {
+			return nil, tidemill.Invalid("the rows have no column %q", "", name)
+		}
+		other, err := pickColumn(m.rows, at[0], from)
+		if err != nil {
+			return nil, fmt.Errorf("column %q: %w", name, err)
+		}
+		with, err := changed.SetColumn(at[0], other)
+		if other.Release(); err != nil {
+			return nil, fmt.Errorf("column %q: %w", name, err)
+		}
+		changed.Release()
+		changed = with
 	}
-	defer other.Release()
-	with, err := changed.SetColumn(at[0], other)
-	if err != nil {
-		return nil, fmt.Errorf("column %q: %w", column, err)
-	}
-	changed.Release()
-	changed = with
 	return m.ask(ctx, changed)
 }
 

@@ -13,6 +13,9 @@ import (
 
 // Sample keeps some of many labelled rows, each as likely as any other. The same rows in the same order give the same sample.
 type Sample struct {
+	// Derived lists, by column, the other columns that are computed from it. Measure shuffles them together with that column.
+	Derived map[string][]string
+
 	most    int
 	chance  *rand.Rand
 	parts   []arrow.RecordBatch

@@ -18,6 +18,7 @@ import (
 
 const (
 	mostOrders = 16        // pairs of orders for each background row
+	mostPairs  = 256       // pairs of orders for all background rows together, unless all orders are taken
 	mostScored = 10_000    // rows that are scored for one
 	mostValues = 8_000_000 // that these have
 )
@@ -32,9 +33,9 @@ func effort(columns, background int) (used, orders int) {
 	used = min(background, max(1, scored/each))
 	orders = min(mostOrders, max(1, scored/(each*max(1, used))))
 	if all := allOrders(columns); len(all) > 0 {
-		orders = min(orders, len(all))
+		return used, min(orders, len(all))
 	}
-	return used, orders
+	return used, min(orders, max(1, mostPairs/max(1, used)))
 }
 
 // allOrders returns one of each pair of orders of a few columns; nil: there are too many.

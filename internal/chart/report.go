@@ -28,15 +28,13 @@ type Evaluation struct {
 	Of      string // where the rows are from
 	Version int64  // 0: a constant
 	evaluate.Result
-	By         string // column whose values Slices are of
-	Slices     []Slice
-	Importance *attribution.Importance
-}
-
-// Slice is the rows with one value of a column.
-type Slice struct {
-	Value string
-	evaluate.Result
+	LowThresholds []evaluate.Threshold
+	Curve         evaluate.Curve
+	Choices       []evaluate.Choice
+	By            string // column whose values Slices are of
+	Slices        []evaluate.Group
+	Importance    *attribution.Importance
+	Remarks       []string // about rows that were left out
 }
 
 //go:embed report.css
@@ -87,6 +85,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 		rows = append(rows, *Calibration(bins, l, "these rows"))
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == rows[0].ID }) // that of the learner would only confuse
 	}
+	rows = append(rows, curves(e)...)
 	if e.Importance != nil {
 		if f := Importance(e.Importance, l); f != nil {
 			rows = append(rows, *f)
@@ -102,6 +101,9 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		who = "The constant that answers"
 	}
 	fmt.Fprintf(b, "<h2>How good its predictions are</h2>\n<p>%s, on %s rows of %s.</p>\n", who, Count(e.Rows), html.EscapeString(e.Of))
+	for _, remark := range e.Remarks {
+		fmt.Fprintf(b, "<p>%s.</p>\n", html.EscapeString(remark))
+	}
 	figure := func(what string, v, constant *float64) []string {
 		if v == nil {
 			return nil
@@ -111,6 +113,7 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 	rows := [][]string{
 		figure("Log loss", e.LogLoss, e.ConstantLogLoss),
 		figure("AUC", e.AUC, nil),
+		figure("Average precision", e.AveragePrecision, e.PositiveRate),
 		figure("Accuracy", e.Accuracy, nil),
 		figure("Precision of "+l.Positive, e.Precision, nil),
 		figure("Recall of "+l.Positive, e.Recall, nil),
@@ -145,10 +148,19 @@ func (r *Report) classes(b *strings.Builder) {
 		table(b, "What was predicted", head, rows)
 	}
 	var rows [][]string
-	for _, t := range e.Thresholds {
-		rows = append(rows, []string{fmt.Sprintf("%.0f %%", 100*t.At), maybe(t.Precision), maybe(t.Recall), fmt.Sprintf("%.1f %%", 100*t.Share)})
+	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
+		rows = append(rows, []string{percent(t.At), maybe(t.Precision), maybe(t.Recall), percent(t.Share)})
 	}
-	table(b, "Where "+r.Model.Label.Positive+" is said from a probability on", []string{"From", "Precision", "Recall", "Share of rows"}, rows)
+	table(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"From", "Precision", "Recall", "Share of rows"}, rows)
+	rows = nil
+	for _, c := range e.Choices {
+		row := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
+		if t := c.Threshold; t != nil {
+			row = append(row[:1], fmt.Sprint(t.At), Number(t.Precision), Number(t.Recall), percent(t.Share))
+		}
+		rows = append(rows, row)
+	}
+	table(b, "Chosen thresholds", []string{"Wanted", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Classes {
 		rows = append(rows, []string{c.Class, Count(c.Rows), maybe(c.Precision), maybe(c.Recall), maybe(c.F1), maybe(c.AUC)})
@@ -158,16 +170,24 @@ func (r *Report) classes(b *strings.Builder) {
 
 func (r *Report) slices(b *strings.Builder) {
 	e := r.Evaluation
-	head, rows := []string{e.By, "Rows", "Log loss", "AUC", "Accuracy"}, [][]string{}
-	if e.RMSE != nil {
-		head = []string{e.By, "Rows", "Off by, root mean square", "Off by, on average", "Mean error"}
-	}
+	var (
+		head []string
+		rows [][]string
+	)
 	for _, s := range e.Slices {
-		if e.RMSE != nil {
-			rows = append(rows, []string{s.Value, Count(s.Rows), maybe(s.RMSE), maybe(s.MAE), maybe(s.MeanError)})
-		} else {
-			rows = append(rows, []string{s.Value, Count(s.Rows), maybe(s.LogLoss), maybe(s.AUC), maybe(s.Accuracy)})
+		row := []string{s.Value, Count(s.Rows)}
+		switch {
+		case e.RMSE != nil:
+			head = []string{e.By, "Rows", "RMSE", "Constant", "Mean absolute error", "Mean error"}
+			row = append(row, maybe(s.RMSE), maybe(s.ConstantRMSE), maybe(s.MAE), maybe(s.MeanError))
+		case s.Positives != nil:
+			head = []string{e.By, "Rows", "Positives", "Log loss", "Constant", "AUC", "Average precision", "Accuracy"}
+			row = append(row, Count(*s.Positives), maybe(s.LogLoss), maybe(s.ConstantLogLoss), maybe(s.AUC), maybe(s.AveragePrecision), maybe(s.Accuracy))
+		default:
+			head = []string{e.By, "Rows", "Log loss", "Constant", "AUC", "Accuracy"}
+			row = append(row, maybe(s.LogLoss), maybe(s.ConstantLogLoss), maybe(s.AUC), maybe(s.Accuracy))
 		}
+		rows = append(rows, row)
 	}
 	table(b, "By "+e.By, head, rows)
 }

@@ -26,6 +26,7 @@ func entropy(weights []float64, total float64) float64 {
 func (s *Sheet) twoClasses(r *Result) {
 	var loss, brier, total float64
 	var of [2]float64
+	var positives int64
 	confusion := [][]float64{{0, 0}, {0, 0}}
 	bins := make([]Bin, 10)
 	weighed := make([]float64, len(bins))
@@ -34,6 +35,7 @@ func (s *Sheet) twoClasses(r *Result) {
 		total += w
 		of[class] += w
 		if class == 1 {
+			positives++
 			loss += w * logLoss(p)
 		} else {
 			loss += w * logLoss(1-p)
@@ -51,6 +53,7 @@ func (s *Sheet) twoClasses(r *Result) {
 		weighed[b] += w
 	}
 	r.LogLoss, r.Brier = known(loss, total), known(brier, total)
+	r.Positives, r.PositiveRate = &positives, known(of[1], total)
 	constant := entropy(of[:], total)
 	r.ConstantLogLoss = &constant
 	r.Labels = []string{s.negative(), s.positive()}

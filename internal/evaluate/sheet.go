@@ -88,6 +88,9 @@ type Result struct {
 	AveragePrecision *float64 `json:"average_precision,omitempty"`
 	Brier            *float64 `json:"brier,omitempty"`
 	Accuracy         *float64 `json:"accuracy,omitempty"`
+	// Positives is the number of rows of the positive class, and PositiveRate their weighted share. Both are nil unless the label is binary.
+	Positives    *int64   `json:"positives,omitempty"`
+	PositiveRate *float64 `json:"positive_rate,omitempty"`
 	// Of two classes, with a probability of 0.5 and more taken for the positive one.
 	Precision *float64 `json:"precision,omitempty"`
 	Recall    *float64 `json:"recall,omitempty"`

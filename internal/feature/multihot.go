@@ -2,12 +2,17 @@ package feature
 
 import (
 	"bytes"
+	"cmp"
+	"slices"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
+
+	"github.com/tidemill/tidemill"
 )
 
 // fieldIDs holds one sparse field of a batch. offs is empty when each row has exactly one id;
@@ -180,6 +185,19 @@ func (m *multi) tell(ids []uint64, text []byte) []uint64 {
 		}
 	}
 	return ids
+}
+
+// Split returns the parts into which a multi_hot feature splits a text, in order and with repeats, and a separator that joins them again.
+// Words are in lower case.
+func Split(m *tidemill.MultiHot, text string) (parts []string, separator string) {
+	if m.Words {
+		between := func(r rune) bool {
+			return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) && !unicode.IsMark(r)
+		}
+		return strings.FieldsFunc(strings.ToLower(text), between), " "
+	}
+	separator = cmp.Or(m.Separator, " ")
+	return slices.DeleteFunc(strings.Split(text, separator), func(part string) bool { return part == "" }), separator
 }
 
 // appendNew appends id unless ids[start:] holds it. Rows are short, so a scan is cheapest.

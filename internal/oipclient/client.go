@@ -63,6 +63,9 @@ type Description struct {
 	Wants []Input // what a request has to have
 	Fills []Input // what it fills in unless rows have it
 	Makes []Input // what it makes of a row; see Explain
+	// Version and MaxRows are known only of a held version; otherwise they are Unresolved and 0. Version 0 is a constant.
+	Version int64
+	MaxRows int
 }
 
 // Describe returns what a version of a model takes; version "" is the champion.
@@ -78,7 +81,10 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 		}
 		return in
 	}
-	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs)}
+	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param())}
+	if v := m.Parameters["version"]; v != nil {
+		d.Version = v.GetInt64Param()
+	}
 	d.Wants = slices.DeleteFunc(d.Wants, func(i Input) bool { // the event time is listed as both
 		return slices.ContainsFunc(d.Fills, func(o Input) bool { return o.Name == i.Name })
 	})
@@ -118,21 +124,19 @@ type Explained struct {
 	MemoryThrough time.Time
 	Stale         bool           // what they remember is no longer kept up, or the version is old
 	Contributions *Contributions // nil: they were not asked for
+	Words         [][]Word       // by row, if they were asked for
 }
 
 const prediction = "prediction"
 
-// Explain is Predict that asks for columns too that the version makes of the rows, some of Description.Makes, and where contributing is set for
-// contributions, of at most 64 rows.
-func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, contributing bool) (*Explained, error) {
+// Explain is Predict that also asks for made, some columns of Description.Makes, and for details. Details allow at most 64 rows.
+func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail Detail) (*Explained, error) {
 	req, err := request(model, version, columns, rows)
 	if err != nil {
 		return nil, err
 	}
 	asked := append([]string{prediction}, made...)
-	if contributing {
-		asked = append(asked, Contributing)
-	}
+	asked = append(asked, []string{Contributing, wordsOutput}[:detail]...)
 	for _, name := range asked {
 		req.Outputs = append(req.Outputs, &servingpb.ModelInferRequest_InferRequestedOutputTensor{Name: name})
 	}
@@ -159,8 +163,15 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 			col.Release()
 		}
 	}()
-	if last := len(outputs) - 1; contributing {
-		if e.Contributions, err = newContributions(outputs[last].Parameters["columns"].GetStringParam(), raw[last], int(rows.NumRows()), e.Outputs); err != nil {
+	if last := len(outputs) - 1; detail >= OfWords {
+		if e.Words, err = decodeWords(raw[last], int(rows.NumRows())); err != nil {
+			return nil, err
+		}
+		outputs = outputs[:last]
+	}
+	if last := len(outputs) - 1; detail >= OfColumns {
+		parameter := func(name string) string { return outputs[last].Parameters[name].GetStringParam() }
+		if e.Contributions, err = newContributions(parameter, raw[last], int(rows.NumRows()), e.Outputs); err != nil {
 			return nil, err
 		}
 		outputs = outputs[:last]

@@ -63,6 +63,9 @@ func (e *edge) modelMetadata(ctx context.Context, name, version string) (*modelM
 	}
 	meta.Parameters = map[string]int64{}
 	freshness(meta.Parameters, d.Created, d.Watermark)
+	if d.Held {
+		meta.Parameters[paramVersion], meta.Parameters[paramMaxRows] = d.Version, int64(d.MaxRows)
+	}
 	return meta, nil
 }
 

@@ -187,7 +187,10 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 				out.Parameters = map[string]*pb.InferParameter{paramNulls: {ParameterChoice: &pb.InferParameter_StringParam{StringParam: made.Nulls}}}
 			}
 			if made.Columns != nil {
-				out.Parameters = map[string]*pb.InferParameter{paramColumns: {ParameterChoice: &pb.InferParameter_StringParam{StringParam: columnsText(made)}}}
+				out.Parameters = map[string]*pb.InferParameter{}
+				for _, p := range contributionParameters(made) {
+					out.Parameters[p[0]] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_StringParam{StringParam: p[1]}}
+				}
 			}
 		}
 		answer.Outputs = append(answer.Outputs, out)

@@ -304,13 +304,13 @@ func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 				b = append(b, `,"nulls":"`+nulls+`"`...)
 			}
 			if made != nil && made.Columns != nil {
-				b = append(append(b, `,"`+paramColumns+`":`...), quoteJSON(columnsText(made))...)
+				b = appendParameters(append(b, ','), made)
 			}
 			b = append(b, `}}`...)
 			tail = append(tail, raw...)
 		case made != nil:
 			if made.Columns != nil {
-				b = append(append(b, `,"parameters":{"`+paramColumns+`":`...), quoteJSON(columnsText(made))...)
+				b = appendParameters(append(b, `,"parameters":{`...), made)
 				b = append(b, '}')
 			}
 			b = append(b, `,"data":[`...)
@@ -335,13 +335,34 @@ func appendShape(b []byte, shape []int64) []byte {
 	return b
 }
 
-// columnsText is paramColumns of an output.
-func columnsText(m *serving.Made) string {
-	b, err := json.Marshal(m.Columns)
-	if err != nil { // strings always marshal
-		panic(err)
+// contributionParameters returns the names and values of the parameters of the output contributions.
+func contributionParameters(m *serving.Made) [][2]string {
+	list := func(names []string) string {
+		b, err := json.Marshal(names)
+		if err != nil { // strings always marshal
+			panic(err)
+		}
+		return string(b)
 	}
-	return string(b)
+	all := [][2]string{{paramColumns, list(m.Columns)}}
+	if m.Classes != nil {
+		all = append(all, [2]string{paramClassNames, list(m.Classes)})
+	}
+	if m.Background != "" {
+		all = append(all, [2]string{paramBackground, m.Background})
+	}
+	return all
+}
+
+// appendParameters appends them as members of a JSON object.
+func appendParameters(b []byte, m *serving.Made) []byte {
+	for i, p := range contributionParameters(m) {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = append(append(b, `"`+p[0]+`":`...), quoteJSON(p[1])...)
+	}
+	return b
 }
 
 // appendMade writes the elements of a column that the version has made.

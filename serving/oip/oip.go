@@ -70,6 +70,10 @@ const (
 	paramCut = "cut"
 	// paramColumns, of the output contributions, names the columns that they are of: a JSON array.
 	paramColumns = "columns"
+	// paramClassNames and paramBackground, of the same output, are those of serving.Made. The classes are a JSON array.
+	paramClassNames, paramBackground = "classes", "background"
+	// paramVersion and paramMaxRows are in the metadata of a held version: its number, and the most rows of a request.
+	paramVersion, paramMaxRows = "version", "max_rows"
 )
 
 // parameters are those of an answer: true, or a whole number.

@@ -1,0 +1,203 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/kafka"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// This file connects package replay to a node, a stream and a file, for evaluate, report and predict --replay.
+
+// replayRows is the number of a file's rows that are read at a time.
+const replayRows = 4096
+
+// pinnedVersion returns the record and the spec of a pinned version. For a constant they are those of the newest version.
+func (c *cluster) pinnedVersion(ctx context.Context, q *question) (judge.Explanation, error) {
+	number, err := q.pinned.Version, error(nil)
+	switch number {
+	case 0:
+		number, err = c.current(ctx, q.model)
+	case oipclient.Unresolved:
+		number, err = c.resolve(ctx, q)
+	}
+	if err != nil {
+		return judge.Explanation{}, err
+	}
+	e, err := judged(ctx, c, judge.VerbExplain, map[string]string{"model": q.model, "version": strconv.FormatInt(number, 10)},
+		func(ctx context.Context) (judge.Explanation, error) { return c.near.Explain(ctx, q.model, number) })
+	if err == nil && e.Spec == nil {
+		err = fmt.Errorf("the job of version %d of %s is not known: its files are gone, or the node is older than this program: %w", number, q.model, tidemill.ErrNotFound)
+	}
+	return e, err
+}
+
+// resolve pins the version that q names on a replica of an earlier release, which does not tell its number. For a constant it returns
+// the newest version.
+func (c *cluster) resolve(ctx context.Context, q *question) (int64, error) {
+	versions, err := c.versions(ctx, q.model, false)
+	if err != nil {
+		return 0, err
+	}
+	for _, v := range versions {
+		if q.version == "" && v.Serves || q.version == strconv.FormatInt(v.Number, 10) || slices.Contains(v.Labels, q.version) {
+			return v.Number, q.pinned.Answered(v.Number)
+		}
+	}
+	if q.version != "" || len(versions) == 0 {
+		return 0, tidemill.Invalid("the serving node is older than this program, and does not tell which version %s@%s is",
+			"give the version's number, which `tidemill versions "+q.model+"` lists", q.model, q.version)
+	}
+	return versions[len(versions)-1].Number, q.pinned.Answered(0)
+}
+
+// newReplay returns a Replay for a version's job, and the function that closes its connections. Unless needsStream is set, a stream
+// that cannot be reached is no error: the Replay then does without the topic.
+func (p *peer) newReplay(ctx context.Context, c *cluster, url string, v judge.Explanation, needsStream bool) (replay.Replay, func(), error) {
+	r := replay.Replay{Spec: v.Spec, Job: v.Job}
+	if !needsStream && !v.Spec.Remembers() && v.Spec.Where == "" {
+		return r, func() {}, nil
+	}
+	var err error
+	if info, _ := p.info(); !needsStream && url == "" && p.server != "" && p.server != info.RPC {
+		err = errors.New("--server was given without --stream-url") // the default stream may be another cluster's
+	}
+	if err == nil {
+		stream, hangUp, dialErr := p.openStream(ctx, url)
+		if err = dialErr; err == nil {
+			router := kafka.NewRouter(stream, kafka.Config{})
+			r.Stream, r.Store = router, remoteblob.Open(c.conn)
+			return r, func() { _ = r.Store.Close(); _ = router.Close(); hangUp() }, nil
+		}
+	}
+	if needsStream || ctx.Err() != nil {
+		return r, nil, err
+	}
+	r.NoStream = err
+	return r, func() {}, nil
+}
+
+// replayOptions adds to opts what a job knows about the columns of a file. The columns of its condition get the topic's types, so that
+// a text of digits stays a text.
+func replayOptions(ctx context.Context, r *replay.Replay, opts file.Options) file.Options {
+	opts.Names = append(slices.Clone(opts.Names), columnsOf(r.Spec)...)
+	if r.Stream == nil || r.Spec.Where == "" {
+		return opts
+	}
+	l, err := r.OpenLog(ctx, r.Spec.Stream.Topic)
+	if err != nil {
+		return opts // the types are inferred
+	}
+	defer l.Topic.Close()
+	for _, f := range l.Info.Schema.Fields() {
+		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.Names(r.Spec.Where), f.Name) {
+			opts.Types[f.Name] = f.Type
+		}
+	}
+	return opts
+}
+
+// openTable returns an input as a table, and the function that closes it. If the table will be read twice and the input is a pipe, it
+// is first copied to a temporary file.
+func (a *app) openTable(name string, in io.Reader, opts file.Options, twice bool) (_ replay.Table, done func(), err error) {
+	var (
+		spool *os.File
+		rows  file.Rows
+	)
+	closeAll := func() {
+		if rows != nil {
+			_ = rows.Close()
+		}
+		if spool != nil {
+			_ = spool.Close()
+			_ = os.Remove(spool.Name())
+		}
+	}
+	defer func() {
+		if err != nil {
+			closeAll()
+		}
+	}()
+	var start int64
+	seeker, seeks := in.(io.Seeker)
+	if seeks {
+		start, err = seeker.Seek(0, io.SeekCurrent)
+		seeks = err == nil
+	}
+	if twice && !seeks {
+		if spool, err = os.CreateTemp("", "tidemill-rows-"); err == nil {
+			_, err = io.Copy(spool, in)
+		}
+		if err == nil {
+			start, err = spool.Seek(0, io.SeekStart)
+		}
+		if err != nil {
+			return replay.Table{}, nil, fmt.Errorf("copy %s to a temporary file: %w", name, err)
+		}
+		in, seeker = spool, spool
+	}
+	if rows, err = a.openRows(name, in, opts); err != nil {
+		return replay.Table{}, nil, err
+	}
+	scanned := false
+	return replay.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f replay.Visitor) (err error) {
+		if scanned {
+			_ = rows.Close()
+			rows = nil
+			if _, err := seeker.Seek(start, io.SeekStart); err != nil {
+				return inputFile(name, err)
+			}
+			if rows, err = file.OpenRows(name, in, opts); err != nil {
+				return err
+			}
+		}
+		scanned = true
+		return eachChunk(ctx, rows, replayRows, func(c file.Chunk) error { return f(c.Rows) })
+	}}, closeAll, nil
+}
+
+// replayed is the body of predict --replay. It calls ask with the rows of an input and their windowed aggregates.
+func (a *app) replayed(ctx context.Context, q *question, name string, in io.Reader, ask func(file.Chunk) error) error {
+	c, err := q.peer.connect()
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	v, err := c.pinnedVersion(ctx, q)
+	if err != nil {
+		return err
+	}
+	r, hangUp, err := q.peer.newReplay(ctx, c, q.streamURL, v, false)
+	if err != nil {
+		return err
+	}
+	defer hangUp()
+	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), v.Spec.Remembers())
+	if err != nil {
+		return err
+	}
+	defer done()
+	var next int64
+	err = r.AllRows(ctx, t, func(rows arrow.RecordBatch) error {
+		next += rows.NumRows()
+		return ask(file.Chunk{First: next - rows.NumRows(), Rows: rows})
+	})
+	for _, note := range r.Notes {
+		a.say("%s", note)
+	}
+	return err
+}

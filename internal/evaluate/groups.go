@@ -1,0 +1,121 @@
+package evaluate
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sort"
+)
+
+// A Group is the rows with one value of a column, or with a number in one bin.
+type Group struct {
+	Value string `json:"value"`
+	// From and To are the lowest and the highest number among the rows of a bin, and nil in other groups. Times are Unix milliseconds.
+	From *float64 `json:"from,omitempty"`
+	To   *float64 `json:"to,omitempty"`
+	Result
+}
+
+const (
+	// MaxGroups is the number of distinct values that get a Group.
+	MaxGroups = 1000
+	// Numbers with more than unbinnedValues distinct values are put into defaultBins bins. Hours and days of the month stay apart.
+	unbinnedValues, defaultBins = 31, 10
+	// AutoBins lets Groups choose whether to bin numbers.
+	AutoBins = -1
+	// Missing is the value of the group of rows that have none.
+	Missing = "–"
+)
+
+// A Grouping records the value of one column for each row of a Sheet. The zero value is ready to use.
+type Grouping struct {
+	index   map[string]int32 // of values
+	values  []string
+	rows    []int32   // by row: the index of its value, or -1 beyond MaxGroups
+	numbers []float64 // by row: its number, or NaN
+}
+
+// Add records the next row's value as text, and as a number. The number is NaN if the value is missing or no number.
+func (g *Grouping) Add(text string, number float64) {
+	at, ok := g.index[text]
+	switch {
+	case ok:
+	case len(g.values) == MaxGroups:
+		at = -1
+	default:
+		if g.index == nil {
+			g.index = map[string]int32{}
+		}
+		at = int32(len(g.values)) //nolint:gosec // at most MaxGroups
+		g.index[text], g.values = at, append(g.values, text)
+	}
+	g.rows, g.numbers = append(g.rows, at), append(g.numbers, number)
+}
+
+// Groups computes the metrics of each group of the rows of s, and counts the rows that are in no group.
+//
+// Numbers are put into at most bins bins of about equally many rows, in rising order; format prints their bounds. With bins 0, and for
+// other values, each value is a group, and the largest group comes first.
+func (g *Grouping) Groups(s *Sheet, bins int, format func(float64) string) (groups []Group, ungrouped int64) {
+	if bins == AutoBins {
+		if bins = 0; len(g.values) > unbinnedValues {
+			bins = defaultBins
+		}
+	}
+	if sorted := slices.DeleteFunc(slices.Clone(g.numbers), math.IsNaN); bins > 0 && len(sorted) > 0 {
+		slices.Sort(sorted)
+		return g.binned(s, sorted, bins, format), 0
+	}
+	members := make([][]int, len(g.values))
+	for row, at := range g.rows {
+		if at < 0 {
+			ungrouped++
+		} else {
+			members[at] = append(members[at], row)
+		}
+	}
+	for at, value := range g.values {
+		groups = append(groups, Group{Value: value, Result: s.subset(members[at]).Result()})
+	}
+	slices.SortFunc(groups, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Value, b.Value)) })
+	return groups, ungrouped
+}
+
+// binned is Groups for numbers. Equal numbers share a bin, and the later bins share the remaining rows evenly.
+func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(float64) string) []Group {
+	var groups []Group
+	for rest := sorted; len(rest) > 0; {
+		left := bins - len(groups)
+		from, to := rest[0], rest[(len(rest)+left-1)/left-1]
+		rest = rest[sort.Search(len(rest), func(i int) bool { return rest[i] > to }):]
+		value := format(from)
+		if to > from {
+			value += " to " + format(to)
+		}
+		groups = append(groups, Group{Value: value, From: &from, To: &to})
+	}
+	members := make([][]int, len(groups)+1)
+	for row, x := range g.numbers {
+		at := sort.Search(len(groups), func(i int) bool { return *groups[i].To >= x }) // NaN comes after all bins
+		members[at] = append(members[at], row)
+	}
+	if len(members[len(groups)]) > 0 {
+		groups = append(groups, Group{Value: Missing})
+	}
+	for at := range groups {
+		groups[at].Result = s.subset(members[at]).Result()
+	}
+	return groups
+}
+
+// subset returns a Sheet with the given rows of s.
+func (s *Sheet) subset(rows []int) *Sheet {
+	out := New(s.label)
+	for _, i := range rows {
+		out.labels, out.guesses = append(out.labels, s.labels[i]), append(out.guesses, s.guesses[i*s.outputs:(i+1)*s.outputs]...)
+		if s.weights != nil {
+			out.weights = append(out.weights, s.weights[i])
+		}
+	}
+	return out
+}

@@ -1,0 +1,181 @@
+package oipclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
+)
+
+// holdPrefix before a version's name asks the replica to load the version if necessary, and to keep it loaded.
+const holdPrefix = "hold:"
+
+const (
+	renewEvery     = time.Second      // a replica may release a held version after five idle seconds
+	requestTimeout = 2 * time.Minute  // includes loading the version
+	readyTimeout   = 20 * time.Second // for a replica that is not ready
+	requestRows    = 256
+)
+
+// Unresolved is the number of a version that a replica of an earlier release has not named yet.
+const Unresolved = -1
+
+// Pinned sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
+//
+// A replica of an earlier release cannot hold a version. Requests then fail once that replica has unloaded it.
+type Pinned struct {
+	Description
+	client *Client
+	model  string
+	stop   func()
+
+	mu       sync.Mutex // guards the fields below, and Description.Version
+	name     string     // by which requests ask for the version
+	constant *Answer    // one row's answer, if a constant is pinned
+}
+
+// Pin resolves a version's name, where "" is the champion, and holds the version until Close.
+func (c *Client) Pin(ctx context.Context, model, version string) (*Pinned, error) {
+	if version == "" {
+		version = "champion"
+	}
+	p := &Pinned{client: c, model: model, name: version, stop: func() {}}
+	var err error
+	p.Description, err = c.Describe(ctx, model, holdPrefix+version)
+	if errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) { // an earlier release, or a name that is wrong anyway
+		p.Description, err = c.Describe(ctx, model, version)
+		return p, err
+	}
+	if err != nil {
+		return nil, err
+	}
+	name := holdPrefix + strconv.FormatInt(p.Description.Version, 10)
+	ctx, cancel := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for retry.Sleep(ctx, renewEvery) {
+			_, _ = c.Describe(ctx, model, name) // the next prediction reports a failure
+		}
+	})
+	p.name, p.stop = name, func() { cancel(); renewing.Wait() }
+	return p, nil
+}
+
+// Close lets the replica release the version.
+func (p *Pinned) Close() { p.stop() }
+
+// Name returns the name by which a request reaches the version.
+func (p *Pinned) Name() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.name
+}
+
+// Answered checks the version that an answer names. The first answer settles a version that is Unresolved.
+func (p *Pinned) Answered(version int64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.Version == Unresolved {
+		if p.Version = version; version > 0 {
+			p.name = strconv.FormatInt(version, 10)
+		}
+	}
+	if version != p.Version {
+		return fmt.Errorf("version %d of model %s answered in place of version %d; run the command again: %w", version, p.model, p.Version, tidemill.ErrConflict)
+	}
+	return nil
+}
+
+// Predict returns the predictions for one or more rows, in as many requests as it takes.
+func (p *Pinned) Predict(ctx context.Context, rows arrow.RecordBatch) (Answer, error) {
+	columns, step := p.Columns(rows.Schema()), int64(p.RequestRows())
+	var all Answer
+	for from := int64(0); from < rows.NumRows(); from += step {
+		part := rows.NewSlice(from, min(from+step, rows.NumRows()))
+		a, err := p.request(ctx, columns, part)
+		part.Release()
+		if err != nil {
+			return all, err
+		}
+		all.Version, all.Outputs = a.Version, a.Outputs
+		all.Predictions, all.Wide = append(all.Predictions, a.Predictions...), append(all.Wide, a.Wide...)
+	}
+	return all, nil
+}
+
+func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.RecordBatch) (Answer, error) {
+	n := int(rows.NumRows())
+	p.mu.Lock()
+	name, constant := p.name, p.constant
+	p.mu.Unlock()
+	if constant != nil { // the replica may have a newer constant by now
+		return Answer{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
+	a, err := p.client.Predict(ctx, p.model, name, columns, rows)
+	for errors.Is(err, tidemill.ErrNotReady) && time.Since(begin) < readyTimeout && wait.Wait(ctx) {
+		a, err = p.client.Predict(ctx, p.model, name, columns, rows)
+	}
+	if err != nil {
+		return a, err
+	}
+	if a.Outputs < 1 || len(a.Predictions) != n*a.Outputs {
+		return a, fmt.Errorf("%d predictions for %d rows: %w", len(a.Predictions), n, tidemill.ErrCorrupt)
+	}
+	if err := p.Answered(a.Version); err != nil {
+		return a, err
+	}
+	if a.Version == 0 {
+		p.mu.Lock()
+		p.constant = &Answer{Outputs: a.Outputs, Predictions: a.Predictions[:a.Outputs], Wide: a.Wide[:min(1, len(a.Wide))]}
+		p.mu.Unlock()
+	}
+	return a, nil
+}
+
+// Columns returns the columns to send of rows with this schema: all required ones, and the optional ones that the rows have.
+func (d *Description) Columns(schema *arrow.Schema) []string {
+	var names []string
+	for _, in := range d.Wants {
+		names = append(names, in.Name)
+	}
+	for _, in := range d.Fills {
+		if schema.HasField(in.Name) {
+			names = append(names, in.Name)
+		}
+	}
+	return names
+}
+
+// Windows returns the windowed aggregates that the replica fills in for rows with this schema.
+func (d *Description) Windows(schema *arrow.Schema) []string {
+	var names []string
+	for _, in := range d.Fills {
+		if !schema.HasField(in.Name) && slices.ContainsFunc(d.Makes, func(m Input) bool { return m.Name == in.Name }) {
+			names = append(names, in.Name)
+		}
+	}
+	return names
+}
+
+// RequestRows returns the number of rows to send in one request.
+func (d *Description) RequestRows() int {
+	switch {
+	case slices.ContainsFunc(d.Wants, func(in Input) bool { return in.List }):
+		return 1 // the lists of one request must be equally long
+	case d.MaxRows > 0:
+		return min(d.MaxRows, requestRows)
+	}
+	return requestRows
+}

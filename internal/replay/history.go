@@ -1,0 +1,181 @@
+package replay
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// history fills windows with the rows of a topic that came before a table.
+//
+// Times alone cannot separate the two: many rows may share the time at which the table begins, and a table may have late rows. So a
+// row of the topic is also left out if the table has a row with the same time and values.
+type history struct {
+	r       *Replay
+	log     *Log // nil if the topic cannot be read
+	plan    *windowed.Plan
+	columns []string       // that identify a row, together with its time
+	inTable map[uint64]int // counts the table's rows up to the time of its first, by fingerprint
+	// first and newest are the times of the table's first and of its newest row, or feature.NoTime.
+	first, newest int64
+	buffer        []byte
+}
+
+func newHistory(r *Replay, l *Log, plan *windowed.Plan, table *arrow.Schema) *history {
+	h := &history{r: r, log: l, plan: plan, inTable: map[uint64]int{}, first: feature.NoTime, newest: feature.NoTime}
+	if l == nil {
+		return h
+	}
+	number := func(t arrow.DataType) bool { return arrow.IsInteger(t.ID()) || t.ID() == arrow.FLOAT64 }
+	for _, f := range l.Info.Schema.Fields() {
+		other, _ := table.FieldsByName(f.Name)
+		if len(other) == 0 || f.Name == r.Spec.Label.Column || slices.Contains(timeColumns(r.Spec), f.Name) { // a label may have been corrected
+			continue
+		}
+		if arrow.TypeEqual(f.Type, other[0].Type) || number(f.Type) && number(other[0].Type) {
+			h.columns = append(h.columns, f.Name)
+		}
+	}
+	return h
+}
+
+// timeColumns returns the columns of the topic that a job's event times are made of.
+func timeColumns(s *tidemill.Spec) []string {
+	for i := range s.Columns {
+		if m := &s.Columns[i]; m.Name == s.Time.Column && m.Expr != "" {
+			return expr.Names(m.Expr)
+		}
+	}
+	return []string{s.Time.Column}
+}
+
+func (h *history) fingerprint(batch arrow.RecordBatch, i int, ms int64) uint64 {
+	h.buffer = binary.AppendVarint(h.buffer[:0], ms)
+	for _, name := range h.columns {
+		h.buffer = append(rows.AppendJSONValue(h.buffer, batch.Column(batch.Schema().FieldIndices(name)[0]), i), ',')
+	}
+	return xxh3.Hash(h.buffer)
+}
+
+// exclude records the table's next row, so that the topic's copy of it does not count.
+func (h *history) exclude(batch arrow.RecordBatch, i int, ms int64) {
+	if h.first == feature.NoTime {
+		h.first = ms
+	}
+	if h.newest = max(h.newest, ms); ms <= h.first && h.log != nil {
+		h.inTable[h.fingerprint(batch, i, ms)]++
+	}
+}
+
+// before returns the windows of the topic's rows up to a time, which is at most that of the table's first row.
+func (h *history) before(ctx context.Context, begin int64) (*windowed.Pages, error) {
+	r, l := h.r, h.log
+	if l == nil {
+		return r.newPages(h.plan), nil
+	}
+	// A window reaches back by its length and up to one tile more, and a tile is no longer than the window.
+	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
+	start, err := h.seek(ctx, since)
+	if err != nil {
+		return nil, err
+	}
+	var pages *windowed.Pages
+	if dropped := l.Info.First.Rows(); dropped > 0 && start.Rows() == dropped {
+		until, oldest, err := h.firstAt(ctx, begin)
+		if err != nil {
+			return nil, err
+		}
+		if oldest > begin-h.plan.Longest().Milliseconds() {
+			var at tidemill.Cut
+			if until.Rows() > dropped && r.Spec.Stream.Follow == "" {
+				pages, at = r.snapshot(ctx, l, h.plan, until)
+			}
+			if pages != nil {
+				start = at
+			} else {
+				r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
+			}
+		}
+	}
+	if pages == nil {
+		pages = r.newPages(h.plan)
+	}
+	add := remember(h.plan, pages)
+	keep := r.newFilter("topic "+l.Info.Name, l.Info.Schema, h.plan)
+	return pages, r.scan(ctx, l, start, l.Info.Next, keep.then(new(Skipped), func(batch arrow.RecordBatch) error {
+		var bad []feature.BadRow
+		for i, ms := range h.plan.Times(nil, batch) {
+			if ms < since || ms > begin {
+				bad = append(bad, feature.BadRow{Row: i})
+			} else if id := h.fingerprint(batch, i, ms); h.inTable[id] > 0 {
+				h.inTable[id]--
+				bad = append(bad, feature.BadRow{Row: i})
+			}
+		}
+		return without(batch, bad, add)
+	}))
+}
+
+// seek returns a cut below which all rows are older than since. It relies on rows being appended after they happen, and starts at the
+// beginning of a partition whose rows contradict that.
+func (h *history) seek(ctx context.Context, since int64) (tidemill.Cut, error) {
+	const checked = 256 // rows before the offset
+	l := h.log
+	start := l.Info.First.Clone()
+	for p, first := range l.Info.First {
+		offset, err := l.Topic.OffsetAt(ctx, p, time.UnixMilli(max(0, since)).Add(-24*time.Hour)) // a time zone may be missing
+		if err != nil {
+			return nil, err
+		}
+		offset = max(first, min(offset, l.Info.Next[p]))
+		start[p] = offset
+		err = l.scanPartition(ctx, p, tidemill.Range{First: max(first, offset-checked), Next: offset}, func(b tidemill.Batch) error {
+			if slices.ContainsFunc(h.plan.Times(nil, b.Rows), func(ms int64) bool { return ms >= since }) {
+				start[p] = first
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return start, nil
+}
+
+var errFound = errors.New("found")
+
+// firstAt returns each partition's first offset with a time of begin or later, and the oldest time before these offsets.
+func (h *history) firstAt(ctx context.Context, begin int64) (cut tidemill.Cut, oldest int64, err error) {
+	l := h.log
+	cut, oldest = l.Info.Next.Clone(), math.MaxInt64
+	for p, first := range l.Info.First {
+		err := l.scanPartition(ctx, p, tidemill.Range{First: first, Next: cut[p]}, func(b tidemill.Batch) error {
+			for i, ms := range h.plan.Times(nil, b.Rows) {
+				if ms >= begin {
+					cut[p] = b.Offset(i)
+					return errFound
+				}
+				if ms != feature.NoTime {
+					oldest = min(oldest, ms)
+				}
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errFound) {
+			return nil, 0, err
+		}
+	}
+	return cut, oldest, nil
+}

@@ -1,0 +1,107 @@
+package replay
+
+import (
+	"context"
+	"math/bits"
+	"math/rand/v2"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+const (
+	// Recent draws from at most recentRows rows, and from fewer if they have more than recentValues values.
+	recentRows, recentValues = 100_000, 8_000_000
+	// warmUpRows is the number of earlier rows that fill the windows if no snapshot has them.
+	warmUpRows = 1 << 20
+	// SampleRows is the size of the sample that Recent returns. It is a power of two.
+	SampleRows = 64
+)
+
+// RecentCut rounds a version's cut down by at most an eighth of the rows that Recent draws from. Consecutive versions of a running job
+// then have the same sample.
+func RecentCut(cut tidemill.Cut) tidemill.Cut {
+	out := cut.Clone()
+	for p, next := range cut {
+		if step := min(next, int64(recentRows/len(cut))) / 8; step > 1 {
+			out[p] -= next % (1 << (bits.Len64(uint64(step)) - 1))
+		}
+	}
+	return out
+}
+
+// Recent returns up to SampleRows rows, spread evenly over the newest rows of the job's topic before a cut. If the topic holds too few
+// rows before the cut, they come from its end. The rows have their windowed aggregates, and only the columns that features read.
+//
+// Every prefix of the sample is spread evenly too. The same rows give the same sample. It is nil if the topic has no usable row; otherwise
+// the caller releases it.
+func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemill.Cut) (arrow.RecordBatch, error) {
+	l, err := r.OpenLog(ctx, r.Spec.Stream.Topic)
+	if err != nil {
+		return nil, err
+	}
+	defer l.Topic.Close()
+	to := l.Clamp(cut)
+	if to.Rows()-l.Info.First.Rows() < SampleRows {
+		to = l.Info.Next
+	}
+	from := l.back(to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
+	var (
+		kept   []arrow.RecordBatch
+		refs   []rows.Ref
+		chance = rand.New(rand.NewPCG(1, 2))
+		// Rows are thinned while they are read, so that long texts take little memory.
+		share = min(1, 128*SampleRows/float64(max(1, to.Rows()-from.Rows())))
+	)
+	defer func() { releaseAll(kept) }()
+	err = r.Topic(ctx, l, l.back(from, warmUpRows), from, to, func(batch arrow.RecordBatch) error {
+		return without(batch, features.Check(batch, false), func(good arrow.RecordBatch) error {
+			var chosen []rows.Ref
+			for i := range int32(good.NumRows()) { //nolint:gosec // a batch has fewer
+				if chance.Float64() < share {
+					refs = append(refs, rows.Ref{Batch: int32(len(kept)), Row: int32(len(chosen))}) //nolint:gosec // at most recentRows
+					chosen = append(chosen, rows.Ref{Row: i})
+				}
+			}
+			if len(chosen) == 0 {
+				return nil
+			}
+			needed := features.Only(good, nil)
+			defer needed.Release()
+			part, err := rows.Gather([]arrow.RecordBatch{needed}, chosen, nil)
+			if err == nil {
+				kept = append(kept, part)
+			}
+			return err
+		})
+	})
+	if err != nil || len(refs) == 0 {
+		return nil, err
+	}
+	// One random row of each of SampleRows stretches, so that a cycle in the rows cannot match the sample's spacing. The stretches are
+	// taken in bit-reversed order.
+	var sample []rows.Ref
+	for k := range uint64(SampleRows) {
+		stretch := int(bits.Reverse64(k) >> (64 - bits.Len(SampleRows-1))) //nolint:gosec // below SampleRows
+		if lo, hi := stretch*len(refs)/SampleRows, (stretch+1)*len(refs)/SampleRows; hi > lo {
+			sample = append(sample, refs[lo+chance.IntN(hi-lo)])
+		}
+	}
+	return rows.Gather(kept, sample, nil)
+}
+
+// back returns the cut about n rows before another. Each partition gives up the same share of its rows.
+func (l *Log) back(from tidemill.Cut, n int64) tidemill.Cut {
+	held := from.Rows() - l.Info.First.Rows()
+	if held <= n {
+		return l.Info.First
+	}
+	out := from.Clone()
+	for p := range out {
+		out[p] -= int64(float64(from[p]-l.Info.First[p]) * float64(n) / float64(held))
+	}
+	return out
+}

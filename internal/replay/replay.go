@@ -1,0 +1,133 @@
+package replay
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// A Replay reads rows as one job does. It is used for one pass, by one goroutine.
+type Replay struct {
+	Spec *tidemill.Spec
+	// Job names the job. Its snapshots in Store provide the windows of earlier rows. Store is optional.
+	Job   string
+	Store *blob.Bucket
+	// Stream holds the job's topic. If it is nil, the windows of a table start empty, and NoStream says why.
+	Stream   source.Stream
+	NoStream error
+
+	Skipped
+	// Notes tell the user where the replay differs from production.
+	Notes []string
+}
+
+// Skipped counts the rows that a Replay left out.
+type Skipped struct {
+	Excluded int64 `json:"excluded,omitempty"` // the job's condition is not true for them
+	Untimed  int64 `json:"untimed,omitempty"`  // they have no time, which windows need
+}
+
+// A Visitor receives one or more rows, which it does not release.
+type Visitor func(arrow.RecordBatch) error
+
+func (r *Replay) note(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
+		r.Notes = append(r.Notes, text)
+	}
+}
+
+// defaultPages bounds the windows of a job without train.max_rows, to about a gigabyte for each kind of page.
+const defaultPages = 4 << 20
+
+func (r *Replay) newPages(plan *windowed.Plan) *windowed.Pages {
+	if n := r.Spec.Train.MaxRows; n > 0 {
+		return plan.Pages(int(min(n, 1<<26)))
+	}
+	return plan.Pages(defaultPages)
+}
+
+// checkRoom adds a note if the windows had no room for some keys.
+func (r *Replay) checkRoom(pages *windowed.Pages) {
+	if pages.Forgotten > 0 {
+		r.note("%d windowed values are missing, because the windows had no room for their keys (train.max_rows)", pages.Forgotten)
+	}
+}
+
+// windows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.
+func (r *Replay) windows(schema *arrow.Schema) (*windowed.Plan, error) {
+	if !r.Spec.Remembers() {
+		return nil, nil
+	}
+	plan, err := windowed.Compile(r.Spec, schema, nil)
+	if err != nil || len(plan.Made()) == 0 {
+		return nil, err
+	}
+	return plan, nil
+}
+
+// A filter finds the rows that the job does not train on.
+type filter struct {
+	where *expr.Maker
+	plan  *windowed.Plan // nil if rows need no time
+}
+
+// newFilter returns the filter for rows of a schema. If the condition cannot be computed for them, it passes every row and adds a note.
+func (r *Replay) newFilter(name string, schema *arrow.Schema, plan *windowed.Plan) filter {
+	where, err := expr.Of(&tidemill.Spec{Stream: r.Spec.Stream, Where: r.Spec.Where}, schema)
+	if err != nil {
+		if at := slices.IndexFunc(expr.Names(r.Spec.Where), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
+			err = fmt.Errorf("it has no column %q", expr.Names(r.Spec.Where)[at])
+		}
+		r.note("the job's condition (%s) was not applied to %s: %v", r.Spec.Where, name, err)
+	}
+	return filter{where.NewMaker(), plan}
+}
+
+// skips returns the rows to leave out, in rising order, and adds them to counts.
+func (f filter) skips(rows arrow.RecordBatch, counts *Skipped) ([]feature.BadRow, error) {
+	excluded, err := f.where.Excluded(rows)
+	if err != nil {
+		return nil, err
+	}
+	var bad []feature.BadRow
+	for _, row := range excluded {
+		bad = append(bad, feature.BadRow{Row: row})
+	}
+	if f.plan != nil {
+		bad = append(bad, f.plan.Check(rows)...)
+		slices.SortFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
+		bad = slices.CompactFunc(bad, func(a, b feature.BadRow) bool { return a.Row == b.Row })
+	}
+	counts.Excluded += int64(len(excluded))
+	counts.Untimed += int64(len(bad) - len(excluded))
+	return bad, nil
+}
+
+// then returns a Visitor that passes the rows that f keeps on to next.
+func (f filter) then(counts *Skipped, next Visitor) Visitor {
+	return func(rows arrow.RecordBatch) error {
+		bad, err := f.skips(rows, counts)
+		if err != nil {
+			return err
+		}
+		return without(rows, bad, next)
+	}
+}
+
+// without calls f with the rows that are not bad, unless none is left.
+func without(rows arrow.RecordBatch, bad []feature.BadRow, f Visitor) error {
+	if len(bad) == int(rows.NumRows()) {
+		return nil
+	}
+	kept := feature.Drop(rows, bad)
+	defer kept.Release()
+	return f(kept)
+}

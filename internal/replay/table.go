@@ -1,0 +1,342 @@
+package replay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// A Table is rows that are not read from the job's own topic, such as those of a file.
+type Table struct {
+	Name   string // for messages
+	Schema *arrow.Schema
+	// Scan calls f with all rows in order. It is called twice for a job with windows, and must give the same rows again.
+	Scan func(ctx context.Context, f Visitor) error
+}
+
+// Alias returns t with a column under a second name, unless t has a column of that name.
+func (t Table) Alias(column, name string) Table {
+	at := t.Schema.FieldIndices(column)
+	if len(at) == 0 || t.Schema.HasField(name) {
+		return t
+	}
+	field := t.Schema.Field(at[0])
+	field.Name = name
+	schema := arrow.NewSchema(append(t.Schema.Fields(), field), nil)
+	return Table{t.Name, schema, func(ctx context.Context, f Visitor) error {
+		return t.Scan(ctx, func(batch arrow.RecordBatch) error {
+			out := array.NewRecordBatch(schema, append(slices.Clone(batch.Columns()), batch.Column(at[0])), batch.NumRows())
+			defer out.Release()
+			return f(out)
+		})
+	}}
+}
+
+// Rows replays the rows of a table that the job would train on. It adds the windowed aggregates that the table lacks, computed along the
+// table and starting from the topic's rows before it. If the table has no times, the rows are passed on without them, and a note says so.
+func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
+	return r.table(ctx, t, false, f)
+}
+
+// AllRows is Rows for predictions: it skips no row. A row that the job would leave out gets the aggregates that a request would get at
+// that point, and counts for no other row. A table without times is an error.
+func (r *Replay) AllRows(ctx context.Context, t Table, f Visitor) error {
+	return r.table(ctx, t, true, f)
+}
+
+func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error {
+	plan, own, err := r.tableWindows(ctx, t)
+	if own != nil {
+		defer own.Topic.Close()
+	}
+	if errors.Is(err, errNoTimes) && !all {
+		r.note("%s has no times, so its rows were sent as separate requests and do not count in each other's windows", t.Name)
+	} else if err != nil {
+		return err
+	}
+	if plan == nil && all {
+		return t.Scan(ctx, f)
+	}
+	keep := r.newFilter(t.Name, t.Schema, plan)
+	if plan == nil {
+		return t.Scan(ctx, keep.then(&r.Skipped, f))
+	}
+	events := own
+	if follow := r.Spec.Stream.Follow; follow != "" && own != nil { // the job's own topic gets its rows only with their labels
+		if events, err = r.OpenLog(ctx, follow); err != nil {
+			return err
+		}
+		defer events.Topic.Close()
+	}
+	w := &tableWindows{plan: plan, history: newHistory(r, events, plan, t.Schema)}
+	defer w.release()
+	if err := t.Scan(ctx, func(batch arrow.RecordBatch) error { return w.collect(batch, keep, &r.Skipped) }); err != nil {
+		return err
+	}
+	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
+		r.note("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
+	}
+	pages := r.newPages(plan)
+	if first := slices.IndexFunc(w.events, func(e event) bool { return !e.skipped }); first >= 0 {
+		if pages, err = w.history.before(ctx, w.events[first].time); err != nil {
+			return err
+		}
+	}
+	if err := w.compute(ctx, pages, all); err != nil {
+		return err
+	}
+	r.checkRoom(pages)
+	return w.join(ctx, t, f)
+}
+
+var errNoTimes = errors.New("windows need the time of each row")
+
+// tableWindows compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic, if that can be read.
+func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan, own *Log, err error) {
+	if !slices.ContainsFunc(r.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
+		return nil, nil, nil
+	}
+	schema := t.Schema
+	if err = r.NoStream; r.Stream != nil {
+		own, err = r.OpenLog(ctx, r.Spec.Stream.Topic)
+	}
+	switch {
+	case own != nil:
+		schema = own.Info.Schema
+	case ctx.Err() != nil:
+		return nil, nil, ctx.Err()
+	default:
+		r.note("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
+	}
+	for _, name := range timeColumns(r.Spec) {
+		if !t.Schema.HasField(name) {
+			return nil, own, fmt.Errorf("%w: %w", errNoTimes, tidemill.Invalid("%s has no column %q", "add it", t.Name, name))
+		}
+	}
+	if plan, err = r.windows(schema); plan == nil {
+		return nil, own, err
+	}
+	for _, f := range plan.Needs() {
+		if !t.Schema.HasField(f.Name) {
+			return nil, own, tidemill.Invalid("%s has no column %q", "the model's windows need it", t.Name, f.Name)
+		}
+	}
+	return plan, own, nil
+}
+
+// tableWindows computes the windowed aggregates of a table. Between the two passes it keeps only the columns that windows read.
+type tableWindows struct {
+	plan    *windowed.Plan
+	history *history
+	inputs  []arrow.RecordBatch // the columns that windows read
+	events  []event             // in the order of the replay
+	made    []arrow.RecordBatch // the aggregates, in the order of events
+	places  []rows.Ref          // by row of the table: its place in made. Batch is -1 for a row that is left out
+}
+
+// event is one row of a table.
+type event struct {
+	row     int
+	input   rows.Ref
+	time    int64
+	skipped bool
+}
+
+func (w *tableWindows) release() { releaseAll(slices.Concat(w.inputs, w.made)) }
+
+func releaseAll(batches []arrow.RecordBatch) {
+	for _, b := range batches {
+		b.Release()
+	}
+}
+
+// collect is the first pass.
+func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Skipped) error {
+	bad, err := keep.skips(batch, counts)
+	if err != nil {
+		return err
+	}
+	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
+	narrow := project(batch, func(name string) bool {
+		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name })
+	})
+	defer narrow.Release()
+	input, err := rows.Copy(narrow, nil) // the batch's columns may share one buffer
+	if err != nil {
+		return err
+	}
+	w.inputs = append(w.inputs, input)
+	times := w.plan.Times(nil, batch)
+	if len(times) != int(batch.NumRows()) {
+		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.TimeFields()[0].Name)
+	}
+	for i, ms := range times {
+		e := event{row: len(w.events), input: rows.Ref{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // memory holds fewer
+		if e.skipped = len(bad) > 0 && bad[0].Row == i; e.skipped {
+			bad = bad[1:]
+		} else {
+			w.history.exclude(batch, i, ms)
+		}
+		w.events = append(w.events, e)
+	}
+	return nil
+}
+
+// project returns the columns of a batch that keep selects. The caller releases the result.
+func project(batch arrow.RecordBatch, keep func(name string) bool) arrow.RecordBatch {
+	var (
+		fields  []arrow.Field
+		columns []arrow.Array
+	)
+	for i, f := range batch.Schema().Fields() {
+		if keep(f.Name) {
+			fields, columns = append(fields, f), append(columns, batch.Column(i))
+		}
+	}
+	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, batch.NumRows())
+}
+
+// sortIfShuffled sorts the events by time if more than a tenth of them follow a row that is over slack milliseconds newer. A few late
+// rows are normal in a stream, and stay where they are.
+func (w *tableWindows) sortIfShuffled(slack int64) bool {
+	late, newest := 0, int64(feature.NoTime)
+	for _, e := range w.events {
+		if !e.skipped {
+			if newest = max(newest, e.time); e.time < newest-slack {
+				late++
+			}
+		}
+	}
+	if 10*late <= len(w.events) {
+		return false
+	}
+	slices.SortStableFunc(w.events, func(a, b event) int { return cmp.Compare(a.time, b.time) })
+	return true
+}
+
+// compute makes the aggregates of the events. Skipped ones get theirs only with all.
+func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all bool) error {
+	w.places = slices.Repeat([]rows.Ref{{Batch: -1}}, len(w.events))
+	if !all {
+		w.events = slices.DeleteFunc(w.events, func(e event) bool { return e.skipped })
+	}
+	for events := range slices.Chunk(w.events, batchRows) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		refs := make([]rows.Ref, len(events))
+		for i, e := range events {
+			refs[i], w.places[e.row] = e.input, rows.Ref{Batch: int32(len(w.made)), Row: int32(i)} //nolint:gosec // memory holds fewer
+		}
+		input, err := rows.Gather(w.inputs, refs, nil)
+		if err != nil {
+			return err
+		}
+		made, err := w.aggregates(pages, input, events)
+		if input.Release(); err != nil {
+			return err
+		}
+		w.made = append(w.made, made)
+	}
+	return nil
+}
+
+// aggregates returns the windowed columns of some events. The caller releases them.
+func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch, events []event) (arrow.RecordBatch, error) {
+	var (
+		runs   []arrow.RecordBatch
+		looker windowed.Looker
+	)
+	defer func() { releaseAll(runs) }()
+	fields := w.plan.Schema().Fields()
+	schema := arrow.NewSchema(fields[len(fields)-len(w.plan.Made()):], nil)
+	for from, to := 0, 0; from < len(events); from = to {
+		for to < len(events) && events[to].skipped == events[from].skipped {
+			to++
+		}
+		run := input.NewSlice(int64(from), int64(to))
+		var (
+			columns []arrow.Array
+			err     error
+		)
+		if events[from].skipped {
+			columns, err = w.look(&looker, pages, run)
+		} else {
+			columns, err = w.plan.Columns(pages, run)
+		}
+		if run.Release(); err != nil {
+			return nil, err
+		}
+		runs = append(runs, array.NewRecordBatch(schema, columns, int64(to-from)))
+		rows.ReleaseAll(columns)
+	}
+	return rows.Concat(runs, nil)
+}
+
+// look returns the windowed columns that requests with these rows would get. A row without a time gets that of the table's last row.
+func (w *tableWindows) look(l *windowed.Looker, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
+	out, err := w.plan.Look(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
+	if err != nil {
+		return nil, err
+	}
+	defer out.Release()
+	columns := slices.Clone(out.Columns()[run.NumCols():])
+	for _, c := range columns {
+		c.Retain()
+	}
+	return columns, nil
+}
+
+// join is the second pass. It calls f with the table's rows, in their own order, and their aggregates.
+func (w *tableWindows) join(ctx context.Context, t Table, f Visitor) error {
+	changed := fmt.Errorf("%s changed while it was read: %w", t.Name, tidemill.ErrConflict)
+	places := w.places
+	err := t.Scan(ctx, func(batch arrow.RecordBatch) error {
+		n := int(batch.NumRows())
+		if n > len(places) {
+			return changed
+		}
+		var (
+			bad  []feature.BadRow
+			refs []rows.Ref
+		)
+		for i, place := range places[:n] {
+			if place.Batch < 0 {
+				bad = append(bad, feature.BadRow{Row: i})
+			} else {
+				refs = append(refs, place)
+			}
+		}
+		places = places[n:]
+		return without(batch, bad, func(kept arrow.RecordBatch) error {
+			made, err := rows.Gather(w.made, refs, nil)
+			if err != nil {
+				return err
+			}
+			defer made.Release()
+			fields, columns := kept.Schema().Fields(), slices.Clone(kept.Columns())
+			for i, field := range made.Schema().Fields() {
+				if !kept.Schema().HasField(field.Name) {
+					fields, columns = append(fields, field), append(columns, made.Column(i))
+				}
+			}
+			out := array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, kept.NumRows())
+			defer out.Release()
+			return f(out)
+		})
+	})
+	if err == nil && len(places) > 0 {
+		return changed
+	}
+	return err
+}

@@ -1,0 +1,172 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// batchRows is the number of rows that are processed together.
+const batchRows = 4096
+
+// A Log is an open topic, with its bounds and schema at one moment.
+type Log struct {
+	Topic source.Topic
+	Info  source.Info
+}
+
+// OpenLog opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes Log.Topic.
+func (r *Replay) OpenLog(ctx context.Context, name string) (*Log, error) {
+	topic, err := source.OpenLog(ctx, r.Stream, &r.Spec.Stream, name)
+	if err != nil {
+		return nil, err
+	}
+	info, err := topic.Info(ctx)
+	if err != nil {
+		topic.Close()
+		return nil, err
+	}
+	return &Log{topic, info}, nil
+}
+
+// Clamp returns the cut nearest to c that lies within the rows that the topic holds.
+func (l *Log) Clamp(c tidemill.Cut) tidemill.Cut {
+	out := l.Info.First.Clone()
+	for p := range min(len(c), len(out)) {
+		out[p] = max(out[p], min(c[p], l.Info.Next[p]))
+	}
+	return out
+}
+
+// Topic replays the rows between two cuts of the job's own topic. Their windows start from a snapshot of the job. If there is none
+// before from, the rows between warm and from fill them. All three cuts lie within l.
+func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut, f Visitor) error {
+	plan, err := r.windows(l.Info.Schema)
+	if err != nil {
+		return err
+	}
+	keep := r.newFilter("topic "+l.Info.Name, l.Info.Schema, plan)
+	if plan == nil {
+		return r.scan(ctx, l, from, to, keep.then(&r.Skipped, f))
+	}
+	pages, start := r.snapshot(ctx, l, plan, from)
+	if pages == nil {
+		if pages, start = r.newPages(plan), warm; l.Info.First.Rows() > 0 {
+			r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
+		}
+	}
+	if err := r.scan(ctx, l, start, from, keep.then(new(Skipped), remember(plan, pages))); err != nil {
+		return err
+	}
+	defer r.checkRoom(pages)
+	return r.scan(ctx, l, from, to, keep.then(&r.Skipped, func(batch arrow.RecordBatch) error {
+		out, err := plan.Batch(pages, batch)
+		if err != nil {
+			return err
+		}
+		defer out.Release()
+		return f(out)
+	}))
+}
+
+// remember returns a Visitor that adds rows to the windows.
+func remember(plan *windowed.Plan, pages *windowed.Pages) Visitor {
+	return func(batch arrow.RecordBatch) error {
+		columns, err := plan.Columns(pages, batch)
+		rows.ReleaseAll(columns)
+		return err
+	}
+}
+
+// snapshot returns the windows of the job's newest snapshot at or before a cut, and the cut at which reading goes on. The windows are nil
+// if there is no such snapshot, or if the caller may not read it.
+func (r *Replay) snapshot(ctx context.Context, l *Log, plan *windowed.Plan, until tidemill.Cut) (*windowed.Pages, tidemill.Cut) {
+	if r.Store == nil {
+		return nil, nil
+	}
+	past, err := model.ReadPast(ctx, r.Store, r.Job, plan, r.Spec.Train.Lanes > 0, until)
+	if err != nil || past == nil || len(past.Pages) == 0 {
+		return nil, nil
+	}
+	start := l.Clamp(past.Cut)
+	if start.Rows() != past.Cut.Rows() { // the topic has dropped rows after the snapshot
+		return nil, nil
+	}
+	for p, other := range past.Pages[1:] {
+		other.Export(p+1, past.Pages[0].Restore)
+	}
+	return past.Pages[0], start
+}
+
+// Table returns a topic other than the job's own as a table.
+func (r *Replay) Table(l *Log) Table {
+	return Table{Name: "topic " + l.Info.Name, Schema: l.Info.Schema, Scan: func(ctx context.Context, f Visitor) error {
+		return r.scan(ctx, l, l.Info.First, l.Info.Next, f)
+	}}
+}
+
+// scan calls f with the rows between two cuts. For a job with windows it merges the partitions by time, because a request sees the rows
+// of all partitions. The order of other jobs' rows does not change any prediction.
+func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visitor) (err error) {
+	if !r.Spec.Remembers() || len(from) == 1 || from.Rows() == to.Rows() {
+		for p := range from {
+			if err := l.scanPartition(ctx, p, tidemill.Range{First: from[p], Next: to[p]}, func(b tidemill.Batch) error { return f(b.Rows) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	s := *r.Spec
+	if l.Info.Name != s.Stream.Topic || s.Train.Lanes == 0 { // the job has decided no order for this topic
+		s.Stream.Offsets, s.Train.Backlog = nil, nil
+		if s.Train.OrderBy, err = merged.Column(ctx, &s, l.Topic, l.Info); err != nil {
+			return err
+		}
+	}
+	return merged.Scan(ctx, l.Topic, l.Info, &s, from, to, func(b tidemill.Batch, _ order.Span) (bool, error) {
+		defer b.Rows.Release()
+		if b.Rows.NumRows() == 0 {
+			return true, nil
+		}
+		return true, f(b.Rows)
+	})
+}
+
+// scanPartition calls f with the batches of a range that hold rows. f does not release them.
+func (l *Log) scanPartition(ctx context.Context, p int, rng tidemill.Range, f func(tidemill.Batch) error) error {
+	if rng.First >= rng.Next {
+		return nil
+	}
+	reader, err := l.Topic.Reader(ctx, p, rng.First)
+	if err != nil {
+		return fmt.Errorf("read topic %s: %w", l.Info.Name, err)
+	}
+	defer reader.Close()
+	for reader.Position() < rng.Next {
+		b, err := reader.Next(ctx, int(min(batchRows, rng.Next-reader.Position())))
+		if err != nil {
+			return fmt.Errorf("read topic %s: %w", l.Info.Name, err)
+		}
+		if b.Range.Next > rng.Next { // offsets have gaps
+			whole := b
+			b = whole.Slice(tidemill.Range{First: b.Range.First, Next: rng.Next})
+			whole.Rows.Release()
+		}
+		if b.Rows.NumRows() > 0 {
+			err = f(b)
+		}
+		if b.Rows.Release(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package serving
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file keeps versions loaded for clients that need one version for many requests.
+
+// holdPrefix before the name of a version asks the replica to hold that version as it was stored. Further requests for hold:NUMBER
+// reach it, even after other versions have replaced it. A number may name any version whose files are in the store. A constant is held
+// under the number 0.
+const holdPrefix = "hold:"
+
+const (
+	holdLasts = time.Minute     // after the last request, until a held version is released
+	holdIdle  = 5 * time.Second // after the last request, until it may be released to make room for another
+	maxHeld   = 8               // versions of one model
+)
+
+// heldVersion is a version with a reference that lasts until its timer fires.
+type heldVersion struct {
+	v     *version
+	used  time.Time
+	timer *time.Timer
+}
+
+// loadRequest asks the goroutine that follows a model to load a version and to hold it.
+type loadRequest struct {
+	number int64
+	done   chan error // capacity 1
+}
+
+// acquire pins the version that a request names. The caller releases it.
+func (s *Server) acquire(ctx context.Context, m *served, name string) (*version, error) {
+	name, holds := strings.CutPrefix(name, holdPrefix)
+	if !holds {
+		return m.acquireFor(ctx, name)
+	}
+	if name == "" {
+		name = champion
+	}
+	number, err := strconv.ParseInt(name, 10, 64)
+	if err != nil || number < 0 {
+		v, err := m.acquireFor(ctx, name)
+		for err == nil && v.generation != 0 { // the champion got its first delta at this moment
+			v.release()
+			v, err = m.acquireFor(ctx, name)
+		}
+		if err == nil {
+			m.addHeld(v, s.cfg.Now())
+		}
+		return v, err
+	}
+	for {
+		if v := m.renewHeld(number, s.cfg.Now()); v != nil {
+			return v, nil
+		}
+		if number == 0 {
+			return nil, fmt.Errorf("no constant of model %s is held: %w", m.name, tidemill.ErrNotFound)
+		}
+		if v := m.hold(number); v != nil {
+			m.addHeld(v, s.cfg.Now())
+			return v, nil
+		}
+		req := loadRequest{number, make(chan error, 1)}
+		select {
+		case m.loads <- req:
+		case <-m.stopped:
+			return nil, fmt.Errorf("this replica is shutting down, and loads no more versions: %w", tidemill.ErrUnavailable)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		select {
+		case err := <-req.done:
+			if err != nil {
+				return nil, err
+			}
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// loadHeld serves a loadRequest.
+func (s *Server) loadHeld(ctx context.Context, m *served, number int64) error {
+	if v := m.renewHeld(number, s.cfg.Now()); v != nil { // an earlier request has loaded it
+		v.release()
+		return nil
+	}
+	full := fmt.Errorf("other clients hold %d versions of model %s on this replica: %w", maxHeld, m.name, tidemill.ErrNotReady)
+	if !m.makeRoom(s.cfg.Now()) {
+		return full
+	}
+	v, err := s.loadInTurn(ctx, m, number)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return fmt.Errorf("model %s has no version %d, or its files are no longer retained (tidemill versions %[1]s lists the versions): %[3]w", m.name, number, tidemill.ErrNotFound)
+	}
+	if err != nil {
+		return err
+	}
+	defer v.release()
+	if !m.addHeld(v, s.cfg.Now()) {
+		return full
+	}
+	return nil
+}
+
+// renewHeld pins a held version and extends its hold. It returns nil if the version is not held.
+func (m *served) renewHeld(number int64, now time.Time) *version {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	h := m.held[number]
+	if h == nil || !h.v.pin() {
+		return nil
+	}
+	h.used = now
+	h.timer.Reset(holdLasts)
+	return h.v
+}
+
+// addHeld holds v, which the caller has pinned. It reports false if there is no room.
+func (m *served) addHeld(v *version, now time.Time) bool {
+	m.mu.Lock()
+	_, replaces := m.held[v.number]
+	m.mu.Unlock()
+	if !replaces {
+		m.makeRoom(now)
+	}
+	m.mu.Lock()
+	old := m.held[v.number]
+	added := (old != nil || len(m.held) < maxHeld) && v.pin()
+	if added {
+		h := &heldVersion{v: v, used: now}
+		h.timer = time.AfterFunc(holdLasts, func() { m.dropHeld(h) })
+		m.held[v.number] = h
+	}
+	m.mu.Unlock()
+	if added && old != nil {
+		old.release()
+	}
+	return added
+}
+
+// makeRoom reports whether another version can be held. If necessary, it releases the one that has been idle the longest.
+func (m *served) makeRoom(now time.Time) bool {
+	m.mu.Lock()
+	var oldest *heldVersion
+	for _, h := range m.held {
+		if now.Sub(h.used) >= holdIdle && (oldest == nil || h.used.Before(oldest.used)) {
+			oldest = h
+		}
+	}
+	room := len(m.held) < maxHeld
+	m.mu.Unlock()
+	if !room && oldest != nil {
+		m.dropHeld(oldest)
+		return true
+	}
+	return room
+}
+
+// dropHeld ends a hold, unless it has ended already.
+func (m *served) dropHeld(h *heldVersion) {
+	m.mu.Lock()
+	current := m.held[h.v.number] == h
+	if current {
+		delete(m.held, h.v.number)
+	}
+	m.mu.Unlock()
+	if current {
+		h.release()
+	}
+}
+
+// release gives up the reference of a hold that was removed from served.held.
+func (h *heldVersion) release() {
+	h.timer.Stop()
+	h.v.release()
+}

@@ -1,0 +1,80 @@
+package serving
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/attribution"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/predict"
+)
+
+// wordsName is an output that requests may name, unless the version makes a column of that name. It has one JSON array for each row, with
+// the contribution of each word of the row's texts.
+const wordsName = "word_contributions"
+
+// wordContribution is an element of that array.
+type wordContribution struct {
+	Column string `json:"column"`
+	Word   string `json:"word"`
+	Value  any    `json:"contribution"` // a number, or one for each class
+}
+
+// texts returns one feature for each input column that the model splits into words.
+func (v *version) texts() []tidemill.FeatureSpec {
+	var out []tidemill.FeatureSpec
+	for _, f := range v.model.Spec().Features {
+		at := v.column(f.Column)
+		if f.MultiHot != nil && at >= 0 && v.columns[at].batch.ID() == arrow.STRING && v.constant == nil &&
+			!slices.ContainsFunc(out, func(o tidemill.FeatureSpec) bool { return o.Column == f.Column }) {
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
+// explainWords computes the output wordsName.
+func (v *version) explainWords(ctx context.Context, rows arrow.RecordBatch, s *predict.Scorer, t *turn) (*Made, error) {
+	m, texts := &Made{Name: wordsName, Datatype: "BYTES"}, v.texts()
+	if len(texts) > 0 {
+		var err error
+		if rows, err = v.explained(rows); err != nil {
+			return nil, err
+		}
+		defer rows.Release()
+	}
+	for i := range int(rows.NumRows()) {
+		list := []wordContribution{}
+		for _, f := range texts {
+			at := rows.Schema().FieldIndices(f.Column)
+			if len(at) == 0 || rows.Column(at[0]).IsNull(i) {
+				continue
+			}
+			parts, separator := feature.Split(f.MultiHot, rows.Column(at[0]).(*array.String).Value(i))
+			row := rows.NewSlice(int64(i), int64(i+1))
+			words, err := attribution.Words(row, at[0], parts, separator, s.Scores, func(scored int) error { return t.next(ctx, scored) })
+			if row.Release(); err != nil {
+				return nil, err
+			}
+			for _, w := range words {
+				c := wordContribution{f.Column, w.Word, w.Values}
+				if len(w.Values) == 1 {
+					c.Value = w.Values[0]
+				}
+				list = append(list, c)
+			}
+		}
+		text, err := json.Marshal(list)
+		if err != nil {
+			return nil, tidemill.Invalid("the contributions of the words of row %d are not finite", "its values are beyond what the model can compute with", i)
+		}
+		m.Raw = append(binary.LittleEndian.AppendUint32(m.Raw, uint32(len(text))), text...) //nolint:gosec // a request is smaller
+	}
+	return m, nil
+}
