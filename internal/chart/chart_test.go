@@ -143,7 +143,7 @@ func TestReport(t *testing.T) {
 			Rows: 40, LogLoss: &half, AUC: &half, Precision: &half, Labels: []string{"not " + evil, evil}, Confusion: [][]float64{{1, 2}, {3, 4}},
 			Calibration: []evaluate.Bin{{From: 0, To: 0.1, Rows: 40, Mean: 0.05, True: 0.07}},
 		},
-		Slices:     []evaluate.Group{{evil, evaluate.Result{Rows: 3}}},
+		Slices:     []evaluate.Group{{Value: evil, Result: evaluate.Result{Rows: 3}}},
 		Importance: &attribution.Importance{Loss: "log_loss", Value: 0.5, Rows: 40, Columns: []attribution.Column{{Name: evil, Importance: 0.2, Spread: 0.1}, {Name: "none", Importance: -0.01}}},
 	}}
 	var b strings.Builder
