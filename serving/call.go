@@ -114,7 +114,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 			}
 		}()
 	}
-	if m, err = s.named(ctx, Predict, c.Model); err != nil {
+	if m, err = s.namedFor(ctx, Predict, c.Model, c.Version); err != nil {
 		return nil, err
 	}
 	if err := ctx.Err(); err != nil {

@@ -69,7 +69,7 @@ func (s *Server) Consult(ctx context.Context, model, version string) (*Descripti
 }
 
 func (s *Server) describe(ctx context.Context, verb Verb, model, version string) (*Description, error) {
-	m, err := s.named(ctx, verb, model)
+	m, err := s.namedFor(ctx, verb, model, version)
 	if err != nil {
 		return nil, err
 	}

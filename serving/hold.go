@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
 // This file keeps versions loaded for clients that need one version for many requests.
@@ -35,6 +36,22 @@ type heldVersion struct {
 type loadRequest struct {
 	number int64
 	done   chan error // capacity 1
+}
+
+// namedFor is Server.named for a request that names a version. A replica hears of a model when it gets a champion. A request to hold a
+// stored version of a model without one makes the replica look for that model at once.
+func (s *Server) namedFor(ctx context.Context, verb Verb, model, version string) (*served, error) {
+	m, err := s.named(ctx, verb, model)
+	digits, holds := strings.CutPrefix(version, holdPrefix)
+	if !holds || !errors.Is(err, tidemill.ErrNotFound) || len(s.cfg.Models) > 0 {
+		return m, err
+	}
+	number, _ := strconv.ParseInt(digits, 10, 64)
+	if _, missing := snapshot.ReadVersionManifest(ctx, s.cfg.Store, model, number); missing != nil {
+		return nil, err
+	}
+	s.Hint(model)
+	return nil, fmt.Errorf("this replica is about to load model %s: %w", model, tidemill.ErrNotReady)
 }
 
 // acquire pins the version that a request names. The caller releases it.

@@ -131,7 +131,7 @@ func (a *app) evaluate(ctx context.Context, c *cluster, p *peer, f *evaluateFlag
 		in   io.Reader
 	)
 	_, err = os.Stat(f.path)
-	onTopic := errors.Is(err, os.ErrNotExist) && source.CheckName("topic", f.path) == nil
+	onTopic := f.path != "-" && errors.Is(err, os.ErrNotExist) && source.CheckName("topic", f.path) == nil
 	if !onTopic {
 		var done func()
 		if name, in, done, err = a.input(&f.rowFlags, &q); err != nil {

@@ -16,7 +16,7 @@ matplotlib.use("agg")
 def test_plots_show_what_the_report_says(client: tidemill.Client, tmp_path: Path) -> None:
     model = client.learn(clicks(4000), label="clicked", model="plotted")
     axes = model.plot(clicks(1000, seed=2))
-    assert set(axes) == {"loss", "calibration", "importance", "lag", "age"}
+    assert set(axes) == {"loss", "calibration", "precision-recall", "roc", "importance", "lag", "age"}
     learner = next(line for line in axes["loss"].lines if line.get_label().startswith("model in training"))
     assert list(learner.get_xdata())[-1] == 4000
     assert 0 < list(learner.get_ydata())[-1] < 0.69

@@ -13,7 +13,7 @@ shap = pytest.importorskip("shap")
 pd = pytest.importorskip("pandas")
 
 COLUMNS = ["age", "income", "visits", "noise", "debt"]
-OTHERS = 16  # that a version carries: the first ones of its topic
+OTHERS = 64  # the size of the background
 
 
 def people(rows: int) -> Any:
@@ -33,16 +33,19 @@ def people(rows: int) -> Any:
 def test_contributions_are_those_of_shap(client: tidemill.Client, topic: str, architecture: Any, within: float) -> None:
     frame = people(6000)
     client.produce(topic, frame, partitions=1)
-    job = client.submit(
-        {
-            "model": topic,
-            "stream": {"topic": topic},
-            "label": {"column": "buys"},
-            "features": [{"name": c, "column": c} for c in COLUMNS],
-            "architecture": architecture,
-        },
-        until_end=True,
-    )
+    spec = {
+        "model": topic,
+        "stream": {"topic": topic},
+        "label": {"column": "buys"},
+        "features": [{"name": c, "column": c} for c in COLUMNS],
+        "architecture": architecture,
+    }
+    job = client.submit(spec, until_end=True)
+    job.wait()
+    # The model goes on with a topic of so few rows that all of them are the background.
+    trained, topic = f"{topic}@{job.versions()[-1].number}", f"{topic}-few"
+    client.produce(topic, frame.head(OTHERS), partitions=1)
+    job = client.submit({**spec, "model": topic, "stream": {"topic": topic}}, until_end=True, start_from=trained, yes=True)
     job.wait()
     client.label(topic, "asked", job.versions()[-1].number)  # it stays loaded, whichever serves by then
     asked = frame[COLUMNS].iloc[-40:]

@@ -31,7 +31,7 @@ from .errors import (
     TidemillError,
     UnavailableError,
 )
-from .evaluated import ColumnImportance, Evaluation, Importance
+from .evaluated import ColumnImportance, Evaluation, Importance, Threshold
 from .job import Job, JobStatus, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
@@ -81,6 +81,7 @@ __all__ = [
     "Serve",
     "Snapshot",
     "Stream",
+    "Threshold",
     "TidemillError",
     "Time",
     "Train",

@@ -460,23 +460,38 @@ class Client:
 
     # Predictions.
 
-    def evaluate(self, model: str, data: Any, *, version: int | str | None = None, by: str | None = None) -> Evaluation:
-        """Measures predictions on rows whose labels are known: log loss, AUC, accuracy, or how far off numbers
-        are, as scikit-learn does. `data` is a table with the label's column, the path of a file, or a topic, of
-        which the rows count that the version has not learned. `by` names a column: the answer's
-        `figures["slices"]` has the same for each of its values."""
-        return evaluate(self, model, data, version, by)
+    def evaluate(
+        self,
+        model: str,
+        data: Any,
+        *,
+        version: int | str | None = None,
+        by: str | None = None,
+        bins: int | None = None,
+        label: str | None = None,
+        precision: float | None = None,
+        recall: float | None = None,
+        share: float | None = None,
+    ) -> Evaluation:
+        """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss,
+        AUC and average precision, or the errors of a regression. `data` is a table, the path of a file, or a topic, of
+        which only the rows count that the version was not trained on. `version` may be any retained one.
 
-    def importance(self, model: str, data: Any, *, version: int | str | None = None) -> Importance:
+        `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has
+        the metrics for each of its values, or for `bins` ranges of its numbers. `precision`, `recall` and `share` (of the
+        rows to flag) each ask for a threshold, which the answer has in `chosen`."""
+        return evaluate(self, model, data, version, by, bins=bins, label=label, precision=precision, recall=recall, share=share)
+
+    def importance(self, model: str, data: Any, *, version: int | str | None = None, label: str | None = None) -> Importance:
         """Measures by how much the loss grows when the values of each column are shuffled among labelled rows, a random sample of
         `data`, which is as for `evaluate`: rows that the version has learned make columns look better than they are."""
-        return importance(self, model, data, version)
+        return importance(self, model, data, version, label=label)
 
-    def plot(self, model: str, data: Any = None, *, version: int | str | None = None) -> dict[str, Any]:
+    def plot(self, model: str, data: Any = None, *, version: int | str | None = None, label: str | None = None) -> dict[str, Any]:
         """Draws how a model has done so far, as the node's page does: loss over time, calibration, lag and freshness. With
-        labelled rows, `data` as for `evaluate`, also their calibration and what each column is worth. Returns matplotlib's
+        labelled rows, `data` as for `evaluate`, also calibration, curves and the importance of columns. Returns matplotlib's
         axes by the name of the chart; `axes["loss"].figure.savefig("loss.png")` keeps the picture."""
-        return plot(self, model, data, version)
+        return plot(self, model, data, version, label=label)
 
     def predict(
         self,
@@ -494,10 +509,10 @@ class Client:
         `made` has the columns that the model made of each row, such as how often a card paid within the hour."""
         return self._serving().ask(Question(model, version, rows, batch_rows, explain))
 
-    def contributions(self, model: str, rows: Rows, *, version: int | str | None = None) -> Contributions:
+    def contributions(self, model: str, rows: Rows, *, version: int | str | None = None, words: bool = False) -> Contributions:
         """Says what each column adds to the predictions on rows, which are as for `predict`: Shapley values, which take as long
-        as thousands of predictions a row."""
-        answer = self._serving().ask(Question(model, version, rows, BATCH_ROWS, contributions=True)).contributions
+        as thousands of predictions a row. With `words`, the answer also has the contribution of each word of a text."""
+        answer = self._serving().ask(Question(model, version, rows, BATCH_ROWS, contributions=True, words=words)).contributions
         assert answer is not None
         return answer
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -14,6 +14,7 @@ from ._pb import inference_pb2
 from .errors import CorruptError
 
 OUTPUT = "contributions"
+WORDS = "word_contributions"
 BATCH_ROWS = 16
 """Of a request: each row takes as long as thousands of predictions."""
 
@@ -29,9 +30,15 @@ class Contributions:
     values: npt.NDArray[np.float64]
     """`[rows, columns]`, or `[rows, columns, classes]` of a multiclass model."""
     base: Any
-    """The mean score of the rows that the version carries to compare others with: a number, or one for each class."""
+    """The mean score of the background, a sample of the topic's recent rows: a number, or one for each class."""
     index: Any = None
     """The index of the pandas rows that were asked about, else None."""
+    classes: tuple[str, ...] = field(default=(), kw_only=True)
+    """The classes along the last axis of `values`. Of a binary model: the negative class and the positive one, whose log-odds
+    `values` has. Empty for regression."""
+    words: tuple[tuple[tuple[str, str, Any], ...], ...] = field(default=(), repr=False, kw_only=True)
+    """With `words=True`, for each row: `(column, word, contribution)` for each word of its texts, compared with an empty text.
+    A multiclass model has one contribution for each class."""
 
     @property
     def scores(self) -> npt.NDArray[np.float64]:
@@ -52,18 +59,24 @@ class Contributions:
         return pd.DataFrame(self.values.reshape(len(self.values), -1), columns=pairs, index=self.index)
 
 
-def contributed(model: str, version: int, answers: Sequence[inference_pb2.ModelInferResponse], index: Any) -> Contributions:
-    """Reads the last output of each answer."""
-    parts, columns = [], ()
+def contributed(
+    model: str, version: int, answers: Sequence[inference_pb2.ModelInferResponse], index: Any, *, words: Sequence[str] = ()
+) -> Contributions:
+    """Reads the last output of each answer. `words` has the output `WORDS` of each row."""
+    parts, columns, classes = [], (), ()
     for a in answers:
         out, raw = a.outputs[-1], a.raw_output_contents[-1]
         shape = tuple(out.shape)
         if out.name != OUTPUT or len(raw) != 8 * int(np.prod(shape)) or len(shape) < 2:
             raise CorruptError(f"output {out.name!r} has {len(raw)} bytes for the shape {list(shape)}")
         columns = tuple(json.loads(out.parameters["columns"].string_param))
+        classes = tuple(json.loads(out.parameters["classes"].string_param or "[]"))
         parts.append(np.frombuffer(raw, dtype="<f8").reshape(shape))
     if not parts:
         return Contributions(model, version, (), np.zeros([0, 0]), 0.0, index)
     both = np.concatenate(parts).astype(np.float64)
     base = both[0, -1]
-    return Contributions(model, version, columns, both[:, :-1], float(base) if base.ndim == 0 else base, index)
+    by_row = tuple(tuple((w["column"], w["word"], w["contribution"]) for w in json.loads(row)) for row in words)
+    return Contributions(
+        model, version, columns, both[:, :-1], float(base) if base.ndim == 0 else base, index, classes=classes, words=by_row
+    )

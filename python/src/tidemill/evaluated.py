@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import tempfile
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +17,18 @@ from .learned import failure
 
 if TYPE_CHECKING:
     from .client import Client
+
+
+@dataclass(frozen=True)
+class Threshold:
+    """The result of flagging the rows whose probability is `at` or more."""
+
+    at: float
+    precision: float
+    recall: float
+    false_positive_rate: float
+    share: float
+    """The share of all rows that are flagged."""
 
 
 @dataclass(frozen=True)
@@ -37,6 +49,13 @@ class Evaluation:
     r2: float | None = None
     figures: dict[str, Any] = field(default_factory=dict, repr=False)
     """All that `tidemill evaluate --json` prints, such as `confusion_matrix`, `calibration` and `slices`."""
+    average_precision: float | None = field(default=None, kw_only=True)
+    curve: tuple[Threshold, ...] = field(default=(), repr=False, kw_only=True)
+    """About 200 points of the precision-recall and ROC curves, from the highest threshold to the lowest."""
+    chosen: dict[str, Threshold | None] = field(default_factory=dict, kw_only=True)
+    """The threshold for each of the arguments `precision`, `recall` and `share` that was given; None if no threshold meets it."""
+    notes: tuple[str, ...] = field(default=(), kw_only=True)
+    """Warnings about the rows, such as windows that had no history."""
 
 
 @dataclass(frozen=True)
@@ -66,16 +85,36 @@ class Importance:
     columns: tuple[ColumnImportance, ...]
 
 
-def evaluate(client: Client, model: str, data: Any, version: int | str | None, by: str | None) -> Evaluation:
-    """Has the program ask the client's node."""
-    o = measured(client, model, data, version, [] if by is None else ["--by", by])
-    names = ("log_loss", "auc", "accuracy", "precision", "recall", "rmse", "mae", "r2")
-    return Evaluation(model=o["model"], version=o["version"], rows=o["rows"], **{k: o.get(k) for k in names}, figures=o)
+def evaluate(
+    client: Client, model: str, data: Any, version: int | str | None, by: str | None, **options: str | float | None
+) -> Evaluation:
+    """Runs `tidemill evaluate` against the client's node. The options are its flags."""
+    o = measured(client, model, data, version, flags(by=by, **options))
+    names = ("log_loss", "auc", "accuracy", "precision", "recall", "rmse", "mae", "r2", "average_precision")
+    return Evaluation(
+        model=o["model"],
+        version=o["version"],
+        rows=o["rows"],
+        **{k: o.get(k) for k in names},
+        figures=o,
+        curve=tuple(threshold(p) for p in o.get("curve", ())),
+        chosen={c["metric"]: threshold(c["threshold"]) if c["threshold"] else None for c in o.get("chosen_thresholds", ())},
+        notes=tuple(o.get("notes", ())),
+    )
 
 
-def importance(client: Client, model: str, data: Any, version: int | str | None) -> Importance:
-    """Has the program ask the client's node."""
-    o = measured(client, model, data, version, ["--importance"])
+def threshold(point: dict[str, float]) -> Threshold:
+    return Threshold(**{f.name: point[f.name] for f in fields(Threshold)})
+
+
+def flags(**options: str | float | None) -> list[str]:
+    """Returns the options that are not None as flags of the program."""
+    return [f"--{name}={value}" for name, value in options.items() if value is not None]
+
+
+def importance(client: Client, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> Importance:
+    """Runs `tidemill evaluate --importance` against the client's node."""
+    o = measured(client, model, data, version, ["--importance", *flags(label=label)])
     i = o["importance"]
     columns = tuple(
         ColumnImportance(

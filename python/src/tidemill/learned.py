@@ -91,21 +91,33 @@ class Learned:
             f"or serve it all the same by client.promote({self.model!r}, {v.number}, why=…))"
         )
 
-    def evaluate(self, data: Any, *, by: str | None = None) -> Evaluation:
+    def evaluate(
+        self,
+        data: Any,
+        *,
+        by: str | None = None,
+        bins: int | None = None,
+        label: str | None = None,
+        precision: float | None = None,
+        recall: float | None = None,
+        share: float | None = None,
+    ) -> Evaluation:
         """Measures the predictions on rows whose labels are known; see `Client.evaluate`."""
-        return self.client.evaluate(self.model, data, by=by)
+        return self.client.evaluate(
+            self.model, data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share
+        )
 
-    def importance(self, data: Any) -> Importance:
+    def importance(self, data: Any, *, label: str | None = None) -> Importance:
         """Measures what each column is worth to the predictions on rows whose labels are known; see `Client.importance`."""
-        return self.client.importance(self.model, data)
+        return self.client.importance(self.model, data, label=label)
 
-    def contributions(self, rows: Any) -> Contributions:
+    def contributions(self, rows: Any, *, words: bool = False) -> Contributions:
         """Says what each column adds to the predictions on rows; see `Client.contributions`."""
-        return self.client.contributions(self.model, rows)
+        return self.client.contributions(self.model, rows, words=words)
 
-    def plot(self, data: Any = None) -> dict[str, Any]:
+    def plot(self, data: Any = None, *, label: str | None = None) -> dict[str, Any]:
         """Draws how the model has done so far, and with labelled rows what its columns are worth; see `Client.plot`."""
-        return self.client.plot(self.model, data)
+        return self.client.plot(self.model, data, label=label)
 
     def classify(self, rows: Any) -> npt.NDArray[Any]:
         """Returns the likeliest class of each row, as the label has it."""

@@ -6,7 +6,7 @@ import textwrap
 from typing import TYPE_CHECKING, Any
 
 from .errors import InvalidError
-from .evaluated import measured
+from .evaluated import flags, measured
 
 if TYPE_CHECKING:
     from .client import Client
@@ -20,13 +20,14 @@ TAKEN = "#b3261e"
 COLUMNS = 3
 
 
-def plot(client: Client, model: str, data: Any, version: int | str | None) -> dict[str, Any]:
+def plot(client: Client, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> dict[str, Any]:
     """Has the program ask the client's node, and draws what it says."""
     try:
         from matplotlib import pyplot
     except ImportError as e:
         raise InvalidError("plots are drawn by matplotlib, which is not installed (pip install matplotlib)") from e
-    figures = [f for f in measured(client, model, data, version, [], "report")["figures"] if "lines" in f or "bars" in f]
+    report = measured(client, model, data, version, flags(label=label), "report")
+    figures = [f for f in report["figures"] if "lines" in f or "bars" in f]
     if not figures:
         raise InvalidError(f"there is nothing to draw of model {model!r} yet (let it learn more rows)")
     wide = [f for f in figures if f["id"] == "loss"]

@@ -17,7 +17,7 @@ from . import _rpc
 from ._address import TLS
 from ._pb import inference_pb2
 from .columns import Rows, is_row, to_table
-from .contributions import OUTPUT, Contributions, contributed
+from .contributions import OUTPUT, WORDS, Contributions, contributed
 from .errors import CorruptError, InvalidError, NotFoundError
 
 WHO = "serving node"
@@ -90,8 +90,10 @@ class Question:
         batch_rows: int,
         explain: bool = False,
         contributions: bool = False,
+        *,
+        words: bool = False,
     ) -> None:
-        self.contributions = contributions
+        self.contributions, self.words = contributions, words
         if batch_rows < 1:
             raise InvalidError(f"batch_rows is {batch_rows} (give 1 or more)")
         self.explain = explain
@@ -134,6 +136,8 @@ class Question:
                     req.outputs.add(name=name)
             if self.contributions:
                 req.outputs.add(name="prediction")
+                if self.words:
+                    req.outputs.add(name=WORDS)
                 req.outputs.add(name=OUTPUT)
             out.append(req)
         return out
@@ -158,7 +162,8 @@ class Question:
             made = pa.table({name: pa.chunked_array(c) for name, c in zip(names, chunks, strict=True) if c})
         through = [a.parameters["memory_through_ms"].int64_param for a in answers if "memory_through_ms" in a.parameters]
         memory = datetime.datetime.fromtimestamp(through[-1] / 1000, datetime.timezone.utc) if through else None
-        adds = contributed(self.model, version, answers, index) if self.contributions else None
+        words = [w for a, p in zip(answers, parts, strict=True) for w in column(a, 1, len(p)).to_pylist()] if self.words else []
+        adds = contributed(self.model, version, answers, index, words=words) if self.contributions else None
         return Predictions(self.model, version, values, index, made, memory, adds)
 
 

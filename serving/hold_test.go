@@ -1,0 +1,65 @@
+package serving
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/tidemill/tidemill/internal/predict/predicttest"
+)
+
+func TestHeldVersionOutlivesItsSuccessors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var retired atomic.Bool
+		cfg := Config{Models: []string{"m"}}
+		cfg.OnRetired = func(_ string, version int64) { retired.CompareAndSwap(false, version == 1) }
+		w := start(t, cfg)
+		w.publish("m", 1)
+		w.answers("hold:champion", "1")
+		for v := int64(2); v <= 6; v++ {
+			w.publish("m", v)
+			time.Sleep(holdLasts - time.Second)
+			w.answers("hold:1", "1")
+		}
+		if _, err := w.ask("1"); status.Code(err) != codes.NotFound || retired.Load() {
+			t.Errorf("a plain request for a held version: %v; it was released: %v", err, retired.Load())
+		}
+		time.Sleep(holdLasts + time.Second)
+		if synctest.Wait(); !retired.Load() {
+			t.Error("the version is still loaded")
+		}
+		w.answers("hold:1", "1") // from the store
+		w.answers("", "6")
+	})
+}
+
+func TestHoldLoadsAnyRetainedVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := start(t, Config{Models: []string{"m"}})
+		for v := int64(1); v <= maxHeld+1; v++ { // none of them ever serves
+			w.write(predicttest.Files(t, "m", v))
+		}
+		for _, name := range []string{"hold:99", "hold:0"} {
+			if _, err := w.ask(name); status.Code(err) != codes.NotFound {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		for v := 1; v <= maxHeld; v++ {
+			w.answers(fmt.Sprint("hold:", v), fmt.Sprint(v))
+		}
+		last := fmt.Sprint(maxHeld + 1)
+		if _, err := w.ask("hold:" + last); err == nil {
+			t.Error("more versions than the limit are held")
+		}
+		time.Sleep(holdIdle)
+		w.answers("hold:"+last, last)
+		if _, err := w.ask(""); err == nil {
+			t.Error("a held version answers a request that names none")
+		}
+	})
+}
