@@ -23,13 +23,13 @@ func TestHeldVersionOutlivesItsSuccessors(t *testing.T) {
 		w.answers("hold:champion", "1")
 		for v := int64(2); v <= 6; v++ {
 			w.publish("m", v)
-			time.Sleep(holdLasts - time.Second)
+			<-time.After(holdLasts - time.Second)
 			w.answers("hold:1", "1")
 		}
 		if _, err := w.ask("1"); status.Code(err) != codes.NotFound || retired.Load() {
 			t.Errorf("a plain request for a held version: %v; it was released: %v", err, retired.Load())
 		}
-		time.Sleep(holdLasts + time.Second)
+		<-time.After(holdLasts + time.Second)
 		if synctest.Wait(); !retired.Load() {
 			t.Error("the version is still loaded")
 		}
@@ -56,7 +56,7 @@ func TestHoldLoadsAnyRetainedVersion(t *testing.T) {
 		if _, err := w.ask("hold:" + last); err == nil {
 			t.Error("more versions than the limit are held")
 		}
-		time.Sleep(holdIdle)
+		<-time.After(holdIdle)
 		w.answers("hold:"+last, last)
 		if _, err := w.ask(""); err == nil {
 			t.Error("a held version answers a request that names none")

@@ -36,7 +36,7 @@ func TestOneVersionAnswersAFile(t *testing.T) {
 	}
 	n.produce("t", csv)
 	doc, err := spec.Parse([]byte(`{model: m, stream: {topic: t}, label: {column: class}, features: [{column: nswprice}],
-architecture: {kind: logistic}, train: {until_end: true}, gate: {mode: "off"}, serve: {max_batch: 100}}`), "job.yaml")
+architecture: {kind: logistic}, train: {until_end: true, batch: 100, snapshot: {every: 500 rows}}, gate: {mode: "off"}, serve: {max_batch: 100}}`), "job.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

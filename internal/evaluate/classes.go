@@ -16,7 +16,7 @@ func logLoss(p float64) float64 { return -math.Log(min(max(p, tiny), 1-tiny)) }
 func entropy(weights []float64, total float64) float64 {
 	loss := 0.0
 	for _, w := range weights {
-		if w > 0 {
+		if w > 0 && w < total {
 			loss += w / total * logLoss(w/total)
 		}
 	}

@@ -69,7 +69,7 @@ func TestPinned(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer p.Close()
-			time.Sleep(time.Minute)
+			<-time.After(time.Minute)
 			if n := test.replica.renewals.Load(); test.replica.holds && n < 60 {
 				t.Errorf("%s: %d renewals in a minute", name, n)
 			}

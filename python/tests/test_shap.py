@@ -45,7 +45,9 @@ def test_contributions_are_those_of_shap(client: tidemill.Client, topic: str, ar
     # The model goes on with a topic of so few rows that all of them are the background.
     trained, topic = f"{topic}@{job.versions()[-1].number}", f"{topic}-few"
     client.produce(topic, frame.head(OTHERS), partitions=1)
-    job = client.submit({**spec, "model": topic, "stream": {"topic": topic}}, until_end=True, start_from=trained, yes=True)
+    job = client.submit(
+        {**spec, "model": topic, "stream": {"topic": topic, "from": "earliest"}}, until_end=True, start_from=trained, yes=True
+    )
     job.wait()
     client.label(topic, "asked", job.versions()[-1].number)  # it stays loaded, whichever serves by then
     asked = frame[COLUMNS].iloc[-40:]
