@@ -244,7 +244,7 @@ func TestRememberedAlike(t *testing.T) {
 			t.Errorf("with the columns it says %v, %v", brought.Predictions, err)
 		}
 		made := plan.Made()
-		shown, err := c.Explain(s.ctx, "fraud", "", names, next, made, false)
+		shown, err := c.Explain(s.ctx, "fraud", "", names, next, made, oipclient.NoDetail)
 		if err != nil {
 			t.Fatal(err)
 		}
