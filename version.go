@@ -38,6 +38,8 @@ type Version struct {
 	Profile  string    `json:"profile"`
 	// CopyOf is set where a rival serves in the model's place: the number of the same version in the rival's own model, which Job names.
 	CopyOf int64 `json:"copy_of,omitempty"`
+	// Baseline is the constant prediction, by output, of the rows that the version was trained on. Only jobs with a label delay store it.
+	Baseline []float32 `json:"baseline,omitempty"`
 }
 
 // ImportLineage is the lineage of versions that no job made.
@@ -62,6 +64,8 @@ type Decision struct {
 	By          string    `json:"by"` // "gate", or who promoted or rolled back by hand
 	At          time.Time `json:"at"`
 	Evidence    []Check   `json:"evidence"`
+	// Served is the model's headline figure after this decision; nil if there is none.
+	Served *ServedLoss `json:"served,omitempty"`
 	// Line, where the line of versions is judged, is what the gate goes on from after a restart (judge/gate.LineState).
 	Line json.RawMessage `json:"line,omitempty"`
 }

@@ -22,6 +22,8 @@ type Config struct {
 	Model      string
 	Partitions int
 	Gate       tidemill.GateSpec
+	// Delay is the job's label.delay. A Line then takes Delayed events too.
+	Delay tidemill.Delay
 	// Champion serves now; Version 0: nothing does. Anchor is what creep is measured against;
 	// Version 0 means the champion itself.
 	Champion, Anchor Serving

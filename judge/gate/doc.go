@@ -15,6 +15,13 @@
 // highest sum from which the account has returned to 0, so the limit follows the stream's age and
 // noise. No limit for a withdrawal exceeds 150 nats, which bounds the harm at any age.
 //
+// # Late labels
+//
+// With Config.Delay, the Line marks a version every quarter of the delay. The caller scores each row
+// once more, with the version that Line.Marked names, and passes the losses in a Delayed event. They
+// have an account of their own against the constant, and the line serves only while neither account
+// speaks against it. Line.Served reports the loss at the delay.
+//
 // # Each version
 //
 // A candidate passes a sequence of checks (Decide): its files are intact, its values are finite, it

@@ -42,6 +42,10 @@ type Offer struct {
 	Loss, Before float64
 	// Baseline is the baseline's mean loss on the same rows.
 	Baseline float64
+	// Examples is the number of rows that it was trained on. Time is the event time of the newest of them, as VersionTime returns it.
+	// Only a Line with a label delay reads them, and Time only if the delay is a duration.
+	Examples int64
+	Time     int64
 }
 
 // Rows says that rows of one partition were scored.

@@ -86,10 +86,13 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 		l.s.Kept = c
 		l.serve(byKept)
 	}
+	if s != nil && s.Kept != l.s.Kept {
+		l.s.Figures.Kept = newestRows{}
+	}
 	return l, nil
 }
 
-// Step implements Rule. A Line takes Offer, Answered, Rivals, ByHand, Fallback, Release and End.
+// Step implements Rule. A Line takes Offer, Answered, Delayed, Rivals, ByHand, Fallback, Release and End.
 func (l *Line) Step(e Event) ([]Outcome, error) {
 	l.out = nil
 	var err error
@@ -100,6 +103,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		}
 	case Answered:
 		err = l.answered(&e)
+	case Delayed:
+		err = l.delayed(&e)
 	case Rivals:
 		l.setRivals(e.Names)
 	case ByHand:
@@ -239,6 +244,7 @@ func (l *Line) offer(e *Offer) error {
 			l.supersede(e.Version)
 		}
 		l.s.Newest, l.s.Held = e.Version, 0
+		l.mark(e)
 	}
 	l.cuts[e.Version] = e.Cut
 	l.open = e
@@ -274,7 +280,7 @@ func (l *Line) settle() {
 // A burst of new labels costs the version before it much, and says nothing against a version that has learned the burst.
 func (l *Line) judgeWhole() {
 	s := &l.s
-	if s.ByHand || s.Serves == byNewest || s.Judged < l.least() || l.open == nil {
+	if l.reviewVeto(); s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || s.Judged < l.least() || l.open == nil {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
@@ -392,6 +398,7 @@ func (l *Line) release(e Release) error {
 		return tidemill.Invalid("the job of model %s has made no version that passed its checks", "promote a version by its number", l.cfg.Model)
 	}
 	s.ByHand = false
+	s.Delayed.setVeto(false)
 	l.restartChallengers()
 	if s.Newest == 0 {
 		why := e.Why + " (the gate decides again; this version serves until the job makes a better one)"

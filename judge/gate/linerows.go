@@ -25,22 +25,13 @@ func (l *Line) answered(e *Answered) error {
 		l.s.selectAccounts(e.Updated)
 	}
 	for i := range n {
-		weight := 1.0
-		if e.Weights != nil {
-			weight = float64(e.Weights[i])
-		}
-		prior := float64(e.Prior[i])
+		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
 		if !(weight > 0) || !finite(weight) || !finite(prior) {
 			continue
 		}
 		unit := l.s.Units.unit(weight, l.logs)
 		l.s.Units.learn(weight, prior)
-		nats := func(loss float32) float64 {
-			if x := float64(loss); finite(x) {
-				return min(unit*x, unit*prior+wild)
-			}
-			return unit*prior + wild
-		}
+		nats := func(loss float32) float64 { return inNats(loss, prior, unit) }
 		loss := [answerers]float64{byConstant: unit * prior, byNewest: nats(e.Newest[i])}
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
@@ -48,7 +39,7 @@ func (l *Line) answered(e *Answered) error {
 		if l.stands(e.Labels[i]) {
 			continue
 		}
-		if unit > 0 {
+		if l.report(e, i, weight, prior, unit); unit > 0 {
 			l.s.Means.add(weight, loss[byNewest]/unit, prior)
 			if who := l.s.Serves; e.Live && (who != byKept || e.Kept != nil) {
 				l.tally.add(weight, loss[who]/unit, prior)
@@ -64,6 +55,22 @@ func (l *Line) answered(e *Answered) error {
 	}
 	l.compare()
 	return nil
+}
+
+// weightOf returns the weight of a row, which is 1 if weights is nil.
+func weightOf(weights []float32, row int) float64 {
+	if weights == nil {
+		return 1
+	}
+	return float64(weights[row])
+}
+
+// inNats converts a row's loss to nats, and limits it to wild more than the baseline's loss, prior.
+func inNats(loss float32, prior, unit float64) float64 {
+	if x := float64(loss); finite(x) {
+		return min(unit*x, unit*prior+wild)
+	}
+	return unit*prior + wild
 }
 
 // baseLimit is the lead that a version needs at least to take over. It keeps takeovers rare where rows come fast.
@@ -126,7 +133,7 @@ func (l *Line) count(loss [answerers]float64, weight, unit float64, e *Answered)
 			continue
 		}
 		l.account(a, &loss, weight, unit)
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.least() {
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.least() && !s.vetoed(a) {
 			next, most = a, lost.Sum
 		}
 	}
@@ -188,6 +195,9 @@ func (l *Line) account(a int, loss *[answerers]float64, weight, unit float64) {
 // setAnchor makes a version the anchor, or with 0 gives the anchor up.
 func (l *Line) setAnchor(version int64) {
 	s := &l.s
+	if version != s.Kept {
+		s.Figures.Kept = newestRows{}
+	}
 	s.Kept, s.Outside, s.Saved, s.Parked.Saved = version, false, Account{}, Account{}
 	s.clearLost(byKept)
 	l.forget()
@@ -236,6 +246,7 @@ func (l *Line) stands(label float32) bool {
 			l.open = nil
 		}
 		s.Newest = b.Before
+		s.Delayed.unmarkAfter(s.Newest)
 	}
 	if s.Kept > s.Newest && !s.ByHand {
 		l.setAnchor(s.Newest)

@@ -50,6 +50,9 @@ type LineState struct {
 	Label   labels  `json:"label"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
+	// Delayed has the marked versions and their account. The registry reads Delayed.Marks too, and keeps these versions' files.
+	Delayed delayed `json:"delayed,omitzero"`
+	Figures figures `json:"figures,omitzero"`
 }
 
 // accounts has the fields of LineState that are kept apart for rows with and without live updates.

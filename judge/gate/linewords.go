@@ -86,6 +86,8 @@ func (l *Line) missing() string {
 		return fmt.Sprintf("version %d serves because it was chosen by hand; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
 	case s.Label.Stands:
 		return l.standingStill()
+	case s.vetoed(byNewest):
+		return l.vetoReason()
 	case s.Serves == byKept && l.incomparable:
 		return fmt.Sprintf("version %d, which serves, predicts another label or reads other columns, so the two cannot be compared", s.Kept)
 	case s.Judged < l.least():

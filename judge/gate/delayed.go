@@ -1,0 +1,154 @@
+package gate
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file keeps the account of the marked versions (marks.go) against the baseline. The other accounts stay as they are, because they
+// catch a broken version at once, and this one only a delay later.
+
+// CheckDelayed names the evidence from rows that were scored at the label delay.
+const CheckDelayed = "at_delay"
+
+// Delayed has the losses of a version on rows that it was not trained on, for a Line with a label delay. The rows are either live ones that
+// an Answered event has counted just before, or a sample of those that existed before the first version.
+type Delayed struct {
+	By int64 // the version that Line.Marked has named
+	// Early is true if By is not such a version, but the newest one that was not trained on the rows. It is for existing rows while no
+	// marked version is old enough, and for all existing rows if the delay is forever. Early rows decide nothing.
+	Early bool
+	Live  bool // as in Answered
+	// Loss is that of By on each row. Prior is that of the constant as of By's cut, which lacks the same labels.
+	Loss, Prior []float32
+	Weights     []float32 // nil: all weigh 1
+	Stride      float64   // the rows of the stream that each of these stands for; 0 means 1
+}
+
+func (Delayed) event() {}
+
+// delayed is the part of a LineState that only a job with a label delay has.
+type delayed struct {
+	Marks    []Mark `json:"marks,omitempty"`
+	Examples int64  `json:"examples,omitempty"` // of the newest version
+	By       int64  `json:"by,omitempty"`       // the marked version that has scored the last rows
+	// Veto is true while the evidence is against the marked versions. No version of the line serves then.
+	Veto bool `json:"veto,omitempty"`
+	// Lost is their excess loss over the baseline, or during a veto the baseline's over theirs. The other fields are as in LineState.
+	Lost    Account `json:"lost,omitzero"`
+	Stretch stretch `json:"stretch,omitzero"`
+	High    float64 `json:"high,omitempty"`
+	Record  float64 `json:"record,omitempty"`
+	Debt    float64 `json:"debt,omitempty"`
+}
+
+// setVeto starts or ends a veto, and restarts the account.
+func (d *delayed) setVeto(veto bool) {
+	d.Veto, d.Lost, d.Stretch, d.High, d.Record = veto, Account{}, stretch{}, 0, 0
+}
+
+// unmarkAfter drops the marks of versions that are no longer part of the line.
+func (d *delayed) unmarkAfter(version int64) {
+	d.Marks = slices.DeleteFunc(slices.Clone(d.Marks), func(m Mark) bool { return m.Version > version })
+}
+
+// vetoed reports whether a predictor must not serve because of the losses at the label delay.
+func (s *LineState) vetoed(who int) bool {
+	return s.Delayed.Veto && (who == byNewest || who == byKept && !s.Outside)
+}
+
+// delayedLimit is the lead that starts or ends a veto. One version scores many neighbouring rows, whose losses are correlated, so a
+// veto needs as much as the replacement of a line with live updates.
+func (l *Line) delayedLimit() float64 {
+	d := &l.s.Delayed
+	if d.Veto {
+		return l.baseLimit() + debtShare*d.Debt
+	}
+	return max(l.leastLimit, updatedLimit, min(mostLimit, l.leastLimit+d.Record))
+}
+
+func (l *Line) delayed(e *Delayed) error {
+	n := len(e.Loss)
+	switch {
+	case l.cfg.Delay.IsZero():
+		return tidemill.Invalid("losses at the label delay of model %s", "it has no label.delay", l.cfg.Model)
+	case e.By == 0 || len(e.Prior) != n || e.Weights != nil && len(e.Weights) != n:
+		return tidemill.Invalid("%d delayed losses of version %d, with %d of the baseline and %d weights", "give one of each row", n, e.By, len(e.Prior), len(e.Weights))
+	case l.s.Label.Stands:
+		return nil
+	}
+	s, window := &l.s, &l.s.Figures.Fresh
+	if !e.Early {
+		s.Delayed.By, window = e.By, &s.Figures.Delayed
+	}
+	for i, loss := range e.Loss {
+		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
+		if !(weight > 0) || !finite(weight) || !finite(prior) {
+			continue
+		}
+		unit := l.Unit(weight)
+		window.add(weight, reported(loss, prior, unit), prior, max(1, e.Stride))
+		if !e.Early && unit > 0 {
+			l.countDelayed(inNats(loss, prior, unit), unit*prior, weight, unit, e.Live)
+		}
+	}
+	return nil
+}
+
+// countDelayed adds the losses of a marked version and the baseline on one row, in nats, and starts or ends a veto if that is due.
+func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
+	s, d := &l.s, &l.s.Delayed
+	excess := marked - constant
+	if d.Veto {
+		excess = -excess
+	} else if live {
+		d.Debt = max(0, d.Debt+excess)
+	}
+	if d.Lost.Add(excess); d.Lost.Sum == 0 {
+		d.Stretch, d.Record = stretch{}, max(d.Record, d.High)
+	} else {
+		d.Stretch.add(weight, marked/unit, constant/unit)
+		d.High = max(d.High, d.Lost.Sum)
+	}
+	if d.Lost.Owed() < l.delayedLimit() {
+		return
+	}
+	was, evidence := l.version(), l.vetoCheck()
+	if d.setVeto(!d.Veto); !s.vetoed(s.Serves) || s.ByHand {
+		return // after a veto, the other accounts bring the line back
+	}
+	if l.serve(byConstant); live {
+		l.announce(was, evidence)
+	} else {
+		l.pending = &evidence
+	}
+}
+
+// reviewVeto ends a veto after the rows from before the job, if the marked versions beat the baseline in the headline figure. As in
+// judgeWhole, a few bad rows at the end of a table must not decide.
+func (l *Line) reviewVeto() {
+	if m := l.s.Figures.Delayed.means(); l.s.Delayed.Veto && m.Newest < m.Constant {
+		l.s.Delayed.setVeto(false)
+	}
+}
+
+// vetoCheck returns the evidence for a veto that is about to start.
+func (l *Line) vetoCheck() tidemill.Check {
+	d := &l.s.Delayed
+	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLimit()
+	return tidemill.Check{
+		Name: CheckDelayed, Status: Failed,
+		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than a constant prediction over the last %s rows: mean loss %.4g against %.4g, or %.1f nats where %.1f decide. The constant serves until they do better",
+			l.cfg.Delay, number(r.Rows), r.Served, r.Other, lead, limit),
+		Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit, "loss": r.Served, "constant_loss": r.Other},
+	}
+}
+
+// vetoReason says why the newest version does not serve during a veto.
+func (l *Line) vetoReason() string {
+	m := l.s.Figures.Delayed.means()
+	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind a constant prediction (mean loss %.4g against %.4g over %s rows); they have won back %.1f nats, and %.1f are needed",
+		l.cfg.Delay, m.Newest, m.Constant, number(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLimit())
+}

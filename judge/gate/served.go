@@ -1,0 +1,124 @@
+package gate
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file computes a model's headline figure, tidemill.ServedLoss.
+
+const (
+	// The figure covers the newest third of the scored stream, which leaves out a job's weak first versions. It has at least leastTold
+	// rows if there are as many, and about maxFigureRows at most.
+	figureShare   = 3
+	maxFigureRows = 50_000
+	// figureBlocks is the number of steps in which old rows leave the figure.
+	figureBlocks = 12
+)
+
+// figures has the losses from which a Line takes the headline figure.
+type figures struct {
+	Fresh   newestRows `json:"fresh,omitzero"`   // of the newest versions, each on the rows that followed it
+	Delayed newestRows `json:"delayed,omitzero"` // of the marked versions
+	Kept    newestRows `json:"kept,omitzero"`    // of the anchor
+}
+
+// newestRows has the mean losses of a predictor and the baseline on the newest rows.
+type newestRows struct {
+	Span   float64      `json:"span,omitempty"`   // the rows of the stream that all scored rows so far stand for
+	Closed []lossesPart `json:"closed,omitempty"` // oldest first; replaced and never changed, because earlier states share it
+	Open   lossesPart   `json:"open,omitzero"`
+}
+
+// lossesPart is a block of consecutive rows.
+type lossesPart struct {
+	means
+	Span float64 `json:"span,omitempty"`
+}
+
+// add adds a row that stands for stride rows of the stream.
+func (w *newestRows) add(weight, loss, constant, stride float64) {
+	w.Open.add(weight, loss, constant)
+	w.Span, w.Open.Span = w.Span+stride, w.Open.Span+stride
+	wanted := max(leastTold, w.Span/figureShare)
+	if w.Open.Span*figureBlocks < wanted && w.Open.Rows*figureBlocks < maxFigureRows {
+		return
+	}
+	parts := slices.Concat(w.Closed, []lossesPart{w.Open})
+	first, rows, span := len(parts), int64(0), 0.0
+	for first > 0 && rows < maxFigureRows && (rows < leastTold || span+parts[first-1].Span/2 < wanted) {
+		first--
+		rows, span = rows+parts[first].Rows, span+parts[first].Span
+	}
+	w.Closed, w.Open = parts[first:], lossesPart{}
+}
+
+func (w *newestRows) means() means {
+	m := w.Open.means
+	for _, p := range w.Closed {
+		m.Rows += p.Rows
+		m.Weight += p.Weight
+		m.Newest += p.Weight / m.Weight * (p.Newest - m.Newest)
+		m.Constant += p.Weight / m.Weight * (p.Constant - m.Constant)
+	}
+	return m
+}
+
+// reported returns a row's loss for the headline figure. It is not clipped, but has to be finite.
+func reported(loss float32, prior, unit float64) float64 {
+	switch {
+	case finite(float64(loss)):
+		return float64(loss)
+	case unit > 0:
+		return prior + wild/unit
+	}
+	return prior
+}
+
+// report adds a row of e to the figures. A job with a delay gets the rows from before the job in Delayed events, which are better spread.
+func (l *Line) report(e *Answered, row int, weight, prior, unit float64) {
+	f := &l.s.Figures
+	if e.Live || l.cfg.Delay.IsZero() {
+		f.Fresh.add(weight, reported(e.Newest[row], prior, unit), prior, 1)
+	}
+	if e.Kept != nil {
+		f.Kept.add(weight, reported(e.Kept[row], prior, unit), prior, 1)
+	}
+}
+
+// Served returns the model's headline figure, or nil if no row has been scored. It is that of the line while the anchor serves and has
+// too few rows of its own.
+func (l *Line) Served() *tidemill.ServedLoss {
+	s := &l.s
+	out := &tidemill.ServedLoss{Version: l.version(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0}
+	m, late, kept := s.Figures.Fresh.means(), s.Figures.Delayed.means(), s.Figures.Kept.means()
+	switch {
+	case s.Serves == byKept && (s.Outside || kept.Rows >= leastTold):
+		m, out.Of, out.AtDelay = kept, tidemill.OfVersion, out.AtDelay || s.Outside || s.Kept <= s.Delayed.By
+	case late.Rows > 0 && late.Rows >= min(leastTold, m.Rows):
+		m, out.AtDelay = late, true
+	}
+	if m.Rows == 0 {
+		return nil
+	}
+	if out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows; s.Serves == byConstant {
+		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
+	}
+	return out
+}
+
+// Served returns the model's headline figure, or nil if no version serves or the champion was not scored. It is from the champion's
+// test, until the champion has been watched on enough later rows.
+func (b *Book) Served() *tidemill.ServedLoss {
+	r, watched := b.Live()
+	if proof := &b.reign.proof; proof.weight > 0 && (!watched || r.Rows < min(watchRows, proof.rows) && b.reign.past.Rows == 0) {
+		r = proof.standing(b.champion.Version)
+	}
+	if r.Version == 0 || !finite(r.Loss) || !finite(r.Constant) {
+		return nil
+	}
+	return &tidemill.ServedLoss{
+		Loss: r.Loss, Baseline: r.Constant, Rows: r.Rows, Version: r.Version, Of: tidemill.OfVersion, Delay: b.cfg.Delay.String(), AtDelay: Lag(b.cfg.Delay) == 0,
+	}
+}

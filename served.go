@@ -1,0 +1,63 @@
+package tidemill
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// Values of ServedLoss.Of.
+const (
+	OfVersions = "versions" // the job's successive versions, each on the rows that followed it
+	OfVersion  = "version"  // the serving version alone
+	OfConstant = "constant" // no version serves, so the loss is the baseline's
+)
+
+// ServedLoss is a model's headline figure: the mean loss of the served predictions on rows that they were not trained on, and the
+// constant baseline's loss on the same rows. Losses are those of the job's architecture: log loss, or half the squared error.
+type ServedLoss struct {
+	Loss     float64 `json:"loss"`
+	Baseline float64 `json:"baseline_loss"`
+	Rows     int64   `json:"rows"`
+	Version  int64   `json:"version"` // the serving version; 0 if none serves
+	Of       string  `json:"of"`
+	// VersionsLoss is the loss of the job's versions while the constant serves.
+	VersionsLoss float64 `json:"versions_loss,omitempty"`
+	// Delay is the job's label.delay as a job file has it. AtDelay is false if the rows were scored sooner after training than that, so
+	// that clients may get a higher loss.
+	Delay   string `json:"delay"`
+	AtDelay bool   `json:"at_delay"`
+}
+
+// Relative returns Loss as a share of Baseline. It is 1 if the baseline makes no error.
+func (s *ServedLoss) Relative() float64 {
+	if s.Baseline <= 0 {
+		return 1
+	}
+	return s.Loss / s.Baseline
+}
+
+// Basis says on which rows the losses were measured.
+func (s *ServedLoss) Basis() string {
+	rows := strconv.FormatInt(s.Rows, 10)
+	for i := len(rows) - 3; i > 0; i -= 3 {
+		rows = rows[:i] + "," + rows[i:]
+	}
+	rows = "on " + rows + " unseen rows"
+	switch {
+	case !s.AtDelay:
+		return rows + " soon after training, not at the label delay of " + s.Delay
+	case s.Delay == Delay{Forever: true}.String():
+		return rows + ", without learning their labels"
+	case s.Delay == Delay{}.String():
+		return rows
+	}
+	return rows + ", at the label delay of " + s.Delay
+}
+
+// String returns the figure as all commands print it.
+func (s *ServedLoss) String() string {
+	if s.Of == OfConstant {
+		return fmt.Sprintf("loss %.4g, the baseline's, %s; the job's versions have %.4g and do not serve", s.Loss, s.Basis(), s.VersionsLoss)
+	}
+	return fmt.Sprintf("loss %.4g, baseline %.4g (ratio %.3f), %s", s.Loss, s.Baseline, s.Relative(), s.Basis())
+}
