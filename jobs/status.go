@@ -43,6 +43,9 @@ type Status struct {
 	Constant []float32 `json:"constant,omitempty"`
 	// Provisional: Champion is not proven yet.
 	Provisional bool `json:"provisional,omitempty"`
+	// Served is the model's headline figure: the loss of the served predictions on unseen rows, at the job's label delay. It is nil until
+	// the gate has scored rows, and with gate.mode off.
+	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Live is how that does on the newest rows, beside a constant prediction, while the job's gate watches it.
 	Live *gate.Reign `json:"live,omitempty"`
 	// Gate says what serves unproven, and what the newest version under test waits for.
@@ -202,7 +205,10 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	st.Gate = svc.verdicts(ctx, a.Spec.Model, c, judging, !tidemill.JobOver(a.State))
 	var drift []wire.Notice
 	if judging != nil {
-		st.Live, drift = judging.Live, judging.Drift
+		st.Served, st.Live, drift = judging.Served, judging.Live, judging.Drift
+	}
+	if st.Served, err = registry.Served(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
+		return st, err
 	}
 	if a.State == tidemill.JobRunning || a.State == tidemill.JobPaused {
 		asked := false

@@ -30,7 +30,7 @@ func (r *run) recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate}
+	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay}
 	damage := r.loadChampion(ctx, rec, &cfg)
 	if damage != nil && !retry.Lost(damage) {
 		return damage

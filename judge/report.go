@@ -34,7 +34,7 @@ type report struct {
 // update completes s from the gate and publishes it. A candidate is logged each time its number of rows has doubled.
 func (r *report) update(s wire.Judging, rule gate.Rule) {
 	r.contenders.Store(&s.Contenders)
-	s.Waits, s.Watch = map[int64]string{}, rule.Watch()
+	s.Waits, s.Watch, s.Served = map[int64]string{}, rule.Watch(), gate.Served(rule)
 	if live, ok := rule.Live(); ok {
 		s.Live = &live
 	}

@@ -70,7 +70,7 @@ func newestWhere(ctx context.Context, b *blob.Bucket, model string, versions []V
 }
 
 // stillScored returns those of the old versions that the judge scores however many have come since: the newest imports, imports that
-// are under test, and the newest version of the model's own job.
+// are under test, the newest version of the model's own job, and the versions that score rows at the label delay.
 func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord, old []int64) (map[int64]bool, error) {
 	stay, err := newestWhere(ctx, b, model, versions, 1, func(v *tidemill.Version) bool { return !v.Outside() })
 	if err != nil {
@@ -98,8 +98,12 @@ func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []V
 			stay = append(stay, n)
 		}
 	}
+	marked, err := markedVersions(ctx, b, model, versions)
+	if err != nil {
+		return nil, err
+	}
 	out := map[int64]bool{}
-	for _, n := range append(stay, imports...) {
+	for _, n := range slices.Concat(stay, imports, marked) {
 		out[n] = true
 	}
 	return out, nil

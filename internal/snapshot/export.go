@@ -48,6 +48,9 @@ func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, er
 		Spec:      m.Spec,
 		SchemaIPC: m.Schema,
 	}}
+	if !m.Spec.Label.Delay.IsZero() && len(m.Metrics) > 0 {
+		e.files.Version.Baseline, _ = m.Prior(max(1, len(m.Spec.Label.Classes)))
+	}
 	if a := m.Spec.Optimizer.Average; a != nil {
 		e.decay, e.averaged = a.Decay, true
 	}

@@ -36,6 +36,8 @@ type Judging struct {
 	// Live is how what serves does on the newest rows, beside a constant prediction; Watch is trouble with it.
 	Live  *gate.Reign `json:"live,omitempty"`
 	Watch string      `json:"watch,omitempty"`
+	// Served is the model's headline figure. The judge also stores it with each decision.
+	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Drift says what the newest rows have that those before had not.
 	Drift []Notice `json:"drift,omitempty"`
 	// Contenders are the model's followed versions, its rivals and, beside these, its own job.

@@ -1,5 +1,7 @@
 package gate
 
+import "github.com/tidemill/tidemill"
+
 // Rule decides which versions of a model serve. It is a step function that belongs to one goroutine: feed it events, carry out the
 // outcomes in their order. Equal sequences of events give equal outcomes.
 type Rule interface {
@@ -16,6 +18,14 @@ type Rule interface {
 	Live() (Reign, bool)
 	// Tell returns how what served did since Tell was called last, and false where no row has come. A constant is version 0.
 	Tell() (Reign, bool)
+}
+
+// Served returns the headline figure of a Line or a Book, or nil.
+func Served(r Rule) *tidemill.ServedLoss {
+	if r, ok := r.(interface{ Served() *tidemill.ServedLoss }); ok {
+		return r.Served()
+	}
+	return nil
 }
 
 var (

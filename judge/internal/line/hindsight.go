@@ -2,7 +2,6 @@ package line
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -162,11 +161,7 @@ func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidem
 	batches, err := p.rows.Read(ctx, ranges)
 	if err != nil {
 		rows.Release(batches)
-		if errors.Is(err, tidemill.ErrUnavailable) || ctx.Err() != nil {
-			return err
-		}
-		p.cfg.Logger.Warn("rows that came before the next version do not count", "err", err)
-		return nil
+		return p.unlessTransient(ctx, err, "rows that came before the next version do not count")
 	}
 	for i, b := range batches {
 		// The rows will be kept. Without a copy they would pin their whole message, which is fetched anew for each version.

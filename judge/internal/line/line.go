@@ -45,6 +45,7 @@ type Policy struct {
 	wantedUntil time.Time // the judge asks for deltas until then
 	recent      recent
 	hold        hold
+	delayed     delayed
 
 	rivals  []*rival                 // sorted by name
 	windows map[string]*rows.Windows // for rivals, by the hash of their spec
@@ -121,7 +122,10 @@ func (p *Policy) apply(ctx context.Context, e gate.Event) error {
 
 // freeModels frees the versions that will not be scored again.
 func (p *Policy) freeModels() {
-	needed := append(p.line.Answering(), p.joining)
+	if p.line.Caught() {
+		p.delayed.tenth = gate.Serving{}
+	}
+	needed := slices.Concat(p.line.Answering(), p.delayed.versions(), []int64{p.joining})
 	for _, h := range p.heads {
 		needed = append(needed, h.version)
 	}
@@ -146,7 +150,9 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	before, skipped := p.line.Newest(), false
 	if s, b := p.models.Scorer(v.Number), p.models.Scorer(before.Version); s != nil && b != nil && before.Version < v.Number && !e.Elsewhere {
 		if !p.line.Caught() {
-			err = p.countExisting(ctx, before, e.Cut)
+			if err = p.countExisting(ctx, before, e.Cut); err == nil {
+				err = p.sampleExisting(ctx, before, &e)
+			}
 		} else {
 			skipped, err = p.catchUp(ctx, &e)
 		}
@@ -165,6 +171,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if err := p.apply(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}
+	p.delayed.newest, p.delayed.time = e.Version, e.Time
 	if p.hold.since = (time.Time{}); p.hold.batch != nil || p.hold.backlogEnd > 0 { // the rows after its cut count for it in hindsight
 		e.Ready = e.Cut
 	}
@@ -204,7 +211,10 @@ func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e g
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
 	}
-	return e, nil
+	if e.Examples = v.Examples; p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
+		e.Time, err = p.versionTime(ctx, v, e.Cut)
+	}
+	return e, err
 }
 
 // pushHead lets the line's newest version answer the rows from a cut on, unless it is the last head already.

@@ -70,16 +70,13 @@ func (p *Policy) keep(s scored) {
 	p.quality.stale = p.quality.stale || p.watches()
 }
 
-// score returns the losses on a batch that a head answers, and releases the batch. live is false for rows that existed before the first
-// version.
-func (p *Policy) score(ctx context.Context, b tidemill.Batch, by head, live bool) (gate.Answered, error) {
-	e := gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
-	in, err := p.inputsOf(ctx, b, live)
-	defer in.release()
-	b = in.Batch
+// score returns the losses on rows that a head answers. live is false for rows that existed before the first version.
+func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err error) {
+	b := in.Batch
+	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
 	stored := p.models.Scorer(by.version)
-	if err != nil || stored == nil || b.Rows.NumRows() == 0 {
-		return e, err // the gate skips the range
+	if stored == nil || b.Rows.NumRows() == 0 {
+		return e, nil // the gate skips the range
 	}
 	if e.Labels, e.Weights, err = stored.Truth(b.Rows); err != nil {
 		return e, err
@@ -120,14 +117,28 @@ func (p *Policy) score(ctx context.Context, b tidemill.Batch, by head, live bool
 	return e, err
 }
 
-// count scores a batch as score does, and passes the losses to the gate.
+// count scores a batch, passes the losses to the gate, and releases the batch.
 func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool) error {
 	newest := p.line.Newest().Version
-	e, err := p.score(ctx, b, by, live)
-	if err == nil {
-		err = p.apply(ctx, e)
-	}
+	in, err := p.inputsOf(ctx, b, live)
+	defer in.release()
 	if err != nil {
+		return err
+	}
+	e, err := p.score(in, by, live)
+	if err != nil {
+		return err
+	}
+	var delayed []gate.Delayed
+	if live {
+		if delayed, err = p.scoreLiveDelayed(ctx, in.Batch); err != nil {
+			return err
+		}
+	}
+	if err := p.apply(ctx, e); err != nil {
+		return err
+	}
+	if err := p.applyDelayed(ctx, delayed); err != nil { // after e, so that a restart cannot count them twice
 		return err
 	}
 	if p.line.Watch() != "" { // stuck labels say nothing about the next version

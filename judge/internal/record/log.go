@@ -72,7 +72,7 @@ func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, ba
 // storeDecision completes the decision of o and writes it.
 func (l *Log) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome) (err error) {
 	d := &o.Decision
-	d.At, d.Evidence = time.Now().UTC(), withServed(rule, d.Evidence)
+	d.At, d.Evidence, d.Served = time.Now().UTC(), withServed(rule, d.Evidence), gate.Served(rule)
 	if o.State != nil {
 		if d.Line, err = json.Marshal(o.State); err != nil {
 			return err

@@ -124,22 +124,22 @@ func (w *mergedReader) take(ctx context.Context, p int, rng tidemill.Range) (out
 	return out, nil
 }
 
-// mostMerged is the number of rows after which readMerged leaves out the rest of its ranges.
+// mostMerged is the number of rows after which scanMerged leaves out the rest of its ranges.
 // The few rows of a quiet partition may lie far apart in the merged log.
 const mostMerged = 1 << 17
 
-// readMerged is Read for a job whose windows need the merged log.
-func (r *Reader) readMerged(ctx context.Context, over []tidemill.Range, from tidemill.Cut) (out []tidemill.Batch, err error) {
+// scanMerged is Scan for a job whose windows need the merged log.
+func (r *Reader) scanMerged(ctx context.Context, over []tidemill.Range, from tidemill.Cut, f func(tidemill.Batch) error) error {
 	to := from.Clone()
 	for p, rng := range over[:min(len(over), len(to))] {
 		to[p] = max(to[p], rng.Next)
 	}
 	if to.Rows() == from.Rows() {
-		return nil, nil
+		return nil
 	}
 	w, err := r.openMerged(ctx, r.Job, &r.Spec, r.plan, r.windows, from, true)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer w.close()
 	for passed := int64(0); passed < mostMerged && to.Max(w.reader.Cut()).Rows() > w.reader.Cut().Rows(); {
@@ -148,15 +148,17 @@ func (r *Reader) readMerged(ctx context.Context, over []tidemill.Range, from tid
 			break
 		}
 		if err != nil {
-			return out, err
+			return err
 		}
 		for _, b := range pieces {
 			rng := tidemill.Range{First: b.Range.First, Next: max(b.Range.First, min(b.Range.Next, to[b.Partition]))}
-			if passed += b.Range.Next - rng.Next; !rng.Empty() {
-				out = append(out, b.Slice(rng))
+			if passed += b.Range.Next - rng.Next; !rng.Empty() && err == nil {
+				err = f(b.Slice(rng))
 			}
 		}
-		Release(pieces)
+		if Release(pieces); err != nil {
+			return err
+		}
 	}
-	return out, nil
+	return nil
 }

@@ -181,12 +181,37 @@ func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
 	return out
 }
 
+// Select returns the rows of b for whose index keep is true. The caller releases the result, and still owns b.
+func Select(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
+	out := b
+	out.Offsets = []int64{}
+	var others []feature.BadRow
+	for i := range int(b.Rows.NumRows()) {
+		if keep(i) {
+			out.Offsets = append(out.Offsets, b.Offset(i))
+		} else {
+			others = append(others, feature.BadRow{Row: i})
+		}
+	}
+	out.Rows = feature.Drop(b.Rows, others)
+	return out
+}
+
 // Read returns the rows of one range per partition, as far as the topic still has them. They may include unusable rows. The caller
 // releases them, also after an error.
 func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidemill.Batch, err error) {
+	err = r.Scan(ctx, ranges, func(b tidemill.Batch) error {
+		out = append(out, b)
+		return nil
+	})
+	return out, err
+}
+
+// Scan is Read for ranges of any length. It passes each batch to f, which takes it over.
+func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer topic.Close()
 	ranges = slices.Clone(ranges)
@@ -200,11 +225,11 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 		}
 	}
 	if r.merges(&r.Spec, r.windows) {
-		return r.readMerged(ctx, ranges, from)
+		return r.scanMerged(ctx, ranges, from, f)
 	}
 	start, pages, err := r.ownWindows(ctx, from, r.Pad(info.First))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for p, rng := range ranges {
 		if rng.First >= rng.Next {
@@ -218,16 +243,15 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 			}
 			if b.Range.Next <= rng.First { // these rows only fill the windows
 				b.Rows.Release()
-			} else {
-				out = append(out, b)
+				return nil
 			}
-			return nil
+			return f(b)
 		})
 		if err != nil {
-			return out, err
+			return err
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // scan passes the rows of partition p between the first and the last of some ascending offsets to f, which takes them over. No batch

@@ -1,0 +1,264 @@
+package line
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/judge/internal/rows"
+)
+
+// This file scores rows at the job's label delay, with the versions that the gate has marked.
+
+const (
+	// Two marked versions are loaded at most, because rows near the change from one to the next may come in any order. The one that was
+	// not used for idleRows rows is freed.
+	maxLoaded = 2
+	idleRows  = 20_000
+	// A version's time is taken from its last timeRows rows in each of at most timePartitions partitions.
+	timeRows       = 32
+	timePartitions = 4
+	// The rows that existed before the job are sampled at a rate that would give sampleRows of all. The first earlyShare of them are not
+	// part of the final headline figure, and are sampled at a tenth of that rate.
+	sampleRows = 120_000
+	earlyShare = 0.55
+)
+
+// delayed is the state of scoring at the label delay.
+type delayed struct {
+	loaded []loadedMark // the most recently used is last
+	rows   int64        // the rows scored so far
+	lost   []int64      // marked versions that cannot be read
+	// tenth scores the existing rows for which no marked version is old enough. It is replaced after each tenth of them.
+	tenth gate.Serving
+	// newest is the last version whose time was read, and time is that time.
+	newest, time int64
+}
+
+type loadedMark struct {
+	version int64
+	usedAt  int64 // the value of delayed.rows at its last use
+}
+
+// versions returns the versions that have to stay loaded.
+func (d *delayed) versions() []int64 {
+	out := []int64{d.tenth.Version}
+	for _, m := range d.loaded {
+		out = append(out, m.version)
+	}
+	return out
+}
+
+// markedScorer returns the scorer of a marked version, and loads it if necessary. It returns nil if the version's files are lost.
+func (p *Policy) markedScorer(ctx context.Context, version int64) (*predict.Scorer, error) {
+	d := &p.delayed
+	if slices.Contains(d.lost, version) {
+		return nil, nil
+	}
+	d.loaded = slices.DeleteFunc(d.loaded, func(m loadedMark) bool { return m.version == version || d.rows-m.usedAt > idleRows })
+	d.loaded = append(d.loaded[max(0, len(d.loaded)+1-maxLoaded):], loadedMark{version, d.rows})
+	if s := p.models.Scorer(version); s != nil {
+		return s, nil
+	}
+	p.freeModels()
+	files, err := p.models.Read(ctx, version)
+	if err == nil {
+		err = p.models.Load(files)
+	} else if !retry.Lost(err) {
+		return nil, err
+	}
+	if err != nil {
+		p.cfg.Logger.Warn("a version cannot be read, so some rows are not scored at the label delay", "version", version, "err", err)
+		d.lost = append(d.lost[max(0, len(d.lost)-gate.MaxMarks):], version)
+	}
+	return p.models.Scorer(version), nil
+}
+
+// versionTime returns the event time of the newest rows that a version was trained on, or gate.NoTime. It reads them from the partitions
+// that have had the most rows since the previous version. The version's watermark is used only if the topic no longer has them.
+func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) (int64, error) {
+	before := p.line.Newest().Cut
+	if cut.Rows() <= before.Rows() {
+		before = nil
+	}
+	gained := func(i int) int64 { return cut[i] - rows.At(before, i) }
+	busiest := make([]int, len(cut))
+	for i := range busiest {
+		busiest[i] = i
+	}
+	slices.SortStableFunc(busiest, func(a, b int) int { return cmp.Compare(gained(b), gained(a)) })
+	ranges := make([]tidemill.Range, len(cut))
+	for _, i := range busiest[:min(len(busiest), timePartitions)] {
+		if 4*gained(i) >= gained(busiest[0]) {
+			ranges[i] = tidemill.Range{First: max(0, cut[i]-timeRows), Next: cut[i]}
+		}
+	}
+	times, err := p.rows.ReadTimes(ctx, ranges)
+	if err = p.unlessTransient(ctx, err, "the time of a version's last rows cannot be read"); err != nil {
+		return 0, err
+	}
+	if at := gate.VersionTime(times, p.cfg.Gate.Delay); at != gate.NoTime || v.Watermark == 0 {
+		return at, nil
+	}
+	return v.Watermark, nil
+}
+
+// scoreDelayed scores usable rows with their marked versions. position returns a row's position if the delay is in rows. e has the fields
+// that all events share. Rows without a marked version are scored with fallback, unless that is 0.
+func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
+	n := int(b.Rows.NumRows())
+	var at []int64
+	if p.cfg.Gate.Delay.Time > 0 {
+		at = p.rows.Times(b)
+	} else {
+		for i := range n {
+			at = append(at, position(b.Offset(i)))
+		}
+	}
+	marked := make([]int64, n)
+	for i := range at {
+		marked[i] = p.line.Marked(b.Partition, b.Offset(i), at[i])
+	}
+	p.delayed.rows += int64(n)
+	var out []gate.Delayed
+	for _, version := range slices.Compact(slices.Sorted(slices.Values(marked))) {
+		var (
+			s   *predict.Scorer
+			err error
+		)
+		if e.By, e.Early = version, version == 0; e.Early {
+			e.By, s = fallback, p.models.Scorer(fallback)
+		} else if s, err = p.markedScorer(ctx, version); err != nil {
+			return nil, err
+		}
+		if s == nil {
+			continue
+		}
+		if err := p.lossesOf(s, rows.Select(b, func(i int) bool { return marked[i] == version }), &e); err != nil {
+			return nil, err
+		}
+		out = append(out, e)
+	}
+	return out, nil
+}
+
+// lossesOf fills in the losses of a version and of its baseline on a batch, and releases the batch.
+func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
+	defer b.Rows.Release()
+	labels, weights, err := s.Truth(b.Rows)
+	if err != nil {
+		return err
+	}
+	baseline := p.rows.Baseline
+	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) {
+		baseline = predict.NewConstant(&p.rows.Spec, v.Baseline, float64(v.Examples))
+	}
+	if e.Weights = weights; len(weights) == 0 {
+		e.Weights = nil
+	}
+	e.Prior = baseline.Losses(labels, weights, len(labels))
+	e.Loss, err = s.Losses(nil, b.Rows)
+	return err
+}
+
+// scoreLiveDelayed is scoreDelayed for live rows that the gate has not counted yet.
+func (p *Policy) scoreLiveDelayed(ctx context.Context, b tidemill.Batch) ([]gate.Delayed, error) {
+	if len(p.line.Marks()) == 0 {
+		return nil, nil
+	}
+	counted := p.line.Counted()
+	others := counted.Rows() - rows.At(counted, b.Partition)
+	return p.scoreDelayed(ctx, b, func(offset int64) int64 { return others + offset }, gate.Delayed{Live: true}, 0)
+}
+
+// applyDelayed passes events to the gate.
+func (p *Policy) applyDelayed(ctx context.Context, events []gate.Delayed) error {
+	for _, e := range events {
+		if err := p.apply(ctx, e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sampleExisting scores a sample of the rows between a version's cut and the next one's that existed before the job. The sample is
+// spread over all of them, or over those that are near enough to the cut for the delay.
+func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate.Offer) error {
+	d, delay, began := &p.delayed, p.cfg.Gate.Delay, p.line.Began()
+	if delay.IsZero() || by.Cut == nil || !p.rows.Readable() {
+		return nil
+	}
+	first, end := tidemill.Cut(p.rows.Spec.Stream.Offsets).Rows(), began.Rows()
+	if stop := p.rows.Spec.Train.End; stop != nil {
+		end = min(end, stop.Rows())
+	}
+	all := float64(end - first)
+	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all { // cuts lie at the ends of batches, so a tenth may be short
+		d.tenth = by
+	}
+	ranges, span := make([]tidemill.Range, p.rows.Parts), int64(0)
+	for i := range ranges {
+		ranges[i] = tidemill.Range{First: by.Cut[i], Next: max(by.Cut[i], min(next.Cut[i], rows.At(began, i)))}
+		span += ranges[i].Next - ranges[i].First
+	}
+	if span == 0 {
+		return nil
+	}
+	gap := float64(span)
+	if delay.Time > 0 {
+		if gap = 0; d.newest == by.Version && d.time != gate.NoTime && next.Time != gate.NoTime {
+			gap = float64(next.Time) - float64(d.time)
+		}
+	}
+	near := float64(gate.Scored(delay, span, gap)) / float64(span)
+	rate := sampleRows / (near * all)
+	if float64(by.Cut.Rows()-first) < earlyShare*all {
+		rate /= 10
+	}
+	rate = min(1, rate)
+	whole := slices.Clone(ranges)
+	for i, r := range whole {
+		ranges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
+	}
+	var failed error // an error of scoring, as opposed to one of reading
+	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
+		defer b.Rows.Release()
+		sample := p.rows.Usable(rows.Select(b, func(i int) bool { return sampled(b.Offset(i), rate) }))
+		defer sample.Rows.Release()
+		r, fallback := whole[b.Partition], d.tenth.Version
+		if s := p.line.Served(); s != nil && s.AtDelay && !delay.Forever {
+			fallback = 0
+		}
+		position := func(offset int64) int64 {
+			return by.Cut.Rows() + int64(float64(offset-r.First)*float64(span)/float64(r.Next-r.First))
+		}
+		var events []gate.Delayed
+		if events, failed = p.scoreDelayed(ctx, sample, position, gate.Delayed{Stride: 1 / (near * rate)}, fallback); failed == nil {
+			failed = p.applyDelayed(ctx, events)
+		}
+		return failed
+	})
+	return cmp.Or(failed, p.unlessTransient(ctx, err, "rows from before the job cannot be scored at the label delay"))
+}
+
+// sampled reports whether the row at an offset belongs to a sample of a given share of the rows. Multiples of the golden ratio are spread
+// evenly, and unlike every n-th row they are not in step with any period of the data.
+func sampled(offset int64, share float64) bool {
+	const golden = 0x9e3779b97f4a7c15
+	return float64(uint64(offset)*golden>>11) < share*(1<<53)
+}
+
+// unlessTransient returns an error of reading rows if another try may succeed. It logs any other with a message, and returns nil.
+func (p *Policy) unlessTransient(ctx context.Context, err error, message string) error {
+	if err == nil || errors.Is(err, tidemill.ErrUnavailable) || ctx.Err() != nil {
+		return err
+	}
+	p.cfg.Logger.Warn(message, "err", err)
+	return nil
+}
