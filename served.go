@@ -28,8 +28,8 @@ type ServedLoss struct {
 	AtDelay bool   `json:"at_delay"`
 }
 
-// Relative returns Loss as a share of Baseline. It is 1 if the baseline makes no error.
-func (s *ServedLoss) Relative() float64 {
+// Ratio returns Loss as a share of Baseline. It is 1 if the baseline makes no error.
+func (s *ServedLoss) Ratio() float64 {
 	if s.Baseline <= 0 {
 		return 1
 	}
@@ -59,5 +59,5 @@ func (s *ServedLoss) String() string {
 	if s.Of == OfConstant {
 		return fmt.Sprintf("loss %.4g, the baseline's, %s; the job's versions have %.4g and do not serve", s.Loss, s.Basis(), s.VersionsLoss)
 	}
-	return fmt.Sprintf("loss %.4g, baseline %.4g (ratio %.3f), %s", s.Loss, s.Baseline, s.Relative(), s.Basis())
+	return fmt.Sprintf("loss %.4g, baseline %.4g (ratio %.3f), %s", s.Loss, s.Baseline, s.Ratio(), s.Basis())
 }

@@ -20,7 +20,7 @@ func (svc *Service) learned(ctx context.Context, job string) (progress.Curve, er
 
 // Now says how a job's model stands, for its history.
 func Now(j *Status) history.Now {
-	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples}
+	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served}
 	for _, rows := range j.Behind {
 		n.Behind += rows
 	}

@@ -135,6 +135,12 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 	if q := m.GetRecent(); q != nil {
 		v.Recent = &wire.Quality{Rows: q.GetRows(), Loss: q.GetLoss(), Baseline: q.GetBaselineLoss(), Accuracy: q.Accuracy, AUC: q.Auc}
 	}
+	if s := m.GetServed(); s != nil {
+		v.Served = &tidemill.ServedLoss{
+			Loss: s.GetLoss(), Baseline: s.GetBaselineLoss(), Rows: s.GetRows(), Version: s.GetVersion(), Of: s.GetOf(), VersionsLoss: s.GetVersionsLoss(),
+			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(),
+		}
+	}
 	for _, o := range m.GetOrigins() {
 		v.Origins = append(v.Origins, tidemill.Origin{Topic: o.GetTopic(), Partition: int(o.GetPartition()), First: o.GetFirst(), Round: o.GetRound(), End: o.GetEnd(), Identity: o.GetIdentity()})
 	}

@@ -173,6 +173,11 @@ func encodeVersion(v *VersionStatus) *judgepb.Version {
 	if q := v.Recent; q != nil {
 		m.Recent = &judgepb.Quality{Rows: q.Rows, Loss: q.Loss, BaselineLoss: q.Baseline, Accuracy: q.Accuracy, Auc: q.AUC}
 	}
+	if s := v.Served; s != nil {
+		m.Served = &judgepb.ServedLoss{
+			Loss: s.Loss, BaselineLoss: s.Baseline, Rows: s.Rows, Version: s.Version, Of: s.Of, VersionsLoss: s.VersionsLoss, Delay: s.Delay, AtDelay: s.AtDelay,
+		}
+	}
 	for _, o := range v.Origins {
 		m.Origins = append(m.Origins, &judgepb.Origin{Topic: o.Topic, Partition: int32(o.Partition), First: o.First, Round: o.Round, End: o.End, Identity: o.Identity})
 	}

@@ -55,6 +55,7 @@ type Judge struct {
 	cfg      Config
 	log      *slog.Logger
 	requests chan request // for models that have no run here
+	stored   storedFigures
 
 	mu      sync.Mutex
 	runs    map[string]*run
@@ -443,4 +444,5 @@ func (j *Judge) remove(r *run) {
 		delete(j.runs, r.model)
 	}
 	j.last[r.model] = r.records.Last
+	j.stored.forget(r.model)
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -28,13 +29,16 @@ type report struct {
 	logged  map[int64]int64 // the rows that each candidate had when it was last logged
 	trouble string          // the last result of Rule.Watch
 
-	contenders atomic.Pointer[[]wire.Contender] // for other goroutines
+	// These are for other goroutines.
+	contenders atomic.Pointer[[]wire.Contender]
+	served     atomic.Pointer[tidemill.ServedLoss]
 }
 
 // update completes s from the gate and publishes it. A candidate is logged each time its number of rows has doubled.
 func (r *report) update(s wire.Judging, rule gate.Rule) {
 	r.contenders.Store(&s.Contenders)
 	s.Waits, s.Watch, s.Served = map[int64]string{}, rule.Watch(), gate.Served(rule)
+	r.served.Store(s.Served)
 	if live, ok := rule.Live(); ok {
 		s.Live = &live
 	}

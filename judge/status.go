@@ -38,6 +38,8 @@ type VersionStatus struct {
 	Labels   []string         `json:"labels,omitempty"` // in alphabetical order
 	// Recent is how an imported or labelled version does on the newest rows, whether it serves or not.
 	Recent *wire.Quality `json:"recent,omitempty"`
+	// Served is the model's headline figure. The serving version has it, or the newest one if none serves.
+	Served *tidemill.ServedLoss `json:"served,omitempty"`
 }
 
 // Explanation says why a version is, or is not, live.
@@ -80,7 +82,7 @@ func (j *Judge) Newest(ctx context.Context, model string, n int, evidence bool) 
 			}
 		}
 	}
-	now, err := j.versions(ctx, model, numbers, evidence)
+	now, err := j.versions(ctx, model, numbers, evidence, true)
 	out = append(out, now...)
 	if err == nil && len(out) == 0 {
 		err = fmt.Errorf("model %q has no version: %w", model, tidemill.ErrNotFound)
@@ -93,8 +95,8 @@ func ofPast(p registry.Past) VersionStatus {
 	return VersionStatus{Version: p.Version, Decision: p.Decision, Withdrawn: p.Withdrawn, Reason: p.Reason, By: p.By}
 }
 
-// versions returns the status of the given versions.
-func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evidence bool) ([]VersionStatus, error) {
+// versions returns the status of the given versions. newest says that the last of them is the model's newest.
+func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evidence, newest bool) ([]VersionStatus, error) {
 	b := j.cfg.Bucket
 	champs, err := registry.Champions(b, model)
 	if err != nil {
@@ -135,7 +137,18 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 		}
 		out = append(out, s)
 	}
-	return out, nil
+	at := slices.IndexFunc(out, func(s VersionStatus) bool { return s.Serves })
+	if newest && (serves == nil || len(serves.Constant) > 0) {
+		at = len(out) - 1
+	}
+	if at < 0 {
+		return out, nil
+	}
+	if judging != nil {
+		out[at].Served = judging.Served
+	}
+	out[at].Served, err = registry.Served(ctx, b, model, serves, out[at].Served)
+	return out, err
 }
 
 // follow adds the judge's figures for a followed version.
@@ -189,7 +202,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		}
 		return Explanation{}, fmt.Errorf("model %q has no version %d; it has %d to %d: %w", model, version, numbers[0], numbers[len(numbers)-1], tidemill.ErrNotFound)
 	}
-	all, err := j.versions(ctx, model, []int64{version}, true)
+	all, err := j.versions(ctx, model, []int64{version}, true, version == numbers[len(numbers)-1])
 	if err != nil {
 		return Explanation{}, err
 	}
@@ -198,7 +211,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		return e, err
 	}
 	for i := range e.Decisions {
-		e.Decisions[i].Line = nil // only the judge needs it
+		e.Decisions[i].Line, e.Decisions[i].Served = nil, nil // only the judge needs them
 	}
 	if e.Champion, err = registry.Crowned(ctx, b, model, version); err != nil {
 		return e, err

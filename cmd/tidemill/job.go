@@ -407,8 +407,14 @@ func jobLine(st jobs.Status) string {
 		return fmt.Sprintf("%s %s  %s rows read, %s written to %s", st.Job, st.State, count(st.Examples), count(p.Written), p.Into)
 	}
 	s := fmt.Sprintf("%s %s  %s examples  snapshot %d  live %s", st.Job, st.State, count(st.Examples), st.Snapshot, version(st.Champion))
+	if f := st.Served; f != nil {
+		s += fmt.Sprintf("  served loss %s, baseline %s", short(f.Loss), short(f.Baseline))
+		if !f.AtDelay {
+			s += " (not at the label delay)"
+		}
+	}
 	if r := st.Recent; r.Examples > 0 {
-		s += "  loss " + number(r.Loss)
+		s += "  progressive loss " + number(r.Loss)
 		if r.Accuracy > 0 {
 			s += "  accuracy " + number(r.Accuracy)
 		}
@@ -465,6 +471,24 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	}
 }
 
+// showProgressive shows the losses of progressive validation, in which each row is predicted just before it is trained on.
+func showProgressive(row func(name, format string, args ...any), st jobs.Status) {
+	if p := st.Progress; p.Examples > 0 {
+		s := fmt.Sprintf("loss %s (baseline %s)", number(p.Loss), number(p.PriorLoss))
+		if p.Accuracy > 0 {
+			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", number(p.Accuracy), number(p.NoChangeAccuracy))
+		}
+		row("progressive", "%s%s over all examples", s, auc(p))
+	}
+	if p := st.Recent; p.Examples > 0 {
+		s := "loss " + number(p.Loss)
+		if p.Accuracy > 0 {
+			s += ", accuracy " + number(p.Accuracy)
+		}
+		row("", "%s%s over the last %s", s, auc(p), count(p.Examples))
+	}
+}
+
 func showJob(w io.Writer, st jobs.Status) {
 	fmt.Fprintf(w, "job %s is %s", st.Job, st.State)
 	if st.Reason != "" {
@@ -494,6 +518,10 @@ func showJob(w io.Writer, st jobs.Status) {
 		row("blocked", "%s", b)
 	}
 	row("model", "%s, live %s", st.Model, version(st.Champion))
+	if st.Served != nil {
+		row("served", "%s", st.Served)
+	}
+	showProgressive(row, st)
 	for _, s := range st.Gate {
 		row("gate", "%s", s)
 	}
@@ -513,20 +541,6 @@ func showJob(w io.Writer, st jobs.Status) {
 	row("snapshot", "%d of %s examples, generation %d%s", st.Snapshot, count(st.SnapshotExamples), st.Generation, taken)
 	if st.Digest != "" {
 		row("digest", "%s", st.Digest)
-	}
-	if p := st.Progress; p.Examples > 0 {
-		s := fmt.Sprintf("loss %s (knowing only the labels %s)", number(p.Loss), number(p.PriorLoss))
-		if p.Accuracy > 0 {
-			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", number(p.Accuracy), number(p.NoChangeAccuracy))
-		}
-		row("all so far", "%s%s", s, auc(p))
-	}
-	if p := st.Recent; p.Examples > 0 {
-		s := "loss " + number(p.Loss)
-		if p.Accuracy > 0 {
-			s += ", accuracy " + number(p.Accuracy)
-		}
-		row("recent", "%s%s over %s examples", s, auc(p), count(p.Examples))
 	}
 	var lanes, partitions []string
 	for i, m := range st.Lanes {

@@ -14,6 +14,9 @@ func newJobs(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "jobs",
 		Short: "List all jobs",
+		Long: `List all jobs. SERVED-LOSS is the loss of the served predictions on rows that they were not trained on,
+at the job's label delay. BASELINE is the loss of a constant on the same rows. PROGRESSIVE and ACCURACY
+are of the last 5,000 rows, each predicted just before it was trained on.`,
 		Example: `  tidemill jobs
   tidemill jobs --json | jq -r .job`,
 		Args: args(0, 0),
@@ -49,20 +52,31 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		return
 	}
 	var rows [][]string
+	early := false // some loss was not measured at its job's label delay
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
-			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, count(j.Examples), "–", "–", "–", orElse(j.Reason, j.Trouble)})
+			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, count(j.Examples), "–", "–", "–", "–", "–", orElse(j.Reason, j.Trouble)})
 			continue
 		}
 		accuracy := "–" // of regression
 		if j.Recent.Accuracy > 0 {
 			accuracy = number(j.Recent.Accuracy)
 		}
+		loss, baseline := "–", "–"
+		if s := j.Served; s != nil {
+			if loss, baseline = short(s.Loss), short(s.Baseline); !s.AtDelay {
+				loss, early = loss+"*", true
+			}
+		}
 		rows = append(rows, []string{
-			j.Job, j.State, j.Topic, count(j.Examples), version(j.Champion), measure(j.Recent.Examples, j.Recent.Loss), accuracy, orElse(j.Reason, j.Trouble),
+			j.Job, j.State, j.Topic, count(j.Examples), version(j.Champion), loss, baseline,
+			measure(j.Recent.Examples, j.Recent.Loss), accuracy, orElse(j.Reason, j.Trouble),
 		})
 	}
-	table(w, "JOB STATE TOPIC EXAMPLES LIVE LOSS ACCURACY REASON", rows)
+	table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)
+	if early {
+		fmt.Fprintln(w, "* measured soon after training, not at the job's label delay")
+	}
 }
 
 // version writes a version's number, 0 being none.

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -22,8 +23,8 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// learned is what learn prints as JSON. Losses are means over all rows, each predicted before it was learned; what has no
-// meaning for the label is null.
+// learned is the JSON that learn prints. Served is the headline figure. The other figures are progressive: means over all rows, each
+// predicted before it was learned. A figure without meaning for the label is null.
 type learned struct {
 	Model         string            `json:"model"`
 	Rows          int64             `json:"rows"`
@@ -40,13 +41,15 @@ type learned struct {
 	RowsPerSecond float64           `json:"rows_per_second"`
 	Task          string            `json:"task"`    // what the label was taken for
 	Classes       []string          `json:"classes"` // the label's values in the order of predictions; of two, the second one's probability is predicted
+
+	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 }
 
 // tell prints what came of it.
 func (l *learner) tell(ctx context.Context, c *cluster, st jobs.Status, speed float64) error {
 	p := st.Progress
 	r := learned{
-		Model: st.Model, Rows: st.Examples - l.known, Loss: p.Loss, ConstantLoss: p.PriorLoss, ServedVersion: st.Champion,
+		Model: st.Model, Rows: st.Examples - l.known, Loss: p.Loss, ConstantLoss: p.PriorLoss, ServedVersion: st.Champion, Served: st.Served,
 		Columns: map[string]string{}, Notes: []string{}, RowsPerSecond: speed,
 	}
 	text, err := about(ctx, c, st.Job, c.jobs.Spec)
@@ -130,24 +133,30 @@ func classes(l tidemill.LabelSpec) []string {
 	return l.Classes
 }
 
-// figures writes how good predictions were, beside what needs no model.
+// figures writes the headline figure, and below it the progressive one.
 func (l *learner) figures(w io.Writer, r learned, st jobs.Status, task string) {
 	fmt.Fprintf(w, "\n%s: %s rows learned, %s a second\n", r.Model, count(r.Rows), count(int64(r.RowsPerSecond)))
-	if task == tidemill.Regression {
-		table(w, "  WHAT SQUARED-ERROR SHARE", [][]string{
-			{"  each row, before it was learned", short(2 * r.Loss), fmt.Sprintf("%.1f %%", 100*st.Progress.NE)},
-			{"  always the mean label", short(2 * r.ConstantLoss), "100 %"},
-		})
-		fmt.Fprintf(w, "\n%s\n%s", l.beside(r), l.leakWarning(st.Choice))
-		return
+	if r.Served != nil {
+		fmt.Fprintf(w, "  served       %s\n", r.Served)
 	}
-	rows := [][]string{
-		{"  each row, before it was learned", number(r.Loss), percent(st.Progress.Accuracy)},
-		{"  knowing only how often each label is", number(r.ConstantLoss), ""},
-		{"  repeating the last label", "", percent(st.Progress.NoChangeAccuracy)},
+	p := st.Progress
+	fmt.Fprintf(w, "  progressive  loss %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was learned\n", short(r.Loss), short(r.ConstantLoss), p.NE)
+	if task != tidemill.Regression {
+		fmt.Fprintf(w, "               accuracy %s; repeating the last label has %s\n", percent(p.Accuracy), percent(p.NoChangeAccuracy))
 	}
-	table(w, "  WHAT LOG-LOSS RIGHT", rows)
-	fmt.Fprintf(w, "\n%s\n%s", l.beside(r), l.leakWarning(st.Choice))
+	fmt.Fprintf(w, "\n%s\n", l.beside(r))
+	if s := r.Served; s != nil && task == tidemill.Regression {
+		fmt.Fprintf(w, "Predictions of %q are off by %s (root mean square), and the mean is off by %s.\n", l.job.label, short(math.Sqrt(2*modelLoss(s))), short(math.Sqrt(2*s.Baseline)))
+	}
+	fmt.Fprint(w, l.leakWarning(st.Choice))
+}
+
+// modelLoss returns the loss of a job's versions, whether they serve or not.
+func modelLoss(s *tidemill.ServedLoss) float64 {
+	if s.Of == tidemill.OfConstant {
+		return s.VersionsLoss
+	}
+	return s.Loss
 }
 
 // leakWarning names columns that may have made a model look too good, and how to learn without them; "" where there are none.
@@ -186,11 +195,15 @@ func (l *learner) files() string {
 	return strings.Join(words, " ")
 }
 
-// beside says in a sentence how good a model is beside a constant.
+// beside compares the model with the baseline in a sentence. It uses the progressive loss only if there is no headline figure.
 func (l *learner) beside(r learned) string {
 	const worth = 0.005 // less is no difference to speak of
-	switch gain := 1 - r.Loss/r.ConstantLoss; {
-	case !(r.ConstantLoss > 0):
+	loss, baseline := r.Loss, r.ConstantLoss
+	if s := r.Served; s != nil {
+		loss, baseline = modelLoss(s), s.Baseline
+	}
+	switch gain := 1 - loss/baseline; {
+	case !(r.ConstantLoss > 0 && baseline > 0):
 		return "A constant makes no error here: there was one label only."
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than a constant: its loss is %s smaller.", percent(gain))

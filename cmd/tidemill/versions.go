@@ -96,6 +96,11 @@ For versions retired long ago, only a summary line without evidence is kept.`,
 			if more > 0 {
 				a.say("the newest %d; all with: tidemill versions %s --json", shownVersions, model)
 			}
+			for _, v := range all {
+				if v.Served != nil {
+					fmt.Fprintf(a.text(), "served: %s\n\n", v.Served)
+				}
+			}
 			listVersions(a.text(), all[more:])
 			listFollowed(a.text(), all)
 			return nil
@@ -311,6 +316,9 @@ func tell(w io.Writer, e judge.Explanation) {
 		fmt.Fprint(w, "it was published, and another version serves now.\n")
 	default:
 		fmt.Fprintf(w, "it does not serve; it is %s.\n", e.Decision)
+	}
+	if e.Served != nil {
+		fmt.Fprintf(w, "Served: %s.\n", e.Served)
 	}
 	if len(e.Labels) > 0 {
 		fmt.Fprintf(w, "Requests can select it by label: %s.\n", strings.Join(e.Labels, ", "))

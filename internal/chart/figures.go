@@ -148,6 +148,13 @@ func (f *figures) loss() *Figure {
 }
 
 func (f *figures) saysLoss(of []history.Losses) string {
+	if s := f.m.Now.Served; s != nil {
+		says := "Served: " + s.String() + "."
+		if s.Delay != (tidemill.Delay{}).String() {
+			says += " The lines show losses without the label delay."
+		}
+		return says
+	}
 	if n := len(of); n > 0 {
 		l, who := of[n-1], "The last served version"
 		if f.m.Now.Live != nil {

@@ -39,6 +39,8 @@ type Now struct {
 	Behind   int64   `json:"behind"`         // rows that wait to be learned
 	Live     *Losses `json:"live,omitempty"` // of what serves, on the newest rows
 	Drift    []Drift `json:"drift,omitempty"`
+
+	Served *tidemill.ServedLoss `json:"served,omitempty"` // the model's headline figure
 }
 
 // Drift is a column whose newest values are unlike those before; without a column, predictions have become worse.

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"context"
 	"math"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -20,6 +22,9 @@ var (
 	loss       = prometheus.NewDesc("tidemill_judge_loss", "Log loss, of a regression the RMSE, on the newest rows: of imported and labelled versions, of rivals and of the job beside them.", contenderLabels, nil)
 	accuracy   = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	auc        = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
+	served     = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
+	baseline   = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the constant baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
+	atDelay    = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
 	unreached  = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
 
@@ -34,6 +39,9 @@ func (standingCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- loss
 	c <- accuracy
 	c <- auc
+	c <- served
+	c <- baseline
+	c <- atDelay
 	c <- unreached
 }
 
@@ -61,6 +69,11 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 		for _, of := range j.Measured() {
 			collectQuality(c, &of)
 		}
+		ctx, cancel := context.WithTimeout(context.Background(), servedWithin)
+		defer cancel()
+		for model, s := range j.Served(ctx) {
+			collectServed(c, model, s)
+		}
 	}
 	if !drifts { // so that "no drift" differs from "no such metric"
 		c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 0, "", "")
@@ -74,6 +87,19 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 		}
 	}
 	c <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, expires)
+}
+
+// servedWithin bounds the time that a scrape spends on reading the figures of finished jobs from the store.
+const servedWithin = time.Second
+
+func collectServed(c chan<- prometheus.Metric, model string, s *tidemill.ServedLoss) {
+	values := map[*prometheus.Desc]float64{served: s.Loss, baseline: s.Baseline, atDelay: 0}
+	if s.AtDelay {
+		values[atDelay] = 1
+	}
+	for desc, value := range values {
+		c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, model)
+	}
 }
 
 func collectQuality(c chan<- prometheus.Metric, of *wire.Contender) {

@@ -21,7 +21,15 @@ func (l *Line) stood() string {
 	if m.Rows == 0 {
 		return "no new rows have arrived yet"
 	}
-	return fmt.Sprintf("mean loss %.4g over %s rows, each predicted by the newest version at the time; a constant prediction had %.4g", m.Newest, number(m.Rows), m.Constant)
+	return fmt.Sprintf("mean loss %.4g over %s rows, each predicted by the newest version at the time%s; a constant prediction had %.4g", m.Newest, number(m.Rows), l.undelayed(), m.Constant)
+}
+
+// undelayed returns words that mark a loss as measured without the job's label delay, or "" if the job has none.
+func (l *Line) undelayed() string {
+	if l.cfg.Delay.IsZero() {
+		return ""
+	}
+	return ", without the label delay"
 }
 
 // joins returns the reason for a version that serves because its predecessors do.
@@ -55,6 +63,9 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 		}
 		c.Name, c.Values["loss"], c.Values[against] = CheckLine, r.Other, r.Served
 		c.Detail = detail(other, verb, champion, r.Other, r.Served) + ". No version was trained on the rows that it predicted"
+		if !l.cfg.Delay.IsZero() {
+			c.Detail += ", but these losses are without the label delay"
+		}
 	}
 	return c
 }
@@ -110,7 +121,7 @@ func (l *Line) missing() string {
 
 // trails returns the reason for rejecting a version that trails its predecessor by so many nats.
 func (l *Line) trails(e *Offer, nats float64) string {
-	return fmt.Sprintf("on the newest %s rows its mean loss is %.4g, while the previous version %d has %.4g; on the last of them it trails by %.0f nats, and %d are allowed: it is broken, or was trained on broken rows",
+	return fmt.Sprintf("on the newest %s rows, which it may have been trained on, its mean loss is %.4g, while the previous version %d has %.4g; on the last of them it trails by %.0f nats, and %d are allowed: it is broken, or was trained on broken rows",
 		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before, nats, trailLimit)
 }
 
@@ -133,12 +144,13 @@ func (l *Line) lineCheck(status string) tidemill.Check {
 	return c
 }
 
-// beside is how a version did beside the one before it, as evidence.
+// beside returns the comparison of a version with the one before it, as evidence. Its text leaves out the losses, because they may be
+// on trained rows and say nothing about quality.
 func (l *Line) beside(e *Offer, status string) tidemill.Check {
 	c := tidemill.Check{
 		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
-		Detail: fmt.Sprintf("a sanity check on the newest %s rows, which this version may have been trained on: mean loss %.4g, and %.4g for the previous version; it may trail by %d nats",
-			number(int64(len(e.Worse))), e.Loss, e.Before, trailLimit),
+		Detail: fmt.Sprintf("a sanity check on the newest %s rows, which this version may have been trained on: it trails the previous version by %.1f nats, and may trail by %d",
+			number(int64(len(e.Worse))), max(0, trailing(e.Worse)), trailLimit),
 	}
 	for name, x := range map[string]float64{"loss": e.Loss, "predecessor_loss": e.Before} {
 		if finite(x) { // evidence is JSON, which has no others

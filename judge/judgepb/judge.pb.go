@@ -148,6 +148,7 @@ type Version struct {
 	Labels        []string               `protobuf:"bytes,24,rep,name=labels,proto3" json:"labels,omitempty"`                // that people have given it
 	CopyOf        int64                  `protobuf:"varint,25,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"` // the number of the same version in the model of the rival job that made it; 0: it is no copy
 	Recent        *Quality               `protobuf:"bytes,26,opt,name=recent,proto3" json:"recent,omitempty"`                // of an imported or labelled version, on the newest rows
+	Served        *ServedLoss            `protobuf:"bytes,27,opt,name=served,proto3" json:"served,omitempty"`                // the model's; with the version that serves, or with the newest if none does
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,6 +365,114 @@ func (x *Version) GetRecent() *Quality {
 	return nil
 }
 
+func (x *Version) GetServed() *ServedLoss {
+	if x != nil {
+		return x.Served
+	}
+	return nil
+}
+
+// The mean loss of the served predictions on rows that they were not trained on, and the constant baseline's on the same rows.
+type ServedLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Loss          float64                `protobuf:"fixed64,1,opt,name=loss,proto3" json:"loss,omitempty"` // log loss, of a regression half the squared error
+	BaselineLoss  float64                `protobuf:"fixed64,2,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"`
+	Rows          int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Version       int64                  `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`                                // that serves; 0: none
+	Of            string                 `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`                                           // versions, version or constant
+	VersionsLoss  float64                `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // of the job's versions, while the constant serves
+	Delay         string                 `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // the job's label.delay
+	AtDelay       bool                   `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false: the rows were scored sooner after training than that
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServedLoss) Reset() {
+	*x = ServedLoss{}
+	mi := &file_judge_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServedLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServedLoss) ProtoMessage() {}
+
+func (x *ServedLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_judge_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
+func (*ServedLoss) Descriptor() ([]byte, []int) {
+	return file_judge_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ServedLoss) GetLoss() float64 {
+	if x != nil {
+		return x.Loss
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetBaselineLoss() float64 {
+	if x != nil {
+		return x.BaselineLoss
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetOf() string {
+	if x != nil {
+		return x.Of
+	}
+	return ""
+}
+
+func (x *ServedLoss) GetVersionsLoss() float64 {
+	if x != nil {
+		return x.VersionsLoss
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetDelay() string {
+	if x != nil {
+		return x.Delay
+	}
+	return ""
+}
+
+func (x *ServedLoss) GetAtDelay() bool {
+	if x != nil {
+		return x.AtDelay
+	}
+	return false
+}
+
 // How good predictions were on labelled rows.
 type Quality struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -378,7 +487,7 @@ type Quality struct {
 
 func (x *Quality) Reset() {
 	*x = Quality{}
-	mi := &file_judge_proto_msgTypes[3]
+	mi := &file_judge_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +499,7 @@ func (x *Quality) String() string {
 func (*Quality) ProtoMessage() {}
 
 func (x *Quality) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[3]
+	mi := &file_judge_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +512,7 @@ func (x *Quality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quality.ProtoReflect.Descriptor instead.
 func (*Quality) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{3}
+	return file_judge_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Quality) GetRows() int64 {
@@ -456,7 +565,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_judge_proto_msgTypes[4]
+	mi := &file_judge_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -468,7 +577,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[4]
+	mi := &file_judge_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -481,7 +590,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{4}
+	return file_judge_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Origin) GetTopic() string {
@@ -538,7 +647,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_judge_proto_msgTypes[5]
+	mi := &file_judge_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +659,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[5]
+	mi := &file_judge_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +672,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{5}
+	return file_judge_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Check) GetName() string {
@@ -604,7 +713,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_judge_proto_msgTypes[6]
+	mi := &file_judge_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +725,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[6]
+	mi := &file_judge_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +738,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{6}
+	return file_judge_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExplainRequest) GetModel() string {
@@ -659,7 +768,7 @@ type Explanation struct {
 
 func (x *Explanation) Reset() {
 	*x = Explanation{}
-	mi := &file_judge_proto_msgTypes[7]
+	mi := &file_judge_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +780,7 @@ func (x *Explanation) String() string {
 func (*Explanation) ProtoMessage() {}
 
 func (x *Explanation) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[7]
+	mi := &file_judge_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +793,7 @@ func (x *Explanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Explanation.ProtoReflect.Descriptor instead.
 func (*Explanation) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{7}
+	return file_judge_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Explanation) GetVersion() *Version {
@@ -737,7 +846,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_judge_proto_msgTypes[8]
+	mi := &file_judge_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +858,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[8]
+	mi := &file_judge_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +871,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{8}
+	return file_judge_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Decision) GetDecision() string {
@@ -826,7 +935,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_judge_proto_msgTypes[9]
+	mi := &file_judge_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +947,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[9]
+	mi := &file_judge_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +960,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{9}
+	return file_judge_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Order) GetModel() string {
@@ -895,7 +1004,7 @@ type LabelOrder struct {
 
 func (x *LabelOrder) Reset() {
 	*x = LabelOrder{}
-	mi := &file_judge_proto_msgTypes[10]
+	mi := &file_judge_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1016,7 @@ func (x *LabelOrder) String() string {
 func (*LabelOrder) ProtoMessage() {}
 
 func (x *LabelOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[10]
+	mi := &file_judge_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1029,7 @@ func (x *LabelOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelOrder.ProtoReflect.Descriptor instead.
 func (*LabelOrder) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{10}
+	return file_judge_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LabelOrder) GetModel() string {
@@ -967,7 +1076,7 @@ type Labels struct {
 
 func (x *Labels) Reset() {
 	*x = Labels{}
-	mi := &file_judge_proto_msgTypes[11]
+	mi := &file_judge_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1088,7 @@ func (x *Labels) String() string {
 func (*Labels) ProtoMessage() {}
 
 func (x *Labels) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[11]
+	mi := &file_judge_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1101,7 @@ func (x *Labels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Labels.ProtoReflect.Descriptor instead.
 func (*Labels) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{11}
+	return file_judge_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Labels) GetVersions() map[string]int64 {
@@ -1021,7 +1130,7 @@ type Champion struct {
 
 func (x *Champion) Reset() {
 	*x = Champion{}
-	mi := &file_judge_proto_msgTypes[12]
+	mi := &file_judge_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1142,7 @@ func (x *Champion) String() string {
 func (*Champion) ProtoMessage() {}
 
 func (x *Champion) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[12]
+	mi := &file_judge_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1155,7 @@ func (x *Champion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Champion.ProtoReflect.Descriptor instead.
 func (*Champion) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{12}
+	return file_judge_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Champion) GetModel() string {
@@ -1128,7 +1237,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_judge_proto_msgTypes[13]
+	mi := &file_judge_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1249,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[13]
+	mi := &file_judge_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1262,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{13}
+	return file_judge_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchRequest) GetModel() string {
@@ -1175,7 +1284,7 @@ type Standing struct {
 
 func (x *Standing) Reset() {
 	*x = Standing{}
-	mi := &file_judge_proto_msgTypes[14]
+	mi := &file_judge_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1296,7 @@ func (x *Standing) String() string {
 func (*Standing) ProtoMessage() {}
 
 func (x *Standing) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[14]
+	mi := &file_judge_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1309,7 @@ func (x *Standing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standing.ProtoReflect.Descriptor instead.
 func (*Standing) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{14}
+	return file_judge_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Standing) GetServes() *Champion {
@@ -1241,7 +1350,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_judge_proto_msgTypes[15]
+	mi := &file_judge_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1362,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[15]
+	mi := &file_judge_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1375,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{15}
+	return file_judge_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Candidate) GetVersion() int64 {
@@ -1296,7 +1405,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_judge_proto_msgTypes[16]
+	mi := &file_judge_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1417,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[16]
+	mi := &file_judge_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1430,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{16}
+	return file_judge_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Live) GetVersion() int64 {
@@ -1361,7 +1470,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_judge_proto_msgTypes[17]
+	mi := &file_judge_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1482,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[17]
+	mi := &file_judge_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1495,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{17}
+	return file_judge_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FollowRequest) GetModel() string {
@@ -1407,7 +1516,7 @@ type Delta struct {
 
 func (x *Delta) Reset() {
 	*x = Delta{}
-	mi := &file_judge_proto_msgTypes[18]
+	mi := &file_judge_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1528,7 @@ func (x *Delta) String() string {
 func (*Delta) ProtoMessage() {}
 
 func (x *Delta) ProtoReflect() protoreflect.Message {
-	mi := &file_judge_proto_msgTypes[18]
+	mi := &file_judge_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1541,7 @@ func (x *Delta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delta.ProtoReflect.Descriptor instead.
 func (*Delta) Descriptor() ([]byte, []int) {
-	return file_judge_proto_rawDescGZIP(), []int{18}
+	return file_judge_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Delta) GetOf() []byte {
@@ -1458,7 +1567,7 @@ const file_judge_proto_rawDesc = "" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x1a\n" +
 	"\bevidence\x18\x02 \x01(\bR\bevidence\"G\n" +
 	"\rVersionsReply\x126\n" +
-	"\bversions\x18\x01 \x03(\v2\x1a.tidemill.judge.v1.VersionR\bversions\"\x8b\x06\n" +
+	"\bversions\x18\x01 \x03(\v2\x1a.tidemill.judge.v1.VersionR\bversions\"\xc2\x06\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x10\n" +
@@ -1486,7 +1595,18 @@ const file_judge_proto_rawDesc = "" +
 	"\x06serves\x18\x17 \x01(\bR\x06serves\x12\x16\n" +
 	"\x06labels\x18\x18 \x03(\tR\x06labels\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\x03R\x06copyOf\x122\n" +
-	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\"\xa3\x01\n" +
+	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\x125\n" +
+	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xd9\x01\n" +
+	"\n" +
+	"ServedLoss\x12\x12\n" +
+	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
+	"\rbaseline_loss\x18\x02 \x01(\x01R\fbaselineLoss\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x03R\aversion\x12\x0e\n" +
+	"\x02of\x18\x05 \x01(\tR\x02of\x12#\n" +
+	"\rversions_loss\x18\x06 \x01(\x01R\fversionsLoss\x12\x14\n" +
+	"\x05delay\x18\a \x01(\tR\x05delay\x12\x19\n" +
+	"\bat_delay\x18\b \x01(\bR\aatDelay\"\xa3\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +
@@ -1599,67 +1719,69 @@ func file_judge_proto_rawDescGZIP() []byte {
 	return file_judge_proto_rawDescData
 }
 
-var file_judge_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_judge_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_judge_proto_goTypes = []any{
 	(*VersionsRequest)(nil),       // 0: tidemill.judge.v1.VersionsRequest
 	(*VersionsReply)(nil),         // 1: tidemill.judge.v1.VersionsReply
 	(*Version)(nil),               // 2: tidemill.judge.v1.Version
-	(*Quality)(nil),               // 3: tidemill.judge.v1.Quality
-	(*Origin)(nil),                // 4: tidemill.judge.v1.Origin
-	(*Check)(nil),                 // 5: tidemill.judge.v1.Check
-	(*ExplainRequest)(nil),        // 6: tidemill.judge.v1.ExplainRequest
-	(*Explanation)(nil),           // 7: tidemill.judge.v1.Explanation
-	(*Decision)(nil),              // 8: tidemill.judge.v1.Decision
-	(*Order)(nil),                 // 9: tidemill.judge.v1.Order
-	(*LabelOrder)(nil),            // 10: tidemill.judge.v1.LabelOrder
-	(*Labels)(nil),                // 11: tidemill.judge.v1.Labels
-	(*Champion)(nil),              // 12: tidemill.judge.v1.Champion
-	(*WatchRequest)(nil),          // 13: tidemill.judge.v1.WatchRequest
-	(*Standing)(nil),              // 14: tidemill.judge.v1.Standing
-	(*Candidate)(nil),             // 15: tidemill.judge.v1.Candidate
-	(*Live)(nil),                  // 16: tidemill.judge.v1.Live
-	(*FollowRequest)(nil),         // 17: tidemill.judge.v1.FollowRequest
-	(*Delta)(nil),                 // 18: tidemill.judge.v1.Delta
-	nil,                           // 19: tidemill.judge.v1.Check.ValuesEntry
-	nil,                           // 20: tidemill.judge.v1.Labels.VersionsEntry
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*ServedLoss)(nil),            // 3: tidemill.judge.v1.ServedLoss
+	(*Quality)(nil),               // 4: tidemill.judge.v1.Quality
+	(*Origin)(nil),                // 5: tidemill.judge.v1.Origin
+	(*Check)(nil),                 // 6: tidemill.judge.v1.Check
+	(*ExplainRequest)(nil),        // 7: tidemill.judge.v1.ExplainRequest
+	(*Explanation)(nil),           // 8: tidemill.judge.v1.Explanation
+	(*Decision)(nil),              // 9: tidemill.judge.v1.Decision
+	(*Order)(nil),                 // 10: tidemill.judge.v1.Order
+	(*LabelOrder)(nil),            // 11: tidemill.judge.v1.LabelOrder
+	(*Labels)(nil),                // 12: tidemill.judge.v1.Labels
+	(*Champion)(nil),              // 13: tidemill.judge.v1.Champion
+	(*WatchRequest)(nil),          // 14: tidemill.judge.v1.WatchRequest
+	(*Standing)(nil),              // 15: tidemill.judge.v1.Standing
+	(*Candidate)(nil),             // 16: tidemill.judge.v1.Candidate
+	(*Live)(nil),                  // 17: tidemill.judge.v1.Live
+	(*FollowRequest)(nil),         // 18: tidemill.judge.v1.FollowRequest
+	(*Delta)(nil),                 // 19: tidemill.judge.v1.Delta
+	nil,                           // 20: tidemill.judge.v1.Check.ValuesEntry
+	nil,                           // 21: tidemill.judge.v1.Labels.VersionsEntry
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
 }
 var file_judge_proto_depIdxs = []int32{
 	2,  // 0: tidemill.judge.v1.VersionsReply.versions:type_name -> tidemill.judge.v1.Version
-	4,  // 1: tidemill.judge.v1.Version.origins:type_name -> tidemill.judge.v1.Origin
-	21, // 2: tidemill.judge.v1.Version.created:type_name -> google.protobuf.Timestamp
-	5,  // 3: tidemill.judge.v1.Version.evidence:type_name -> tidemill.judge.v1.Check
-	3,  // 4: tidemill.judge.v1.Version.recent:type_name -> tidemill.judge.v1.Quality
-	19, // 5: tidemill.judge.v1.Check.values:type_name -> tidemill.judge.v1.Check.ValuesEntry
-	2,  // 6: tidemill.judge.v1.Explanation.version:type_name -> tidemill.judge.v1.Version
-	8,  // 7: tidemill.judge.v1.Explanation.decisions:type_name -> tidemill.judge.v1.Decision
-	12, // 8: tidemill.judge.v1.Explanation.champion:type_name -> tidemill.judge.v1.Champion
-	21, // 9: tidemill.judge.v1.Decision.at:type_name -> google.protobuf.Timestamp
-	5,  // 10: tidemill.judge.v1.Decision.evidence:type_name -> tidemill.judge.v1.Check
-	20, // 11: tidemill.judge.v1.Labels.versions:type_name -> tidemill.judge.v1.Labels.VersionsEntry
-	21, // 12: tidemill.judge.v1.Champion.at:type_name -> google.protobuf.Timestamp
-	12, // 13: tidemill.judge.v1.Standing.serves:type_name -> tidemill.judge.v1.Champion
-	15, // 14: tidemill.judge.v1.Standing.candidates:type_name -> tidemill.judge.v1.Candidate
-	16, // 15: tidemill.judge.v1.Standing.live:type_name -> tidemill.judge.v1.Live
-	0,  // 16: tidemill.judge.v1.Judge.Versions:input_type -> tidemill.judge.v1.VersionsRequest
-	6,  // 17: tidemill.judge.v1.Judge.Explain:input_type -> tidemill.judge.v1.ExplainRequest
-	9,  // 18: tidemill.judge.v1.Judge.Promote:input_type -> tidemill.judge.v1.Order
-	9,  // 19: tidemill.judge.v1.Judge.Rollback:input_type -> tidemill.judge.v1.Order
-	13, // 20: tidemill.judge.v1.Judge.Watch:input_type -> tidemill.judge.v1.WatchRequest
-	10, // 21: tidemill.judge.v1.Judge.Label:input_type -> tidemill.judge.v1.LabelOrder
-	17, // 22: tidemill.judge.v1.Judge.Follow:input_type -> tidemill.judge.v1.FollowRequest
-	1,  // 23: tidemill.judge.v1.Judge.Versions:output_type -> tidemill.judge.v1.VersionsReply
-	7,  // 24: tidemill.judge.v1.Judge.Explain:output_type -> tidemill.judge.v1.Explanation
-	12, // 25: tidemill.judge.v1.Judge.Promote:output_type -> tidemill.judge.v1.Champion
-	12, // 26: tidemill.judge.v1.Judge.Rollback:output_type -> tidemill.judge.v1.Champion
-	14, // 27: tidemill.judge.v1.Judge.Watch:output_type -> tidemill.judge.v1.Standing
-	11, // 28: tidemill.judge.v1.Judge.Label:output_type -> tidemill.judge.v1.Labels
-	18, // 29: tidemill.judge.v1.Judge.Follow:output_type -> tidemill.judge.v1.Delta
-	23, // [23:30] is the sub-list for method output_type
-	16, // [16:23] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	5,  // 1: tidemill.judge.v1.Version.origins:type_name -> tidemill.judge.v1.Origin
+	22, // 2: tidemill.judge.v1.Version.created:type_name -> google.protobuf.Timestamp
+	6,  // 3: tidemill.judge.v1.Version.evidence:type_name -> tidemill.judge.v1.Check
+	4,  // 4: tidemill.judge.v1.Version.recent:type_name -> tidemill.judge.v1.Quality
+	3,  // 5: tidemill.judge.v1.Version.served:type_name -> tidemill.judge.v1.ServedLoss
+	20, // 6: tidemill.judge.v1.Check.values:type_name -> tidemill.judge.v1.Check.ValuesEntry
+	2,  // 7: tidemill.judge.v1.Explanation.version:type_name -> tidemill.judge.v1.Version
+	9,  // 8: tidemill.judge.v1.Explanation.decisions:type_name -> tidemill.judge.v1.Decision
+	13, // 9: tidemill.judge.v1.Explanation.champion:type_name -> tidemill.judge.v1.Champion
+	22, // 10: tidemill.judge.v1.Decision.at:type_name -> google.protobuf.Timestamp
+	6,  // 11: tidemill.judge.v1.Decision.evidence:type_name -> tidemill.judge.v1.Check
+	21, // 12: tidemill.judge.v1.Labels.versions:type_name -> tidemill.judge.v1.Labels.VersionsEntry
+	22, // 13: tidemill.judge.v1.Champion.at:type_name -> google.protobuf.Timestamp
+	13, // 14: tidemill.judge.v1.Standing.serves:type_name -> tidemill.judge.v1.Champion
+	16, // 15: tidemill.judge.v1.Standing.candidates:type_name -> tidemill.judge.v1.Candidate
+	17, // 16: tidemill.judge.v1.Standing.live:type_name -> tidemill.judge.v1.Live
+	0,  // 17: tidemill.judge.v1.Judge.Versions:input_type -> tidemill.judge.v1.VersionsRequest
+	7,  // 18: tidemill.judge.v1.Judge.Explain:input_type -> tidemill.judge.v1.ExplainRequest
+	10, // 19: tidemill.judge.v1.Judge.Promote:input_type -> tidemill.judge.v1.Order
+	10, // 20: tidemill.judge.v1.Judge.Rollback:input_type -> tidemill.judge.v1.Order
+	14, // 21: tidemill.judge.v1.Judge.Watch:input_type -> tidemill.judge.v1.WatchRequest
+	11, // 22: tidemill.judge.v1.Judge.Label:input_type -> tidemill.judge.v1.LabelOrder
+	18, // 23: tidemill.judge.v1.Judge.Follow:input_type -> tidemill.judge.v1.FollowRequest
+	1,  // 24: tidemill.judge.v1.Judge.Versions:output_type -> tidemill.judge.v1.VersionsReply
+	8,  // 25: tidemill.judge.v1.Judge.Explain:output_type -> tidemill.judge.v1.Explanation
+	13, // 26: tidemill.judge.v1.Judge.Promote:output_type -> tidemill.judge.v1.Champion
+	13, // 27: tidemill.judge.v1.Judge.Rollback:output_type -> tidemill.judge.v1.Champion
+	15, // 28: tidemill.judge.v1.Judge.Watch:output_type -> tidemill.judge.v1.Standing
+	12, // 29: tidemill.judge.v1.Judge.Label:output_type -> tidemill.judge.v1.Labels
+	19, // 30: tidemill.judge.v1.Judge.Follow:output_type -> tidemill.judge.v1.Delta
+	24, // [24:31] is the sub-list for method output_type
+	17, // [17:24] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_judge_proto_init() }
@@ -1667,14 +1789,14 @@ func file_judge_proto_init() {
 	if File_judge_proto != nil {
 		return
 	}
-	file_judge_proto_msgTypes[3].OneofWrappers = []any{}
+	file_judge_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_judge_proto_rawDesc), len(file_judge_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,6 +36,8 @@ type Model struct {
 	// State of the job, and why it is in it.
 	State  string `json:"state,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// Served is the headline figure.
+	Served *Served `json:"served,omitempty"`
 	// Live is how what serves does on the newest rows; Learns how the model that is being trained does, each row predicted before it
 	// was learnt from.
 	Live     *Losses `json:"live,omitempty"`
@@ -59,6 +61,12 @@ type Losses struct {
 	Loss     float64 `json:"loss"`
 	Constant float64 `json:"constant"`
 	Rows     int64   `json:"rows"`
+}
+
+// Served is a model's headline figure, with the words for its rows.
+type Served struct {
+	tidemill.ServedLoss
+	Basis string `json:"basis"`
 }
 
 // Form is what a prediction takes.
@@ -217,6 +225,9 @@ func ofJob(j *jobs.Status) Model {
 	}
 	for _, n := range j.Behind {
 		m.Behind += n
+	}
+	if s := j.Served; s != nil {
+		m.Served = &Served{*s, s.Basis()}
 	}
 	if j.Live != nil {
 		m.Live = &Losses{j.Live.Loss, j.Live.Constant, j.Live.Rows}

@@ -35,7 +35,7 @@ from .evaluated import ColumnImportance, Evaluation, Importance
 from .job import Job, JobStatus, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
-from .models import Champion, Check, Contender, Decision, Explanation, Quality, Version
+from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
 from .predict import Predictions
 from .snapshot import Snapshot, load_snapshot
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
@@ -79,6 +79,7 @@ __all__ = [
     "Quality",
     "Report",
     "Serve",
+    "ServedLoss",
     "Snapshot",
     "Stream",
     "TidemillError",

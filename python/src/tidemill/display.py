@@ -126,9 +126,11 @@ def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Ver
     if st.reason:
         line += f": {escape(st.reason)}"
     line += f" · {st.examples:,} examples · live {live}"
+    if st.served:
+        line += f" · served {escape(str(st.served))}"
     p = st.progress
     if p.examples:
-        line += f" · loss {number(p.loss)} (knowing only the labels {number(p.prior_loss)})"
+        line += f" · progressive loss {number(p.loss)} (baseline {number(p.prior_loss)})"
         line += f" · accuracy {number(p.accuracy)}" if p.accuracy else ""
         line += f" · AUC {number(p.auc)}" if p.auc else ""
     if st.bad_rows:

@@ -10,7 +10,7 @@ from typing import Any
 from . import display
 from ._jobs import Jobs, News
 from .errors import InvalidError, JobFailedError, NotFoundError
-from .models import Version
+from .models import ServedLoss, Version
 
 SUBMITTED, VALIDATING, RUNNING, PAUSED = "submitted", "validating", "running", "paused"
 FINISHED, FAILED, CANCELLED = "finished", "failed", "cancelled"
@@ -39,7 +39,7 @@ class Report:
         return cls(**{k: o[k] for k in cls.__dataclass_fields__ if k in o})
 
 
-KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw")  # fields of a status that take a form of their own
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served")  # fields of a status that take a form of their own
 
 
 @dataclass(frozen=True)
@@ -80,6 +80,8 @@ class JobStatus:
     """What of the job is damaged or cannot be read; its figures are then missing."""
     raw: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """Everything that the server said."""
+    served: ServedLoss | None = field(default=None, kw_only=True)
+    """The headline figure; None until the gate has scored rows. `progress` and `recent` are progressive losses."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> JobStatus:
@@ -92,6 +94,7 @@ class JobStatus:
             progress=Report.of(o.get("progress") or {}),
             recent=Report.of(o.get("recent") or {}),
             raw=dict(o),
+            served=ServedLoss.of(o.get("served")),
         )
 
     @property
@@ -103,8 +106,10 @@ class JobStatus:
         """Returns it in one line."""
         s = f"{self.job} {self.state}  {self.examples:,} examples  snapshot {self.snapshot}  live "
         s += f"v{self.champion}" if self.champion else "–"
+        if f := self.served:
+            s += f"  served loss {f.loss:.4g}, baseline {f.baseline_loss:.4g}" + ("" if f.at_delay else " (not at the label delay)")
         if self.recent.examples:
-            s += f"  loss {self.recent.loss:.4f}  accuracy {self.recent.accuracy:.4f}"
+            s += f"  progressive loss {self.recent.loss:.4f}  accuracy {self.recent.accuracy:.4f}"
         return s
 
 

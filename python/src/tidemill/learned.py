@@ -24,6 +24,7 @@ from ._stream import identity, schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError, JobFailedError, NotFoundError, NotReadyError, TidemillError, UnavailableError
 from .job import Job
+from .models import ServedLoss
 from .predict import Predictions
 
 if TYPE_CHECKING:
@@ -37,11 +38,14 @@ TASKS = ("", "binary", "regression", "multiclass")
 
 @dataclass(frozen=True)
 class Learned:
-    """A model that was learned from a table, and how well. Losses are means over all rows, each
-    predicted before it was learned; what has no meaning for the label is None."""
+    """A model that was learned from a table, and how well. `served` is the loss to expect on new rows. The other
+    figures are progressive: means over all rows, each predicted before it was learned. A figure without meaning
+    for the label is None."""
 
     model: str
     rows: int
+    served: ServedLoss | None = field(default=None, kw_only=True)
+    """The headline figure; None if the rows were too few to score a version."""
     loss: float
     constant_loss: float
     """The loss of always predicting what is best without looking at a row."""
@@ -205,6 +209,7 @@ def run(
         reason=o.get("reason", ""),
         classes=classes,
         client=client,
+        served=ServedLoss.of(o.get("served")),
     )
     until = time.monotonic() + LOAD_TIMEOUT
     while done.served_version and not client.loaded(done.model, done.served_version) and time.monotonic() < until:

@@ -105,6 +105,50 @@ class Quality:
 
 
 @dataclass(frozen=True)
+class ServedLoss:
+    """A model's headline figure: the mean loss of the served predictions on rows that they were not trained on, at the
+    job's label delay. Losses are log losses, or half the squared error."""
+
+    loss: float
+    baseline_loss: float
+    """The loss of a constant prediction on the same rows."""
+    rows: int
+    version: int
+    """The serving version; 0 if none serves."""
+    source: str
+    """`versions`: the job's successive versions. `version`: the serving one alone. `constant`: no version serves."""
+    delay: str
+    """The job's `label.delay`."""
+    at_delay: bool
+    """False if the rows were scored sooner after training than the delay, so that clients may get a higher loss."""
+    versions_loss: float | None = None
+    """The loss of the job's versions while the constant serves."""
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
+        if not o:
+            return None
+        return cls(o["loss"], o["baseline_loss"], o["rows"], o["version"], o["of"], o["delay"], o["at_delay"], o.get("versions_loss"))
+
+    @property
+    def ratio(self) -> float:
+        """The loss as a share of the baseline's."""
+        return self.loss / self.baseline_loss if self.baseline_loss > 0 else 1.0
+
+    def __str__(self) -> str:
+        basis = f"on {self.rows:,} unseen rows"
+        if not self.at_delay:
+            basis += f" soon after training, not at the label delay of {self.delay}"
+        elif self.delay == "forever":
+            basis += ", without learning their labels"
+        elif self.delay != "0":
+            basis += f", at the label delay of {self.delay}"
+        if self.source == "constant":
+            return f"loss {self.loss:.4g}, the baseline's, {basis}; the job's versions have {self.versions_loss or 0:.4g} and do not serve"
+        return f"loss {self.loss:.4g}, baseline {self.baseline_loss:.4g} (ratio {self.ratio:.3f}), {basis}"
+
+
+@dataclass(frozen=True)
 class Contender:
     """A model's own job, or a rival, an import or a labelled version beside it."""
 
@@ -162,6 +206,8 @@ class Version:
     """How an imported or labelled version does on the newest rows, whether it serves or not."""
     copy_of: int = field(default=0, kw_only=True)
     """Of a rival's version that served here: its number in the rival's own model, which `job` names."""
+    served: ServedLoss | None = field(default=None, kw_only=True)
+    """The model's headline figure. The serving version has it, or the newest one if none serves."""
 
     @classmethod
     def fields(cls, o: Mapping[str, Any]) -> dict[str, Any]:
@@ -191,6 +237,7 @@ class Version:
             "labels": tuple(o.get("labels") or ()),
             "recent": Quality.of(o.get("recent")),
             "copy_of": o.get("copy_of", 0),
+            "served": ServedLoss.of(o.get("served")),
         }
 
     @classmethod

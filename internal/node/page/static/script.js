@@ -62,15 +62,16 @@ function losses(el, l, numeric) {
   if (!el.querySelector("meter")) el.replaceChildren(make("b"), make("meter", { min: 0, max: 1, "aria-hidden": "true" }), make("small"));
   const [number, bar, small] = el.children;
   const share = l.constant > 0 ? l.loss / l.constant : 1;
+  const rows = l.basis || `on the newest ${whole(l.rows)} rows, each predicted just before training on it`;
   if (numeric) {
     bar.value = Math.min(1, Math.sqrt(share));
     text(number, `off by ${short(Math.sqrt(2 * l.loss))}`);
-    text(small, `root mean square on the newest ${whole(l.rows)} rows; always predicting the mean is off by ${short(Math.sqrt(2 * l.constant))}`);
+    text(small, `root mean square; always predicting the mean is off by ${short(Math.sqrt(2 * l.constant))} (loss ratio ${share.toFixed(3)}), ${rows}`);
     return;
   }
   bar.value = Math.min(1, share);
   text(number, short(l.loss));
-  text(small, `a constant prediction has ${short(l.constant)}, on the same ${whole(l.rows)} newest rows`);
+  text(small, `a constant prediction has ${short(l.constant)} (ratio ${share.toFixed(3)}), ${rows}`);
 }
 
 function showModel(el, m) {
@@ -80,7 +81,7 @@ function showModel(el, m) {
   one(".serves").classList.toggle("none", m.serves === "no version yet" || m.serves.includes("constant"));
   text(one(".state"), m.state ? `Training: ${m.state}${m.reason ? " – " + m.reason : ""}` : "");
   const numeric = m.try && !m.try.classes;
-  losses(one(".live"), m.live, numeric);
+  losses(one(".live"), m.served && { ...m.served, constant: m.served.baseline_loss }, numeric);
   losses(one(".learns"), m.learns, numeric);
   one(".knows").parentElement.hidden = !m.made;
   if (m.knows) value(one(".knows"), moment(m.knows), `the version was created ${since(m.made)}`);
