@@ -273,7 +273,7 @@ func (j *newJob) setPace(context.Context) error {
 	return nil
 }
 
-func (j *newJob) writeRecord(context.Context) error {
+func (j *newJob) writeRecord(ctx context.Context) error {
 	s := j.doc.Spec
 	schema, err := model.EncodeSchema(j.info.Schema)
 	if err != nil {
@@ -289,8 +289,9 @@ func (j *newJob) writeRecord(context.Context) error {
 	if s.Gate.Lined() {
 		j.a.Proofs = tenths(s, j.info.Next)
 		j.a.Proof = j.a.Proofs[max(0, len(j.a.Proofs)-3)]
+		j.a.Proofs, err = j.cutsForDelay(ctx, j.a.Proofs)
 	}
-	return nil
+	return err
 }
 
 // checkName makes sure that the job's name is free, since rows are held under it.
