@@ -3041,6 +3041,7 @@ type Job struct {
 	Blocked          []*Blocked             `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"` // nodes that cannot call each other, and so do not share the job's work
 	Waits            string                 `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // what the job needs in order to go on
 	Lanes            []string               `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`     // their workers; none if each partition is trained by itself
+	Served           *ServedLoss            `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`   // the headline figure; absent until the gate has scored rows
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3341,6 +3342,114 @@ func (x *Job) GetLanes() []string {
 	return nil
 }
 
+func (x *Job) GetServed() *ServedLoss {
+	if x != nil {
+		return x.Served
+	}
+	return nil
+}
+
+// The mean loss of the served predictions on rows that they were not trained on, and the constant baseline's on the same rows.
+type ServedLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Loss          float64                `protobuf:"fixed64,1,opt,name=loss,proto3" json:"loss,omitempty"` // log loss, of a regression half the squared error
+	BaselineLoss  float64                `protobuf:"fixed64,2,opt,name=baseline_loss,json=baselineLoss,proto3" json:"baseline_loss,omitempty"`
+	Rows          int64                  `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
+	Version       int64                  `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`                                // that serves; 0: none
+	Of            string                 `protobuf:"bytes,5,opt,name=of,proto3" json:"of,omitempty"`                                           // versions, version or constant
+	VersionsLoss  float64                `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // of the job's versions, while the constant serves
+	Delay         string                 `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // the job's label.delay
+	AtDelay       bool                   `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false: the rows were scored sooner after training than that
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServedLoss) Reset() {
+	*x = ServedLoss{}
+	mi := &file_trainer_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServedLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServedLoss) ProtoMessage() {}
+
+func (x *ServedLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
+func (*ServedLoss) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ServedLoss) GetLoss() float64 {
+	if x != nil {
+		return x.Loss
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetBaselineLoss() float64 {
+	if x != nil {
+		return x.BaselineLoss
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetOf() string {
+	if x != nil {
+		return x.Of
+	}
+	return ""
+}
+
+func (x *ServedLoss) GetVersionsLoss() float64 {
+	if x != nil {
+		return x.VersionsLoss
+	}
+	return 0
+}
+
+func (x *ServedLoss) GetDelay() string {
+	if x != nil {
+		return x.Delay
+	}
+	return ""
+}
+
+func (x *ServedLoss) GetAtDelay() bool {
+	if x != nil {
+		return x.AtDelay
+	}
+	return false
+}
+
 // A node that cannot connect to another one.
 type Blocked struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3354,7 +3463,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3366,7 +3475,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3379,7 +3488,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{45}
+	return file_trainer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -3426,7 +3535,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3547,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3560,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{46}
+	return file_trainer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Pipe) GetInto() string {
@@ -3516,7 +3625,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +3637,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +3650,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{47}
+	return file_trainer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -3587,7 +3696,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3708,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3721,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -3681,7 +3790,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3802,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3815,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -3775,7 +3884,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +3896,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +3909,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -3832,7 +3941,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3953,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3966,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Origin) GetTopic() string {
@@ -3914,7 +4023,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4035,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4048,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -3984,7 +4093,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4105,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4118,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4067,7 +4176,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4188,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4201,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -4135,7 +4244,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4256,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4269,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -4202,7 +4311,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4323,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4336,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Notice) GetKind() string {
@@ -4492,7 +4601,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\x9b\v\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\xd4\v\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -4539,10 +4648,21 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04pipe\x18# \x01(\v2\x19.tidemill.trainer.v1.PipeR\x04pipe\x126\n" +
 	"\ablocked\x18$ \x03(\v2\x1c.tidemill.trainer.v1.BlockedR\ablocked\x12\x14\n" +
 	"\x05waits\x18% \x01(\tR\x05waits\x12\x14\n" +
-	"\x05lanes\x18& \x03(\tR\x05lanes\x1a9\n" +
+	"\x05lanes\x18& \x03(\tR\x05lanes\x127\n" +
+	"\x06served\x18' \x01(\v2\x1f.tidemill.trainer.v1.ServedLossR\x06served\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"c\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd9\x01\n" +
+	"\n" +
+	"ServedLoss\x12\x12\n" +
+	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
+	"\rbaseline_loss\x18\x02 \x01(\x01R\fbaselineLoss\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\x03R\x04rows\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x03R\aversion\x12\x0e\n" +
+	"\x02of\x18\x05 \x01(\tR\x02of\x12#\n" +
+	"\rversions_loss\x18\x06 \x01(\x01R\fversionsLoss\x12\x14\n" +
+	"\x05delay\x18\a \x01(\tR\x05delay\x12\x19\n" +
+	"\bat_delay\x18\b \x01(\bR\aatDelay\"c\n" +
 	"\aBlocked\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x1b\n" +
@@ -4669,7 +4789,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -4716,25 +4836,26 @@ var file_trainer_proto_goTypes = []any{
 	(*Member)(nil),          // 42: tidemill.trainer.v1.Member
 	(*Protocols)(nil),       // 43: tidemill.trainer.v1.Protocols
 	(*Job)(nil),             // 44: tidemill.trainer.v1.Job
-	(*Blocked)(nil),         // 45: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 46: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 47: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 48: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 49: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 50: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 51: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 52: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 53: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 54: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 55: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 56: tidemill.trainer.v1.Notice
-	nil,                     // 57: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 58: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 59: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 60: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 61: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 62: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 63: tidemill.trainer.v1.Bad.CountsEntry
+	(*ServedLoss)(nil),      // 45: tidemill.trainer.v1.ServedLoss
+	(*Blocked)(nil),         // 46: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 47: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 48: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 49: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 50: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 51: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 52: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 53: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 54: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 55: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 56: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 57: tidemill.trainer.v1.Notice
+	nil,                     // 58: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 59: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 60: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 61: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 62: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 63: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 64: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -4743,9 +4864,9 @@ var file_trainer_proto_depIdxs = []int32{
 	5,  // 3: tidemill.trainer.v1.Down.grant:type_name -> tidemill.trainer.v1.Grant
 	6,  // 4: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	7,  // 5: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	57, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	58, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	44, // 7: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	58, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	59, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	16, // 9: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	44, // 10: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
 	18, // 11: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
@@ -4759,69 +4880,70 @@ var file_trainer_proto_depIdxs = []int32{
 	39, // 19: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	42, // 20: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	43, // 21: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	47, // 22: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	48, // 23: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	49, // 24: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	49, // 25: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	50, // 26: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	51, // 27: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	59, // 28: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	52, // 29: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	53, // 30: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	54, // 31: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	56, // 32: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	46, // 33: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	45, // 34: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	60, // 35: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	61, // 36: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	62, // 37: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	63, // 38: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	55, // 39: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 40: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	8,  // 41: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	13, // 42: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	22, // 43: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	24, // 44: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 45: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 46: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 47: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 48: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 49: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	29, // 50: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	30, // 51: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	31, // 52: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	32, // 53: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	34, // 54: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	36, // 55: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 56: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	36, // 57: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 58: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	40, // 59: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 60: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	9,  // 61: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	17, // 62: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	23, // 63: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	25, // 64: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 65: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	44, // 66: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	44, // 67: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	26, // 68: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	27, // 69: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	44, // 70: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	44, // 71: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	44, // 72: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	33, // 73: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	35, // 74: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	37, // 75: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	38, // 76: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	39, // 77: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	15, // 78: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	41, // 79: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	60, // [60:80] is the sub-list for method output_type
-	40, // [40:60] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	48, // 22: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	49, // 23: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	50, // 24: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	50, // 25: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	51, // 26: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	52, // 27: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	60, // 28: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	53, // 29: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	54, // 30: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	55, // 31: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	57, // 32: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	47, // 33: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	46, // 34: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	45, // 35: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	61, // 36: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	62, // 37: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	63, // 38: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	64, // 39: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	56, // 40: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 41: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	8,  // 42: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	13, // 43: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	22, // 44: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	24, // 45: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 46: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 47: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 48: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 49: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 50: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	29, // 51: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	30, // 52: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	31, // 53: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	32, // 54: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	34, // 55: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	36, // 56: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 57: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	36, // 58: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 59: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	40, // 60: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 61: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	9,  // 62: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	17, // 63: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	23, // 64: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	25, // 65: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 66: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	44, // 67: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	44, // 68: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	26, // 69: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	27, // 70: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	44, // 71: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	44, // 72: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	44, // 73: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	33, // 74: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	35, // 75: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	37, // 76: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	38, // 77: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	39, // 78: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	15, // 79: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	41, // 80: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	61, // [61:81] is the sub-list for method output_type
+	41, // [41:61] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -4833,15 +4955,15 @@ func file_trainer_proto_init() {
 		(*Up_Hello)(nil),
 		(*Up_Report)(nil),
 	}
-	file_trainer_proto_msgTypes[52].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[53].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   64,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
