@@ -116,8 +116,15 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 		return
 	}
 	was, evidence := l.version(), l.vetoCheck()
-	if d.setVeto(!d.Veto); !s.vetoed(s.Serves) || s.ByHand {
+	if d.setVeto(!d.Veto); !d.Veto || s.ByHand {
 		return // after a veto, the other accounts bring the line back
+	}
+	withdraw := s.vetoed(s.Serves)
+	if s.vetoed(byKept) { // it would be out of date when the veto ends
+		l.setAnchor(0)
+	}
+	if !withdraw {
+		return
 	}
 	if l.serve(byConstant); live {
 		l.announce(was, evidence)

@@ -1,0 +1,225 @@
+package judge
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/predict/predicttest"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// The tests of this file use a stream of one row per second, and a version after every stepRows rows.
+const (
+	stepRows  = 300
+	lateSteps = 4 // the label delay
+)
+
+var lateDelays = map[string]tidemill.Delay{"time": {Time: lateSteps * stepRows * time.Second}, "rows": {Rows: lateSteps * stepRows}}
+
+// lateStream writes that stream, and its versions.
+type lateStream struct {
+	*world
+	delay tidemill.Delay
+	cut   tidemill.Cut
+}
+
+// turned returns a model whose weights are turned by a number of steps of 30 degrees. It beats the baseline on the labels of a model that
+// is one step away, and is far worse on those of a model that is one delay away.
+func turned(t *testing.T, steps int64) *snapshot.VersionFiles {
+	f, other := opinion(t, 1), predicttest.Files(t, "m", 2)
+	sin, cos := math.Sincos(float64(steps) * math.Pi / 6)
+	for k, table := range f.Tables {
+		for i, w := range table.Weights {
+			table.Weights[i] = float32(cos)*w + float32(sin)*other.Tables[k].Weights[i]
+		}
+	}
+	probe(t, f)
+	return f
+}
+
+// version stores version n, which is turned by view steps.
+func (s *lateStream) version(n, view int64, ready tidemill.Cut) {
+	f := turned(s.t, view)
+	v := &f.Version
+	v.Number, v.Cut, v.Ready, v.Examples, v.Created, v.Baseline = n, s.cut.Clone(), ready, s.cut.Rows(), time.Now().UTC(), []float32{0.5}
+	v.Watermark = math.MaxInt64 / 2 // as after a row with a wrong time
+	f.Spec.Gate.Prove, f.Spec.Label.Delay, f.Spec.Time.Column = tidemill.ProveLine, s.delay, "count"
+	must(s.t, snapshot.WriteVersion(s.t.Context(), s.b, f))
+}
+
+// step appends stepRows rows that a turned model labels, and returns that model's mean loss on them. The last row of each partition has a
+// time that is a century ahead.
+func (s *lateStream) step(view int64) (loss float64) {
+	first, parts := s.cut.Rows(), int64(len(s.cut))
+	truth := turned(s.t, view)
+	m, err := predict.Load(truth)
+	must(s.t, err)
+	defer m.Close()
+	for p := range parts {
+		b := array.NewInt64Builder(memory.DefaultAllocator)
+		for i := p; i < stepRows; i += parts {
+			at := 1_700_000_000 + first + i
+			if i+parts >= stepRows {
+				at += 3_000_000_000
+			}
+			b.Append(at)
+		}
+		plain, times := predicttest.Rows(b.Len(), uint64(first+p)), b.NewArray()
+		columns := slices.Clone(plain.Columns())
+		columns[1] = times
+		rows := labelled(s.t, array.NewRecordBatch(plain.Schema(), columns, plain.NumRows()), truth)
+		losses, err := m.NewScorer().Losses(nil, rows)
+		must(s.t, err)
+		for _, l := range losses {
+			loss += float64(l) / stepRows
+		}
+		s.cut[p] += rows.NumRows()
+		s.append(int(p), rows)
+		plain.Release()
+		times.Release()
+		b.Release()
+	}
+	return loss
+}
+
+// figure returns the headline figure as the list of versions has it.
+func (s *lateStream) figure(j *Judge) *tidemill.ServedLoss {
+	s.t.Helper()
+	all, err := j.Versions(s.t.Context(), "m", false)
+	must(s.t, err)
+	all = slices.DeleteFunc(all, func(v VersionStatus) bool { return v.Served == nil })
+	if len(all) != 1 {
+		s.t.Fatalf("%d versions have the headline figure", len(all))
+	}
+	return all[0].Served
+}
+
+// steady and turning return the turn of the model that labels a step's rows.
+func steady(int64) int64       { return 0 }
+func turning(step int64) int64 { return step }
+
+// Each version beats the baseline on the rows that follow it. While it is worse one delay later, the constant serves. The judge is restarted at
+// random, and all versions that may be retired are.
+func TestLiveRowsAtTheLabelDelay(t *testing.T) {
+	for name, delay := range lateDelays {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := rand.New(rand.NewPCG(1, 1))
+				s := &lateStream{newWorld(t, 3, mem.Config{}), delay, make(tidemill.Cut, 3)}
+				s.trainsLine(tidemill.JobRunning, 0)
+				j, stop := s.judges("a", nil)
+				defer func() { stop() }()
+				var n, last int64
+				run := func(steps int, view func(int64) int64) (loss float64) {
+					for range steps {
+						n++
+						s.version(n, last, s.cut.Clone())
+						retry.Sleep(t.Context(), 5*time.Second)
+						if g.IntN(3) == 0 {
+							stop()
+							j, stop = s.judges("a", nil)
+							retry.Sleep(t.Context(), 15*time.Second)
+						}
+						last = view(n)
+						loss += s.step(last) / float64(steps)
+						retry.Sleep(t.Context(), 5*time.Second)
+						gone, err := registry.Retirable(t.Context(), s.b, "m", 1, 0)
+						must(t, err)
+						for _, v := range gone {
+							must(t, registry.RetireVersion(t.Context(), s.b, "m", v, "test", time.Now()))
+						}
+						if loaded := j.running()[0].models.Len(); loaded > 5 {
+							t.Fatalf("%d versions are loaded", loaded)
+						}
+					}
+					return loss
+				}
+				run(3, steady)
+				if f := s.figure(j); f.AtDelay || f.Version != n {
+					t.Errorf("before a delay has passed: %+v", f)
+				}
+				want := run(8, steady)
+				if f := s.figure(j); !f.AtDelay || f.Version != n || math.Abs(f.Loss-want) > 0.03 || math.Abs(f.Baseline-math.Ln2) > 1e-3 || f.Rows < stepRows {
+					t.Errorf("on steady rows with a loss of %.3f: %+v", want, f)
+				}
+				run(13, turning) // a full turn
+				if f := s.figure(j); !f.AtDelay || f.Of != tidemill.OfConstant || f.Loss != f.Baseline || f.VersionsLoss < 1.5*f.Baseline {
+					t.Errorf("on rows that change within the delay: %+v", f)
+				}
+				if rec := s.serves(); len(rec.Constant) == 0 || !strings.Contains(rec.Why, "at the label delay") {
+					t.Errorf("%+v serves", rec)
+				}
+				run(7, steady)
+				if rec := s.serves(); rec.Version != n || rec.Kind != gate.KindGate {
+					t.Errorf("on steady rows again, %+v serves, want version %d", rec, n)
+				}
+				versions, err := registry.VersionFolders(t.Context(), s.b, "m")
+				must(t, err)
+				if kept := len(slices.DeleteFunc(versions, func(v registry.VersionRecord) bool { return v.Gone })); kept < gate.MaxMarks || kept > gate.MaxMarks+4 {
+					t.Errorf("%d versions have their files", kept)
+				}
+			})
+		})
+	}
+}
+
+// Rows that existed before the job are scored at the delay too, and the figure outlives the judge.
+func TestBacklogAtTheLabelDelay(t *testing.T) {
+	for name, c := range map[string]struct {
+		delay           tidemill.Delay
+		view            func(int64) int64
+		serves, atDelay bool
+	}{
+		"steady, time":      {lateDelays["time"], steady, true, true},
+		"steady, rows":      {lateDelays["rows"], steady, true, true},
+		"turning, time":     {lateDelays["time"], turning, false, true},
+		"turning, rows":     {lateDelays["rows"], turning, false, true},
+		"longer than it":    {tidemill.Delay{Time: 1000 * time.Hour}, steady, true, false},
+		"forever":           {tidemill.Delay{Forever: true}, steady, true, true},
+		"no delay":          {tidemill.Delay{}, turning, true, true},
+		"shorter than rows": {tidemill.Delay{Time: time.Millisecond}, turning, true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const steps = 20
+				s := &lateStream{newWorld(t, 3, mem.Config{}), c.delay, make(tidemill.Cut, 3)}
+				end := tidemill.Cut{steps * stepRows / 3, steps * stepRows / 3, steps * stepRows / 3}
+				var want float64
+				for n := int64(1); n <= steps; n++ {
+					if loss := s.step(c.view(n)); n > steps-6 {
+						want += loss / 6
+					}
+					s.version(n, c.view(n), end)
+				}
+				s.trainsLine(tidemill.JobFinished, end.Rows())
+				_, stop := s.judges("a", nil)
+				retry.Sleep(t.Context(), time.Minute)
+				stop()
+				f := s.figure(s.still().j)
+				if f.AtDelay != c.atDelay || (f.Version == steps) != c.serves || f.Delay != c.delay.String() {
+					t.Fatalf("%+v", f)
+				}
+				if c.view(1) == 0 && math.Abs(f.Loss-want) > 0.03 {
+					t.Errorf("the loss is %.3f on the last third, and the figure is %+v", want, f)
+				}
+				if d, err := registry.ReadDecision(t.Context(), s.b, "m", steps); err != nil || strings.Contains(d.Reason, "at the label delay") == c.serves {
+					t.Errorf("the last version is %s: %s, %v", d.Decision, d.Reason, err)
+				}
+			})
+		})
+	}
+}
