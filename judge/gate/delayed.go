@@ -42,6 +42,18 @@ type delayed struct {
 	High    float64 `json:"high,omitempty"`
 	Record  float64 `json:"record,omitempty"`
 	Debt    float64 `json:"debt,omitempty"`
+	// Leads has their lead over the baseline between each of the last marks and the next, in nats, newest first. It covers two delays.
+	Leads [2 * marksPerDelay]float64 `json:"leads,omitzero"`
+}
+
+// ahead reports whether the marked versions have beaten the baseline over the last two delays as a whole. Their evidence is one delay
+// old, so a veto for a shorter bad stretch would start when that stretch is over.
+func (d *delayed) ahead() bool {
+	var sum float64
+	for _, lead := range d.Leads {
+		sum += lead
+	}
+	return sum > 0
 }
 
 // setVeto starts or ends a veto, and restarts the account.
@@ -101,7 +113,7 @@ func (l *Line) delayed(e *Delayed) error {
 func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	s, d := &l.s, &l.s.Delayed
 	excess := marked - constant
-	if d.Veto {
+	if d.Leads[0] -= excess; d.Veto {
 		excess = -excess
 	} else if live {
 		d.Debt = max(0, d.Debt+excess)
@@ -112,7 +124,7 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 		d.Stretch.add(weight, marked/unit, constant/unit)
 		d.High = max(d.High, d.Lost.Sum)
 	}
-	if d.Lost.Owed() < l.delayedLimit() {
+	if d.Lost.Owed() < l.delayedLimit() || !d.Veto && d.ahead() {
 		return
 	}
 	was, evidence := l.version(), l.vetoCheck()

@@ -105,6 +105,9 @@ func TestVeto(t *testing.T) {
 	if outs := slices.Concat(late(t, l, 1, float32(math.Inf(1))), late(t, l, 300, 0.5)); len(outs) > 0 {
 		t.Fatalf("one row has decided: %+v", outs)
 	}
+	if outs := late(t, l, 130, 1.2); len(outs) > 0 {
+		t.Fatalf("65 nats have decided, although the line has gained 70 within two delays: %+v", outs)
+	}
 	outs := late(t, l, 400, 1.2)
 	if len(outs) != 1 || !outs[0].Decision.Withdrawn || outs[0].Decision.Evidence[0].Name != CheckDelayed || l.Champion().Version != 0 {
 		t.Fatalf("%+v", outs)
@@ -134,6 +137,20 @@ func TestVeto(t *testing.T) {
 		if late(t, l, 200, 0.5); l.Champion().Version != 2 {
 			t.Errorf("version %d serves", l.Champion().Version)
 		}
+	}
+}
+
+// Gains from more than two delays ago do not put off a veto.
+func TestVetoOfAnOldLine(t *testing.T) {
+	l := marking(t, 0)
+	late(t, l, 5000, 0.2)
+	for n := range int64(2 * marksPerDelay) {
+		if _, err := l.Step(Offer{Version: n + 2, Cut: l.Counted(), Mechanics: fine, Time: 100 * (n + 1)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if late(t, l, 105, 1.2); l.Champion().Version != 0 {
+		t.Errorf("version %d serves", l.Champion().Version)
 	}
 }
 

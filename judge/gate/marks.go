@@ -54,6 +54,8 @@ func (l *Line) mark(e *Offer) {
 	if m.At == NoTime || slices.ContainsFunc(d.Marks, func(o Mark) bool { return marksPerDelay*math.Abs(distance(o.At, m.At)) < float64(lag) }) {
 		return
 	}
+	copy(d.Leads[1:], d.Leads[:])
+	d.Leads[0] = 0
 	d.Marks = slices.Concat(d.Marks[max(0, len(d.Marks)+1-MaxMarks):], []Mark{m}) // a new slice: earlier states share the old one
 }
 
