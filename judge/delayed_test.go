@@ -209,7 +209,11 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 				_, stop := s.judges("a", nil)
 				retry.Sleep(t.Context(), time.Minute)
 				stop()
-				f := s.figure(s.still().j)
+				later := s.still().j
+				f := s.figure(later)
+				if metric := later.Served(t.Context())["m"]; metric == nil || *metric != *f {
+					t.Errorf("the metrics have %+v, and the versions %+v", metric, f)
+				}
 				if f.AtDelay != c.atDelay || (f.Version == steps) != c.serves || f.Delay != c.delay.String() {
 					t.Fatalf("%+v", f)
 				}

@@ -381,7 +381,7 @@ func (l *learner) follow(ctx context.Context, c *cluster, st jobs.Status) (jobs.
 // learnLine is how far a job is, beside what needs no model.
 func learnLine(st jobs.Status) string {
 	p := st.Progress
-	s := fmt.Sprintf("%s rows: loss %s, a constant's %s", count(st.Examples), number(p.Loss), number(p.PriorLoss))
+	s := fmt.Sprintf("%s rows: progressive loss %s, a constant's %s", count(st.Examples), number(p.Loss), number(p.PriorLoss))
 	if p.Accuracy > 0 {
 		s += fmt.Sprintf("; right %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
 	}

@@ -57,6 +57,9 @@ func (r *Report) WriteHTML(w io.Writer) error {
 <h1>%s</h1>
 <p>%s. As of %s.</p>
 `, policy, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
+	if s := r.Model.Now.Served; s != nil {
+		fmt.Fprintf(&b, "<p><b>Served:</b> %s.</p>\n", html.EscapeString(s.String()))
+	}
 	rows, figures := r.Figures()
 	if r.Evaluation != nil {
 		r.evaluation(&b, rows)

@@ -38,6 +38,10 @@ def test_a_table_becomes_a_served_model(client: tidemill.Client, label: str, cla
     model = client.learn(frame, label=label, ignore=[c for c in ("kind", "tall", "code") if c != label])
     assert model.classes == classes
     assert model.loss < 0.7 * model.constant_loss
+    assert model.served is not None
+    assert model.served.ratio < 0.7
+    assert str(model.served).endswith("unseen rows, without learning their labels")
+    assert model.served == model.job.status().served == next(v.served for v in model.job.versions() if v.serves)
     assert (model.rows, model.columns[label], model.columns["length"]) == (4000, "label", "number")
     assert model.decision == "published"
     assert model.columns["took"] == "left out"

@@ -64,7 +64,8 @@ func newCluster() *cluster {
 		jobs: []jobs.Status{{
 			Job: "clicks", Model: "clicks", State: tidemill.JobRunning, Champion: 4, Examples: 900, Behind: []int64{3, 40},
 			Partitions: []string{"n1-aa", "n2-bb"}, Shards: map[string]int{"n1-aa": 64}, Gate: []string{"version 5 is under test: 10 of 1,000 rows"},
-			Live: &gate.Reign{Version: 4, Rows: 500, Loss: 0.2, Constant: 0.6},
+			Live:   &gate.Reign{Version: 4, Rows: 500, Loss: 0.2, Constant: 0.6},
+			Served: &tidemill.ServedLoss{Loss: 0.3, Baseline: 0.6, Rows: 4000, Version: 4, Of: tidemill.OfVersions, Delay: "7d", AtDelay: true},
 		}},
 		members: []wire.Session{{Member: tidemill.Member{ID: "n1-aa"}, Roles: []string{"ps", "worker"}}, {Member: tidemill.Member{ID: "n2-bb"}, Roles: []string{"worker"}, Leaving: true}},
 		versions: []judge.VersionStatus{
@@ -118,7 +119,7 @@ func TestStateTellsOfJobsAndMembers(t *testing.T) {
 			t.Errorf("three looks within a second asked the trainer %d times", c.asked[jobs.VerbJobs])
 		}
 		m := st.Models[0]
-		if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || len(m.Waits) != 1 {
+		if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || m.Served.Basis != "on 4,000 unseen rows, at the label delay of 7d" || len(m.Waits) != 1 {
 			t.Errorf("the model: %+v", m)
 		}
 		if len(st.Members) != 2 || !st.Members[0].Here || st.Members[0].Behind != 3 || st.Members[1].Behind != 40 || !st.Members[1].Leaving || len(st.Members[0].Does) != 2 {
@@ -255,7 +256,7 @@ func TestCharts(t *testing.T) {
 		p := New(Config{Command: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
-			if code != http.StatusOK || !strings.Contains(body, "Version 4 has a loss of 0.2 on the newest 500 rows") || !strings.Contains(body, "43 rows are waiting") {
+			if code != http.StatusOK || !strings.Contains(body, "Served: loss 0.3, baseline 0.6 (ratio 0.500), on 4,000 unseen rows") || !strings.Contains(body, "43 rows are waiting") {
 				t.Errorf("%q: %d %.500s", query, code, body)
 			}
 		}

@@ -107,7 +107,9 @@ class JobStatus:
         s = f"{self.job} {self.state}  {self.examples:,} examples  snapshot {self.snapshot}  live "
         s += f"v{self.champion}" if self.champion else "–"
         if f := self.served:
-            s += f"  served loss {f.loss:.4g}, baseline {f.baseline_loss:.4g}" + ("" if f.at_delay else " (not at the label delay)")
+            s += f"  served loss {f.loss:.4g}, baseline {f.baseline_loss:.4g}" + (
+                "" if f.at_delay else " (not at the label delay)"
+            )
         if self.recent.examples:
             s += f"  progressive loss {self.recent.loss:.4f}  accuracy {self.recent.accuracy:.4f}"
         return s

@@ -128,7 +128,16 @@ class ServedLoss:
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
         if not o:
             return None
-        return cls(o["loss"], o["baseline_loss"], o["rows"], o["version"], o["of"], o["delay"], o["at_delay"], o.get("versions_loss") or None)
+        return cls(
+            o["loss"],
+            o["baseline_loss"],
+            o["rows"],
+            o["version"],
+            o["of"],
+            o["delay"],
+            o["at_delay"],
+            o.get("versions_loss") or None,
+        )
 
     @property
     def ratio(self) -> float:
