@@ -153,7 +153,8 @@ class ServedLoss:
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
         if self.source == "constant":
-            return f"loss {self.loss:.4g}, the baseline's, {basis}; the job's versions have {self.versions_loss or 0:.4g} and do not serve"
+            versions = f"the job's versions have {self.versions_loss or 0:.4g} and do not serve"
+            return f"loss {self.loss:.4g}, the baseline's, {basis}; {versions}"
         return f"loss {self.loss:.4g}, baseline {self.baseline_loss:.4g} (ratio {self.ratio:.3f}), {basis}"
 
 
