@@ -119,9 +119,9 @@ func TestRemote(t *testing.T) {
 	filled(t, &k.story)
 	for i := range k.story.Decisions { // they are about the version
 		k.story.Decisions[i].Model, k.story.Decisions[i].Version = k.story.Model, k.story.Number
-		k.story.Decisions[i].Line = nil // of the judge alone, as Ready is
+		k.story.Decisions[i].Line, k.story.Decisions[i].Served = nil, nil // of the judge alone, as Ready and Baseline are
 	}
-	k.story.Ready, k.versions[0].Ready = nil, nil
+	k.story.Ready, k.versions[0].Ready, k.story.Baseline, k.versions[0].Baseline = nil, nil, nil, nil
 	filled(t, &k.champion)
 	for _, c := range []*tidemill.Champion{&k.champion, k.story.Champion} {
 		c.Fence, c.Since = 0, 0 // of fences, which nobody is told
