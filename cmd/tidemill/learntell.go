@@ -207,6 +207,8 @@ func (l *learner) beside(r learned) string {
 		return "A constant makes no error here: there was one label only."
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than a constant: its loss is %s smaller.", percent(gain))
+	case r.Loss < 0.8*r.ConstantLoss: // the columns do predict the label of the next row
+		return "The model is no better than a constant on later rows, although it is on the very next ones: the data change over time. A job that keeps learning may do better."
 	case gain > -worth:
 		return fmt.Sprintf("The model is as good as a constant and no better: the columns say little about %q, or the rows are too few.", l.job.label)
 	default:
