@@ -86,28 +86,12 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	s.Files = map[string]string{o.File: o.Sum}
-	scores, note, err := scoresOf(foreign.Held(o.Sum), o, &s.Label)
+	m, note, err := svc.compileImport(ctx, o, s, info.Schema)
 	if err != nil {
 		return out, err
 	}
 	if note != "" {
 		out.Notes = append(out.Notes, note)
-	}
-	for k, score := range scores {
-		name := scoreColumn
-		if len(scores) > 1 {
-			name += strconv.Itoa(k)
-		}
-		for info.Schema.HasField(name) {
-			name += "_"
-		}
-		s.Columns = append(s.Columns, tidemill.MemorySpec{Name: name, Expr: score})
-		s.Features = append(s.Features, tidemill.FeatureSpec{Name: name, Column: name, Raw: true})
-	}
-	m, err := model.CompileIn(ctx, svc.cfg.Bucket, s, info.Schema, engine.Options{})
-	if err != nil {
-		return out, readable(err, o.File)
 	}
 	defer m.Close()
 	if out.Joins, err = expr.Joins(s, info.Schema, expr.Score(o.File, "", o.Columns)); err != nil {
@@ -136,7 +120,7 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if _, err := snapshot.WriteGraph(ctx, svc.cfg.Bucket, data); err != nil {
 		return out, err
 	}
-	out.Version, out.Answers = v.Version.Number, v.Probes.Expected[:min(3*len(scores), len(v.Probes.Expected))]
+	out.Version, out.Answers = v.Version.Number, v.Probes.Expected[:min(3*len(s.Features), len(v.Probes.Expected))]
 	for i := range out.Answers {
 		out.Answers[i] += float32(s.Label.Offset)
 	}
@@ -147,6 +131,31 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 		svc.cfg.Judge.Offered(o.Model)
 	}
 	return out, nil
+}
+
+// compileImport adds the file's columns to s and compiles it. The note is not "" if the match of the classes rests on an assumption.
+func (svc *Service) compileImport(ctx context.Context, o *Import, s *tidemill.Spec, schema *arrow.Schema) (*model.Model, string, error) {
+	s.Files = map[string]string{o.File: o.Sum}
+	scores, note, err := scoresOf(foreign.Held(o.Sum), o, &s.Label)
+	if err != nil {
+		return nil, "", err
+	}
+	for k, score := range scores {
+		name := scoreColumn
+		if len(scores) > 1 {
+			name += strconv.Itoa(k)
+		}
+		for schema.HasField(name) {
+			name += "_"
+		}
+		s.Columns = append(s.Columns, tidemill.MemorySpec{Name: name, Expr: score})
+		s.Features = append(s.Features, tidemill.FeatureSpec{Name: name, Column: name, Raw: true})
+	}
+	m, err := model.CompileIn(ctx, svc.cfg.Bucket, s, schema, engine.Options{})
+	if err != nil {
+		return nil, "", readable(err, o.File)
+	}
+	return m, note, nil
 }
 
 // importSpec returns the spec of an imported version without its columns: it predicts what the model's other versions do, or a label of a topic.
@@ -168,9 +177,14 @@ func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, 
 			return nil, nil, err
 		}
 	}
+	return importedSpec(o.Model, base), notes, nil
+}
+
+// importedSpec returns the spec of an imported version, without its columns, that predicts the label of base.
+func importedSpec(name string, base *tidemill.Spec) *tidemill.Spec {
 	rate := tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.01} // nothing is learned
 	s := &tidemill.Spec{
-		Model: o.Model, Stream: base.Stream, Label: base.Label, Gate: base.Gate, Serve: base.Serve, Time: base.Time, Weight: base.Weight, Shards: max(1, base.Shards),
+		Model: name, Stream: base.Stream, Label: base.Label, Gate: base.Gate, Serve: base.Serve, Time: base.Time, Weight: base.Weight, Shards: max(1, base.Shards),
 		Optimizer: tidemill.OptimizerSpec{Sparse: rate, Dense: rate},
 	}
 	s.Train.Batch = max(1, base.Train.Batch)
@@ -182,7 +196,7 @@ func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, 
 	default:
 		s.Architecture.Kind = tidemill.Logistic
 	}
-	return s, notes, nil
+	return s
 }
 
 // newestTrained returns the spec of the model's newest version, of one that its own job made if there is any; nil: there is none.
@@ -215,16 +229,23 @@ func (svc *Service) importLabel(ctx context.Context, o *Import) (*tidemill.Spec,
 	if err := svc.free(ctx, o.Model); err != nil {
 		return nil, nil, err
 	}
+	return svc.labelIn(ctx, o, nil)
+}
+
+// labelIn reads the values of the label in a topic, or in the topic that o names if that is nil.
+func (svc *Service) labelIn(ctx context.Context, o *Import, topic source.Topic) (*tidemill.Spec, []string, error) {
 	given := tidemill.Spec{Model: o.Model, Stream: tidemill.StreamSpec{Topic: o.Topic}, Label: tidemill.LabelSpec{Column: o.Label}}
 	doc, err := spec.Parse(spec.Write(&given), o.File)
 	if err != nil {
 		return nil, nil, err
 	}
-	j := &newJob{svc: svc, doc: doc}
+	j := &newJob{svc: svc, doc: doc, topic: topic}
 	if err := j.openTopic(ctx); err != nil {
 		return nil, nil, err
 	}
-	defer j.topic.Close()
+	if topic == nil {
+		defer j.topic.Close()
+	}
 	if !feature.Extend(doc.Spec, j.info.Schema).HasField(o.Label) {
 		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(names(j.info.Schema), ", "), o.Topic, o.Label)
 	}
@@ -240,18 +261,10 @@ func names(schema *arrow.Schema) []string {
 	return all
 }
 
-// importVersion makes the version: a linear model with a column for each output, whose weight there is 1.
-func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, topic source.Topic, info source.Info) (*snapshot.VersionFiles, error) {
+// importedFiles returns the parameters of an imported version: a linear model with a column for each output, whose weight there is 1.
+func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 	s := m.Spec
-	unseen := tidemill.StreamSpec{From: "latest"}
-	if o.UnseenFrom != "" {
-		unseen.From = o.UnseenFrom
-	}
-	cut, err := source.Begin(ctx, topic, info, &unseen, func(string) tidemill.Place { return tidemill.Place{} })
-	if err != nil {
-		return nil, err
-	}
-	schema, err := model.EncodeSchema(info.Schema)
+	schema, err := model.EncodeSchema(m.Schema)
 	if err != nil {
 		return nil, err
 	}
@@ -267,6 +280,24 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 			}
 		}
 		v.Tensors = append(v.Tensors, snapshot.FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
+	}
+	return v, nil
+}
+
+// importVersion makes the version, with its cut and its probe rows.
+func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, topic source.Topic, info source.Info) (*snapshot.VersionFiles, error) {
+	s := m.Spec
+	unseen := tidemill.StreamSpec{From: "latest"}
+	if o.UnseenFrom != "" {
+		unseen.From = o.UnseenFrom
+	}
+	cut, err := source.Begin(ctx, topic, info, &unseen, func(string) tidemill.Place { return tidemill.Place{} })
+	if err != nil {
+		return nil, err
+	}
+	v, err := importedFiles(m)
+	if err != nil {
+		return nil, err
 	}
 	v.Version = tidemill.Version{
 		Model: o.Model, Lineage: tidemill.ImportLineage, Cut: cut, Ready: cut, SpecHash: s.Hash(), Created: time.Now().UTC(), Profile: m.Engine.Profile(),

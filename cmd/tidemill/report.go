@@ -160,7 +160,7 @@ func (r *summaryPage) page(rows string) *chart.Report {
 }
 
 // write makes the page whole before it has its name, so that no half of one is sent to anybody.
-func write(name string, page *chart.Report) error {
+func write(name string, page interface{ WriteHTML(io.Writer) error }) error {
 	f, err := os.Create(name + ".part")
 	if err != nil {
 		return inputFile(name, err)

@@ -12,7 +12,7 @@ import (
 var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "serving"}
 
 // joiners may import roles: they put them together.
-var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild"}
+var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild", "internal/backtest"}
 
 // roleOf returns the role that a folder belongs to, or "". Optimizers, the law of the gate and generated messages
 // are leaves that everybody may use.

@@ -21,6 +21,7 @@ type Scorer struct {
 	step    engine.Stepper
 	deriver engine.Deriver // step, where ids follow from what was learned; or nil
 	derived *engine.Inputs // what step computes on
+	live    Parameters     // replaces the model's tables; nil for a version
 }
 
 // NewScorer returns a Scorer with buffers of its own.
@@ -91,21 +92,27 @@ func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, erro
 // label; one that cannot be used for training is refused with tidemill.ErrInvalid. A loss may
 // be infinite or NaN.
 func (s *Scorer) Losses(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
+	_, losses, err := s.Evaluate(rows)
+	return append(dst, losses...), err
+}
+
+// Evaluate returns the results of Predict and of Losses in one pass. They are valid until the Scorer's next call.
+func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error) {
 	if err := s.inputs(rows); err != nil {
-		return dst, err
+		return nil, nil, err
 	}
 	if err := s.m.compiled.Plan.Labels(&s.in, rows); err != nil {
-		return dst, err
+		return nil, nil, err
 	}
 	s.derived.Labels, s.derived.Weights = s.in.Labels, nil
 	if s.in.N == 0 {
-		return dst, nil
+		return nil, nil, nil
 	}
 	r := s.step.Evaluate(s.derived, s.look, &s.params)
 	if err := s.step.Err(); err != nil {
-		return dst, err
+		return nil, nil, err
 	}
-	return append(dst, r.Losses...), nil
+	return r.Predictions, r.Losses, nil
 }
 
 // Truth returns the labels and the weights of rows, which are the same for all models of a job; no weights where all
@@ -132,6 +139,9 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 		s.derived = s.deriver.Derive(&s.in)
 	}
 	s.look = engine.Lookups(s.look, &s.scratch, s.derived, s.m.compiled.Engine)
+	if s.live != nil {
+		s.gatherLive()
+	}
 	for t, table := range s.m.tables {
 		ids := s.look[t].Unique
 		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*table.dim)

@@ -63,7 +63,28 @@ func (l *Lead) Errors() (lead float64, swings int) {
 		return 0, 0
 	}
 	b, k := l.blocks[:l.k], float64(l.k)
-	sum := 0.0
+	sum, variance := l.variance()
+	mean := sum / k
+	if variance < 1e-12*sum*sum {
+		return math.Copysign(certain, sum), leastSwings
+	}
+	if variance == 0 {
+		return 0, 0
+	}
+	for i := 1; i < len(b); i++ {
+		if b[i-1] <= mean && b[i] > mean {
+			swings++
+		}
+	}
+	// What if a few more of the heavy rows had come that are on the other side?
+	heavy := max(0, -math.Copysign(l.cube, l.cube*sum)/l.sq)
+	t := max(0, math.Abs(sum)-heavyRows*heavy) / math.Sqrt(variance)
+	return math.Copysign(math.Sqrt((k-1)*math.Log1p(t*t/(k-1))), sum), swings
+}
+
+// variance returns the sum of the full blocks, and an estimate of its variance that allows for correlated blocks.
+func (l *Lead) variance() (sum, variance float64) {
+	b, k := l.blocks[:l.k], float64(l.k)
 	for _, v := range b {
 		sum += v
 	}
@@ -80,22 +101,21 @@ func (l *Lead) Errors() (lead float64, swings int) {
 			all += 2 * (1 - float64(j)/(lags+1)) * c
 		}
 	}
-	variance := max(own, all*k/(k-lags)) * k / (k - 1)
-	if variance < 1e-12*sum*sum {
-		return math.Copysign(certain, sum), leastSwings
+	return sum, max(own, all*k/(k-lags)) * k / (k - 1)
+}
+
+// intervalErrors is the half width of Margin in standard errors. It exceeds the normal distribution's 1.96, because the variance is
+// estimated from few blocks.
+const intervalErrors = 2.2
+
+// Margin returns the half width of a 95 % confidence interval for the sum of all differences. Unlike Errors, it is meant to be read once,
+// after the last row. ok is false if there are too few rows.
+func (l *Lead) Margin() (margin float64, ok bool) {
+	if l.k < leastBlocks {
+		return 0, false
 	}
-	if variance == 0 {
-		return 0, 0
-	}
-	for i := 1; i < len(b); i++ {
-		if b[i-1] <= mean && b[i] > mean {
-			swings++
-		}
-	}
-	// What if a few more of the heavy rows had come that are on the other side?
-	heavy := max(0, -math.Copysign(l.cube, l.cube*sum)/l.sq)
-	t := max(0, math.Abs(sum)-heavyRows*heavy) / math.Sqrt(variance)
-	return math.Copysign(math.Sqrt((k-1)*math.Log1p(t*t/(k-1))), sum), swings
+	_, variance := l.variance()
+	return intervalErrors * math.Sqrt(variance*float64(l.n)/float64(l.n-l.in)), true
 }
 
 // looks is the logarithm of how far apart the first and the last looks at a test are, in rows: such that an error

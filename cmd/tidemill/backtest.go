@@ -1,0 +1,171 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backtest"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// backtestFlags are the flags of tidemill backtest.
+type backtestFlags struct {
+	from, until, delay, period, time string
+	rows, labels, format, html       string
+	step                             int64
+	read                             file.Options
+	imports                          jobs.Import
+}
+
+func newBacktest(a *app) *cobra.Command {
+	var (
+		f  backtestFlags
+		in = backtestInputs{a: a, flags: &f}
+	)
+	cmd := &cobra.Command{
+		Use:   "backtest JOB… [FILE|TOPIC]",
+		Short: "Replay history and measure what clients would have got from jobs and model files",
+		Long: `Replay labelled rows in event time, and print the loss of the answers that clients would have got,
+in all and by period. Each loss is compared with a constant, with the last known label and with the
+other JOBs, with a 95 % confidence interval for each difference. The cluster is not changed, and is
+not needed if all arguments are files.
+
+JOB is a job file (YAML or SQL), the name of a job in the cluster, or a model file that tidemill
+import accepts. All JOBs must predict the same label. The rows are those of FILE or TOPIC, by default
+of the first job's topic.
+
+Each job is trained anew, as if it had been submitted at --from with the labels known by then. From
+there on each row is answered by the gate's choice, and its label arrives --delay later. The delay
+describes the stream, and does not change the jobs. Its default is the jobs' label.delay, or the
+interval of their label join. With --delay forever, training ends at --from.
+
+--from and --until take a time (2026-05-01 or 2026-05-01T12:00:00Z), a count (5000 rows) or a share
+of all rows (70%). See docs/guide/backtest.md.`,
+		Example: `  tidemill backtest fraud deeper.yaml --from 2026-05-01 --until 2026-06-01
+  tidemill backtest job.yaml model.txt payments.csv --from 70% --delay 7d --html backtest.html
+  tidemill backtest chargebacks.sql payments.csv --labels chargebacks.csv`,
+		Args: args(1, -1, "JOB"),
+		RunE: func(cmd *cobra.Command, given []string) error {
+			defer in.close()
+			cfg, err := f.config()
+			if err != nil {
+				return err
+			}
+			if err := in.resolve(cmd.Context(), given, &cfg); err != nil {
+				return err
+			}
+			return a.backtest(cmd.Context(), cfg, f.html)
+		},
+	}
+	in.peer.flags(cmd)
+	in.peer.streamFlags(cmd, &in.streamURL)
+	readFlags(cmd, &f.read)
+	fl := cmd.Flags()
+	fl.StringVar(&f.from, "from", "", "where scoring begins; earlier rows only train (default: after a tenth of the rows)")
+	fl.StringVar(&f.until, "until", "", "where scoring ends (default: after the last row)")
+	fl.StringVar(&f.delay, "delay", "", "how late labels arrive: 0, a duration such as 7d, a count such as '50 rows', or forever (default: as the jobs say)")
+	fl.StringVar(&f.period, "period", "", "length of a period, such as 1d or '5000 rows' (default: at most 24 periods)")
+	fl.StringVar(&f.time, "time", "", "column with the event time (default: the jobs' time column, or a timestamp column whose values rise)")
+	fl.Int64Var(&f.step, "step", 0, "labels between two updates of the served model (default: as many as hardly change the loss)")
+	fl.StringVar(&f.html, "html", "", "also write the tables and charts to this file")
+	fl.StringVar(&f.rows, "rows", "", "file or topic with the rows, instead of the last argument")
+	fl.StringVar(&f.labels, "labels", "", "file or topic with the labels of a label join (default: the topic in the statement)")
+	fl.StringVar(&f.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&f.imports.Label, "label", "", "column that model files predict, if no JOB is a job")
+	fl.StringSliceVar(&f.imports.Columns, "columns", nil, "input columns in order, for model files that do not name them")
+	fl.StringVar(&f.imports.Positive, "positive", "", "class in the model files that corresponds to the positive label (default: the class of the same name)")
+	return cmd
+}
+
+// config returns the part of the configuration that the flags give.
+func (f *backtestFlags) config() (cfg backtest.Config, err error) {
+	f.read.Parquet = parquet.Open
+	cfg.Time, cfg.Step = f.time, f.step
+	if f.step < 0 {
+		return cfg, tidemill.Invalid("--step is %d", "give 1 or more labels, or leave it out", f.step)
+	}
+	if f.from != "" {
+		if cfg.From, err = backtest.ParsePosition(f.from); err != nil {
+			return cfg, fmt.Errorf("--from: %w", err)
+		}
+	}
+	if f.until != "" {
+		if cfg.Until, err = backtest.ParsePosition(f.until); err != nil {
+			return cfg, fmt.Errorf("--until: %w", err)
+		}
+	}
+	if f.delay != "" {
+		delay, err := spec.ParseDelay(f.delay)
+		if err != nil {
+			return cfg, fmt.Errorf("--delay: %w", err)
+		}
+		cfg.Delay = &delay
+	}
+	if f.period != "" {
+		if cfg.Period, err = spec.ParseDelay(f.period); err != nil || cfg.Period.Time.Milliseconds() == 0 && cfg.Period.Rows == 0 {
+			return cfg, tidemill.Invalid("--period %q is not the length of a period", "write a duration such as 1d, or a count such as 5000 rows", f.period)
+		}
+	}
+	return cfg, nil
+}
+
+func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) error {
+	if page != "" { // before the work is done
+		if _, err := os.Stat(filepath.Dir(page)); err != nil {
+			return inputFile(page, err)
+		}
+	}
+	b := newBar(a.err)
+	cfg.Progress = func(done, all int64) {
+		if all == 0 {
+			b.show(-1, fmt.Sprintf("reading: %s rows", count(done)))
+		} else {
+			b.show(float64(done)/float64(all), fmt.Sprintf("%s of %s rows", count(done), count(all)))
+		}
+	}
+	r, err := backtest.Run(ctx, cfg)
+	if b.done(); err != nil {
+		return err
+	}
+	if page != "" {
+		if err := write(page, r.Page()); err != nil {
+			return err
+		}
+	}
+	return a.result(r, func(w io.Writer) {
+		for _, line := range r.Summary() {
+			fmt.Fprintln(w, cell(line))
+		}
+		for _, t := range r.Tables() {
+			fmt.Fprintf(w, "\n%s\n", t.Title)
+			columns := tabwriter.NewWriter(w, 0, 0, 0, ' ', 0)
+			for _, row := range append([][]string{t.Head}, t.Rows...) {
+				for _, text := range row[:len(row)-1] {
+					fmt.Fprintf(columns, "  %s\t", cell(text))
+				}
+				fmt.Fprintf(columns, "  %s%s\n", cell(row[len(row)-1]), strings.Repeat("\t", min(1, len(t.Head)-len(row))))
+			}
+			_ = columns.Flush()
+		}
+		if len(r.Notes) > 0 {
+			fmt.Fprintln(w)
+		}
+		for _, note := range r.Notes {
+			fmt.Fprintln(w, "note:", cell(note))
+		}
+		if page != "" {
+			fmt.Fprintf(w, "\nThe charts are in %s.\n", page)
+		}
+	})
+}

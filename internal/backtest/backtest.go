@@ -1,0 +1,357 @@
+package backtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// Config of Run.
+type Config struct {
+	Contenders []*Contender // at least one; all predict the same label
+	Rows       *Source
+	Labels     *Source // the topic of the label join, if a contender has one
+	// Time names the column with the event time. "" means the jobs' time column, or else a timestamp column whose values rise.
+	Time string
+	// From and Until bound the rows that are scored. By default the first tenth of the rows before Until is left out.
+	From, Until Position
+	// Delay is how late labels arrive in the replay; it does not change the jobs. nil means the delay that the jobs state or imply.
+	Delay *tidemill.Delay
+	// Period is the length of a period, as a time or in rows. The zero value gives at most 24 periods.
+	Period tidemill.Delay
+	// Step is the number of labels from one update of the served model to the next. 0 adapts it to the stream; see pace.
+	Step int64
+	// Progress, unless nil, is called with the rows done so far. all is 0 while the source is being read.
+	Progress func(done, all int64)
+}
+
+// replay is one backtest.
+type replay struct {
+	cfg     Config
+	history *history
+	join    *Join    // nil without a label join
+	labels  *history // of the join
+	schema  *arrow.Schema
+	delay   tidemill.Delay
+	// The ranks from from up to until are scored. The labels of those below backlog have arrived when the first of them is predicted.
+	backlog, from, until int64
+	notes                []string
+}
+
+// Run replays the history. Errors of the input wrap tidemill.ErrInvalid.
+func Run(ctx context.Context, cfg Config) (*Result, error) {
+	if cfg.Progress == nil {
+		cfg.Progress = func(int64, int64) {}
+	}
+	r := &replay{cfg: cfg}
+	defer r.close()
+	for _, step := range []func(context.Context) error{r.findJoin, r.findDelay, r.read, r.findBounds} {
+		if err := step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	period, err := r.period()
+	if err != nil {
+		return nil, err
+	}
+	store, err := snapshot.OpenBucket(ctx, "mem://")
+	if err != nil {
+		return nil, err
+	}
+	defer store.Close()
+	entries, err := r.enter(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	var players []*player
+	for i := range entries {
+		p, err := newPlayer(ctx, r, &entries[i], store)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", entries[i].name, err)
+		}
+		defer p.close()
+		players = append(players, p)
+	}
+	board := newScores(r, players, period)
+	if err := r.play(ctx, players, board); err != nil {
+		return nil, err
+	}
+	return r.result(players, board)
+}
+
+func (r *replay) close() {
+	for _, h := range []*history{r.history, r.labels} {
+		if h != nil {
+			h.close()
+		}
+	}
+}
+
+func (r *replay) note(format string, args ...any) {
+	r.notes = append(r.notes, fmt.Sprintf(format, args...))
+}
+
+// findJoin finds the label join. Its label column is added for all contenders.
+func (r *replay) findJoin(context.Context) error {
+	var owner string
+	for _, c := range r.cfg.Contenders {
+		switch {
+		case c.Join == nil:
+		case r.join == nil:
+			r.join, owner = c.Join, c.Name
+		case *r.join != *c.Join:
+			return tidemill.Invalid("%s and %s join rows and labels differently", "give both the same FROM and EXISTS, or backtest them separately", owner, c.Name)
+		}
+	}
+	return nil
+}
+
+// findDelay finds how late labels arrive. All contenders get the same delay, because it is a property of the stream.
+func (r *replay) findDelay(context.Context) error {
+	if r.cfg.Delay != nil {
+		r.delay = *r.cfg.Delay
+		return nil
+	}
+	var owner string
+	for _, c := range r.cfg.Contenders {
+		switch {
+		case c.Join != nil: // a row waits for the whole interval, whatever its job says
+			r.delay = tidemill.Delay{Time: c.Join.within + c.draft.Time.MaxOutOfOrder}
+			return nil
+		case r.join != nil || c.draft == nil || c.draft.Label.Delay.IsZero():
+		case owner == "":
+			r.delay, owner = c.draft.Label.Delay, c.Name
+		case r.delay != c.draft.Label.Delay:
+			return tidemill.Invalid("%s has a label.delay of %s, and %s one of %s", "say in --delay how late the labels arrive", owner, r.delay, c.Name, c.draft.Label.Delay)
+		}
+	}
+	return nil
+}
+
+// clock returns a spec that says where the event time is.
+func (r *replay) clock() (s tidemill.Spec) {
+	for _, c := range slices.Backward(r.cfg.Contenders) {
+		if d := c.draft; d != nil && (d.Time.Column != "" || s.Time.Column == "") {
+			s = tidemill.Spec{Stream: d.Stream, Time: d.Time, Columns: d.Columns}
+		}
+	}
+	if r.join != nil {
+		s.Time.Column = r.join.rowTime
+	}
+	s.Time.Column = cmp.Or(r.cfg.Time, s.Time.Column)
+	return s
+}
+
+// read sorts the rows, and the labels of a join.
+func (r *replay) read(ctx context.Context) (err error) {
+	cfg := &r.cfg
+	needed := r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime()
+	progress := func(rows int64) { cfg.Progress(rows, 0) }
+	if r.history, err = readHistory(ctx, cfg.Rows, r.clock(), needed, progress); err != nil {
+		return err
+	}
+	h := r.history
+	switch r.schema = h.schema; {
+	case h.rows == 0:
+		return tidemill.Invalid("%s has no rows", "name a file or topic with labelled rows", cfg.Rows.Name)
+	case h.column() == "" && r.delay.Time > 0:
+		return h.noTime(fmt.Sprintf("labels arrive %s late", r.delay), "give --delay in rows, such as 50 rows")
+	case h.undated > 0:
+		r.note("%d rows have no readable time in column %q; each is replayed after the row that was written before it", h.undated, h.column())
+	}
+	if r.join == nil {
+		return nil
+	}
+	if r.labels, err = readHistory(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time}}, true, progress); err != nil {
+		return err
+	}
+	if r.labels.rows == 0 {
+		return tidemill.Invalid("%s has no rows, so every label would be false", "name the labels in --labels", cfg.Labels.Name)
+	}
+	j, err := newJoiner(r.join, h, r.labels)
+	if err == nil {
+		r.schema = j.schema
+	}
+	return err
+}
+
+// findBounds finds the ranks that are scored, and the backlog.
+func (r *replay) findBounds(ctx context.Context) (err error) {
+	h := r.history
+	if r.until = h.rows; r.cfg.Until != (Position{}) {
+		if r.until, err = h.rankOf(ctx, r.cfg.Until); err != nil {
+			return err
+		}
+	}
+	if err := r.leaveOutUnsettled(); err != nil {
+		return err
+	}
+	switch {
+	case r.cfg.From != Position{}:
+		if r.from, err = h.rankOf(ctx, r.cfg.From); err != nil {
+			return err
+		}
+	case r.delay.Forever:
+		return tidemill.Invalid("with a delay of forever, training ends at --from, which is missing", "give it, such as --from 70%, or say in --delay how late the labels arrive")
+	default:
+		r.from = r.until / 10
+	}
+	if r.from >= r.until {
+		return &tidemill.InputError{What: "no rows lie between --from and --until: " + h.describe(), Remedy: "choose positions within them"}
+	}
+	if r.backlog = max(0, r.from-r.delay.Rows); r.delay.Time > 0 {
+		t, err := h.timeOf(r.from)
+		if err != nil {
+			return err
+		}
+		r.backlog, err = h.before(t - r.delay.Time.Milliseconds() + 1)
+		r.backlog = min(r.backlog, r.from)
+		return err
+	}
+	return nil
+}
+
+// leaveOutUnsettled ends the replay before the rows of a label join whose interval reaches beyond the data. A label may still come for
+// them, so scoring them as false would favour a model that predicts too little.
+func (r *replay) leaveOutUnsettled() error {
+	if r.join == nil {
+		return nil
+	}
+	lastRow, err := r.history.timeOf(r.history.rows - 1)
+	if err != nil {
+		return err
+	}
+	lastLabel, err := r.labels.timeOf(r.labels.rows - 1)
+	if err != nil {
+		return err
+	}
+	within := tidemill.Delay{Time: r.join.within}
+	settled, err := r.history.before(max(lastRow, lastLabel) - within.Time.Milliseconds() + 1)
+	switch {
+	case err != nil || settled >= r.until:
+		return err
+	case settled == 0:
+		return tidemill.Invalid("no label is settled: the join waits for %s, and %s", "use a longer history", within, r.history.describe())
+	}
+	r.note("the last %d rows are left out: the data ends less than %s after them, so their labels may still come", r.until-settled, within)
+	r.until = settled
+	return nil
+}
+
+// scan calls f with the first n rows of the history, with their labels and times. f returns io.EOF to stop early.
+func (r *replay) scan(ctx context.Context, n int64, f func(arrow.RecordBatch, []int64) error) (err error) {
+	var labels *joiner
+	if r.join != nil {
+		labels, err = newJoiner(r.join, r.history, r.labels)
+	}
+	for reader := r.history.reader(); n > 0 && err == nil; {
+		var rec arrow.RecordBatch
+		var times []int64
+		if rec, times, err = reader.next(); err == nil && labels != nil {
+			rec, err = labels.join(rec, times)
+		}
+		if err == nil {
+			k := min(n, rec.NumRows())
+			err, n = cmp.Or(ctx.Err(), f(rec.NewSlice(0, k), times[:k])), n-k
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// A chunk is consecutive rows of the history.
+type chunk struct {
+	rows  arrow.RecordBatch
+	first int64 // rank
+	times []int64
+	// known has, for each row, the number of rows whose labels have arrived when it is predicted.
+	known []int64
+}
+
+func (c *chunk) end() int64 { return c.first + int64(len(c.times)) }
+
+// play passes the history to the players, which work at the same time, and their answers to the scores.
+func (r *replay) play(ctx context.Context, players []*player, board *scores) error {
+	var (
+		c       chunk
+		waiting []int64 // the times of the rows whose labels have not arrived
+	)
+	return r.scan(ctx, r.until, func(rec arrow.RecordBatch, times []int64) error {
+		c = chunk{rows: rec, first: c.end(), times: times, known: c.known[:0]}
+		for i, t := range times {
+			rank := c.first + int64(i)
+			known := max(0, rank-r.delay.Rows)
+			if r.delay.Forever {
+				known = min(rank, r.backlog)
+			} else if r.delay.Time > 0 {
+				for len(waiting) > 0 && waiting[0] <= t-r.delay.Time.Milliseconds() {
+					waiting = waiting[1:]
+				}
+				known, waiting = rank-int64(len(waiting)), append(waiting, t)
+			}
+			c.known = append(c.known, known)
+		}
+		var g errgroup.Group
+		for _, p := range players {
+			g.Go(func() error {
+				if err := p.play(ctx, &c); err != nil {
+					return fmt.Errorf("%s: %w", p.name, err)
+				}
+				return nil
+			})
+		}
+		if err := g.Wait(); err != nil {
+			return err
+		}
+		r.cfg.Progress(c.end(), r.until)
+		return board.add(&c)
+	})
+}
+
+// periods are the lengths that a period has by default.
+var periods = []time.Duration{
+	time.Second, 10 * time.Second, time.Minute, 10 * time.Minute, time.Hour, 6 * time.Hour, day, 7 * day, 28 * day, 91 * day, 364 * day, 3640 * day,
+}
+
+const (
+	day = 24 * time.Hour
+	// usualPeriods bounds the number of periods by default, and mostPeriods always.
+	usualPeriods, mostPeriods = 24, 10_000
+)
+
+// period returns the length of a period.
+func (r *replay) period() (tidemill.Delay, error) {
+	h, p, n := r.history, r.cfg.Period, r.until-r.from
+	if h.column() == "" && p.Time > 0 {
+		return p, h.noTime(fmt.Sprintf("--period %s is a time", p), "give a count such as 5000 rows")
+	}
+	if !p.IsZero() {
+		return p, nil
+	}
+	if h.column() == "" {
+		return tidemill.Delay{Rows: (n + 9) / 10}, nil
+	}
+	first, err := h.timeOf(r.from + n/100) // a few wrong times do not stretch the periods
+	if err != nil {
+		return p, err
+	}
+	last, err := h.timeOf(r.until - 1 - n/100)
+	for _, p.Time = range periods {
+		if (last-first)/p.Time.Milliseconds() < usualPeriods-1 {
+			break
+		}
+	}
+	return p, err
+}

@@ -1,0 +1,95 @@
+package backtest
+
+import (
+	"math"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/predict"
+)
+
+// leastProbability bounds the log loss of a prediction that is certain and wrong. A float32 cannot tell 1 from anything much nearer to it.
+const leastProbability = 1e-7
+
+// lossOf returns the loss that a backtest reports: the squared error of a number, and the log loss of a class. It does not depend on the
+// loss that a job trains with.
+func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 {
+	p := float64(prediction[0])
+	switch {
+	case l.Type == tidemill.Regression:
+		return (p - float64(label)) * (p - float64(label))
+	case l.Type == tidemill.Multiclass:
+		p = float64(prediction[int(label)])
+	case label < 0.5:
+		p = 1 - p
+	}
+	return -math.Log(min(max(p, leastProbability), 1))
+}
+
+// newConstant returns the constant baseline of a job, which has seen no label and computes the given loss.
+func newConstant(job *tidemill.Spec, loss string) *predict.Constant {
+	s := *job
+	s.Architecture.Loss = loss
+	return predict.NewConstant(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
+}
+
+// baselines are the two predictors that need no model. They get each label when the contenders do.
+//
+// The constant predicts the mean of the known labels. The other one repeats the last known label. A class needs a probability, so it
+// predicts how often each class came while that label was the last known one.
+type baselines struct {
+	spec     *tidemill.Spec
+	constant *predict.Constant
+	after    map[float32]*predict.Constant // of classes, by the last known label
+	last     float32                       // NaN before the first label
+	waiting  []waitingLabel
+}
+
+type waitingLabel struct {
+	rank                int64
+	label, weight, last float32
+}
+
+func newBaselines(s *tidemill.Spec) *baselines {
+	b := &baselines{spec: s, after: map[float32]*predict.Constant{}, last: float32(math.NaN())}
+	b.constant = b.newConstant()
+	return b
+}
+
+func (b *baselines) newConstant() *predict.Constant {
+	return newConstant(b.spec, engine.Loss(&tidemill.Spec{Label: b.spec.Label}))
+}
+
+// losses returns the baselines' losses on a row, when the labels of the ranks below known have arrived. If the row's label will arrive,
+// the caller passes it to wait.
+func (b *baselines) losses(label float32, known int64) (constant, last float64) {
+	regression := b.spec.Label.Type == tidemill.Regression
+	for ; len(b.waiting) > 0 && b.waiting[0].rank < known; b.waiting = b.waiting[1:] {
+		w := &b.waiting[0]
+		labels, weights := []float32{w.label}, []float32{w.weight}
+		if b.constant.Losses(labels, weights, 0); !regression && !math.IsNaN(float64(w.last)) {
+			if b.after[w.last] == nil {
+				b.after[w.last] = b.newConstant()
+			}
+			b.after[w.last].Losses(labels, weights, 0)
+		}
+		b.last = w.label
+	}
+	labels := []float32{label}
+	constant = float64(b.constant.Losses(labels, nil, 1)[0])
+	switch after := b.after[b.last]; {
+	case regression && math.IsNaN(float64(b.last)):
+		return 2 * constant, 2 * constant
+	case regression: // the engines' squared loss is half the squared error
+		return 2 * constant, lossOf(&b.spec.Label, []float32{b.last}, label)
+	case after == nil:
+		return constant, constant
+	default:
+		return constant, float64(after.Losses(labels, nil, 1)[0])
+	}
+}
+
+// wait keeps the label of the row that was last passed to losses, until it arrives.
+func (b *baselines) wait(rank int64, label, weight float32) {
+	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last})
+}

@@ -1,0 +1,176 @@
+package backtest
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// A Contender is a job or a model file.
+type Contender struct {
+	Name string
+	// Stream is where a job's rows are in the cluster; of a job with a label join, its events. It is nil for a model file.
+	Stream *tidemill.StreamSpec
+	// Join is the job's label join, or nil.
+	Join *Join
+
+	submission *jobs.Submission
+	draft      *tidemill.Spec // the job as it is written
+	imported   *jobs.Import
+	files      [][]byte
+}
+
+// Job returns the contender for the text of a job file, in YAML or SQL. file is its name in errors.
+func Job(name, file string, text []byte) (*Contender, error) {
+	if sql.Fills(text) {
+		return nil, tidemill.Invalid("%s is a pipe, which has no model", "name a job that trains a model", name)
+	}
+	c := &Contender{Name: name, submission: &jobs.Submission{YAML: text, File: file, Files: map[string]string{}}}
+	draft, joined, err := c.submission.Draft()
+	if err != nil {
+		return nil, err
+	}
+	if c.draft, c.Stream = draft, &draft.Stream; joined != nil {
+		c.Stream = &tidemill.StreamSpec{Topic: joined.Topic}
+		c.Join, err = joinOf(joined, file)
+	}
+	return c, err
+}
+
+// Attach gives a job a model file that its columns name, or with the name "" its graph file.
+func (c *Contender) Attach(name string, data []byte) {
+	if c.files = append(c.files, data); name == "" {
+		c.submission.Graph = sumOf(data)
+	} else {
+		c.submission.Files[name] = sumOf(data)
+	}
+}
+
+// ModelFile returns the contender for a file that import accepts. Of o, the fields File, Columns, Positive and Label count. Label is
+// needed only in a backtest without jobs.
+func ModelFile(name string, data []byte, o jobs.Import) *Contender {
+	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sumOf(data)
+	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
+}
+
+func sumOf(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:])
+}
+
+// An entry is a contender that is ready to be replayed.
+type entry struct {
+	name  string
+	spec  *tidemill.Spec
+	file  *snapshot.VersionFiles // of a model file; nil for a job
+	notes []string
+	// follows says that the job's replicas read the events from another topic than the labelled rows.
+	follows bool
+}
+
+// Labels and features are chosen from the first rows of the history: the backlog, within these bounds.
+const (
+	leastSample, mostSample = 1000, 200_000
+	sampleBytes             = 64 << 20
+	sampleTopic             = "history"
+)
+
+// enter completes all contenders. If the backlog is too short for that, as when all its labels are equal, it looks at later rows too.
+func (r *replay) enter(ctx context.Context, store *blob.Bucket) ([]entry, error) {
+	for _, c := range r.cfg.Contenders {
+		for _, data := range c.files {
+			if _, err := snapshot.WriteGraph(ctx, store, data); err != nil {
+				return nil, err
+			}
+		}
+	}
+	n := min(max(r.backlog, leastSample), mostSample)
+	entries, err := r.enterOn(ctx, store, n)
+	if errors.Is(err, tidemill.ErrInvalid) && n < min(r.history.rows, mostSample) {
+		return r.enterOn(ctx, store, mostSample)
+	}
+	return entries, err
+}
+
+// enterOn completes all contenders on the first n rows. Model files predict the label of the first job.
+func (r *replay) enterOn(ctx context.Context, store *blob.Bucket, n int64) ([]entry, error) {
+	stream := mem.New(mem.Config{})
+	defer stream.Close()
+	topic, err := stream.Create(ctx, sampleTopic, 1, r.schema)
+	if err != nil {
+		return nil, err
+	}
+	size := 0
+	err = r.scan(ctx, n, func(rec arrow.RecordBatch, _ []int64) error {
+		if size += rows.Size(rec); size > sampleBytes && size > rows.Size(rec) {
+			return io.EOF
+		}
+		for _, part := range rows.Split(rec, rows.MaxAppend) {
+			if _, err := topic.Append(ctx, 0, part, ""); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	offline, err := jobs.NewOffline(topic, store)
+	if err != nil {
+		return nil, err
+	}
+	var first *tidemill.Spec
+	entries := make([]entry, len(r.cfg.Contenders))
+	for i, c := range r.cfg.Contenders {
+		e := &entries[i]
+		if e.name = c.Name; c.submission == nil {
+			continue
+		}
+		c.submission.UntilEnd, e.follows = r.delay.Forever, c.Join != nil || c.draft.Stream.Follow != ""
+		if e.spec, e.notes, err = offline.Complete(ctx, c.submission); err != nil {
+			return nil, err
+		}
+		if first == nil {
+			first = e.spec
+		}
+	}
+	for i, c := range r.cfg.Contenders {
+		if e := &entries[i]; c.imported != nil {
+			if e.file, e.notes, err = offline.Import(ctx, c.imported, first); err != nil {
+				return nil, err
+			}
+			e.spec = &e.file.Spec
+		}
+	}
+	return entries, sameTask(entries)
+}
+
+// sameTask refuses contenders whose losses have different meanings. The labels themselves are compared row by row.
+func sameTask(entries []entry) error {
+	a := &entries[0]
+	at := slices.IndexFunc(entries, func(b entry) bool { return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight })
+	if at < 0 {
+		return nil
+	}
+	task := func(e *entry) string {
+		if e.spec.Weight == "" {
+			return fmt.Sprintf("%s has a %s label", e.name, e.spec.Label.Type)
+		}
+		return fmt.Sprintf("%s has a %s label with the weights in column %q", e.name, e.spec.Label.Type, e.spec.Weight)
+	}
+	return tidemill.Invalid("%s, and %s", "backtest them separately", task(a), task(&entries[at]))
+}

@@ -1,0 +1,24 @@
+// Package backtest replays a history of labelled rows in event time, and measures the predictions that clients would have got from jobs
+// and from model files. It runs in one process and writes only a temporary file.
+//
+// Invariant: a row is predicted with the labels that had arrived by its time, and with no others. Its own label is never among them.
+//
+// Each job is treated as if it had been submitted at Config.From. The labels known by then are its backlog. From there on each row is
+// predicted by the gate's champion, and its label reaches the gate and the trainer one delay later. The package has no learning code of
+// its own: it drives worker.Inline, ps.Inline, windowed, predict and gate.Line.
+//
+//	source.go    reads a file or a topic
+//	spool.go     sorts rows by time on disk
+//	history.go   the sorted rows, their time column, and positions in them
+//	join.go      adds labels from another topic
+//	contender.go completes jobs and model files as submit and import do
+//	backtest.go  the replay
+//	player.go    replays one contender; queue.go holds its rows until their labels arrive
+//	learner.go   its worker and parameter server
+//	judge.go     its versions and its gate
+//	pace.go      how often its served model is updated
+//	scores.go    sums the losses of all contenders; baseline.go adds the two baselines
+//	result.go    the result; page.go draws it
+//
+// Memory holds the models, their windows, and the rows of one delay. It does not grow with the length of the history.
+package backtest

@@ -1,0 +1,151 @@
+package backtest
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+const (
+	// backlogRows is the number of rows after each version within the backlog that the gate counts, and compareRows the number on which a
+	// version is compared with its predecessor. A node's judge has the same numbers.
+	backlogRows, compareRows = 1000, 500
+	// aheadRows is the number of rows that a version scores at a time.
+	aheadRows = 256
+)
+
+// A judge holds the versions of one contender and feeds its gate, as judge/internal/line does in a node.
+type judge struct {
+	line     *gate.Line // nil with gate.mode: off
+	q        *queue
+	constant *predict.Constant // has learned the labels that the gate has seen
+	versions map[int64]*version
+	made     int64 // the number of the last version
+	cut      int64 // the rows that it was trained on
+	// decided is called for each champion record, except for a version that follows its predecessor.
+	decided func(*tidemill.Champion)
+}
+
+// A version is a frozen model. It keeps its losses on the rows that the gate will count next.
+type version struct {
+	*predict.Scorer
+	first int64 // the row of the first loss in ahead
+	ahead outputs
+}
+
+// losses returns the version's losses on the rows from first up to next. They are valid until the next call.
+func (v *version) losses(q *queue, first, next int64) ([]float32, error) {
+	if first < v.first || next > v.first+int64(len(v.ahead.losses)) {
+		v.first = first
+		if err := q.evaluate(&v.ahead, v, first, max(next, min(first+aheadRows, q.end))); err != nil {
+			return nil, err
+		}
+	}
+	return v.ahead.losses[first-v.first : next-v.first], nil
+}
+
+// newest returns the head of the line, or 0.
+func (j *judge) newest() int64 {
+	if j.line == nil {
+		return j.made
+	}
+	return j.line.Newest().Version
+}
+
+// champion returns the version that serves, 0 for the constant, and whether that is the head of the line.
+func (j *judge) champion() (number int64, head bool) {
+	if j.line == nil {
+		return j.made, j.made > 0
+	}
+	return j.line.Champion().Version, !j.line.Frozen()
+}
+
+func (j *judge) step(e gate.Event) error {
+	outs, err := j.line.Step(e)
+	for _, o := range outs {
+		if o.Champion != nil && !o.Routine {
+			j.decided(o.Champion)
+		}
+	}
+	return err
+}
+
+// offer passes on a version that was trained on cut rows. last says that it has learned the whole backlog. With compare set, the gate
+// also gets its losses and those of its predecessor on the newest rows.
+func (j *judge) offer(m *predict.Model, cut int64, last, compare bool) error {
+	j.made, j.cut = j.made+1, cut
+	if j.line == nil {
+		return nil
+	}
+	v, fine := &version{Scorer: m.NewScorer()}, gate.FindingOf(nil)
+	e := gate.Offer{Version: j.made, Cut: tidemill.Cut{cut}, Last: last}
+	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: gate.FindingOf(m.Finite()), Loads: fine, ParityRows: 1}
+	if before := j.versions[j.newest()]; before != nil && compare {
+		if err := j.compare(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
+			return err
+		}
+	}
+	j.versions[j.made] = v
+	err := j.step(e)
+	needed := j.line.Answering()
+	for n := range j.versions {
+		if !slices.Contains(needed, n) {
+			delete(j.versions, n)
+		}
+	}
+	return err
+}
+
+// compare fills in the losses of a version and of its predecessor on the rows from first up to next.
+func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int64) error {
+	var now, was outputs
+	if err := j.q.evaluate(&now, v, first, next); err != nil {
+		return err
+	}
+	if err := j.q.evaluate(&was, predecessor, first, next); err != nil {
+		return err
+	}
+	labels, total := j.q.span(j.q.labels, first, next), 0.0
+	constant := j.constant.Losses(labels, nil, len(labels))
+	for i, weight := range j.q.span(j.q.weights, first, next) {
+		if w := float64(weight); w > 0 {
+			e.Worse, total = append(e.Worse, j.line.Unit(w)*float64(now.losses[i]-was.losses[i])), total+w
+			e.Loss += w / total * (float64(now.losses[i]) - e.Loss)
+			e.Before += w / total * (float64(was.losses[i]) - e.Before)
+			e.Baseline += w / total * (float64(constant[i]) - e.Baseline)
+		}
+	}
+	return nil
+}
+
+// count gives the gate the labels of the rows from first up to next. live is false for rows of the backlog. losses are those of the
+// line's newest state, and updated says that this state has live updates. If losses is nil, the newest version is scored.
+func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) (err error) {
+	q := j.q
+	prior := j.constant.Losses(q.span(q.labels, first, next), q.span(q.weights, first, next), 0)
+	if !live {
+		next = min(next, j.cut+backlogRows)
+	}
+	if j.line == nil || j.newest() == 0 || next <= first {
+		return nil
+	}
+	e := gate.Answered{
+		Range: tidemill.Range{First: first, Next: next}, By: j.newest(), Live: live, Updated: updated, Newest: losses,
+		Prior: prior[:next-first], Labels: q.span(q.labels, first, next), Weights: q.span(q.weights, first, next),
+	}
+	if e.Newest == nil {
+		if e.Newest, err = j.versions[e.By].losses(q, first, next); err != nil {
+			return err
+		}
+	}
+	if anchor := j.versions[j.line.Anchor().Version]; anchor != nil {
+		if anchor.Model() == j.versions[e.By].Model() && !updated {
+			e.Kept = e.Newest
+		} else if e.Kept, err = anchor.losses(q, first, next); err != nil {
+			return err
+		}
+	}
+	return j.step(e)
+}

@@ -1,0 +1,106 @@
+package backtest
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/ps"
+	"github.com/tidemill/tidemill/worker"
+)
+
+// A learner trains a job with the real worker and parameter server, in the caller's goroutine. Its rows have their windowed columns
+// already. It is an evaluator: it answers as a replica that has all live updates.
+type learner struct {
+	train  tidemill.TrainSpec // as the job has it
+	model  *model.Model
+	graph  []byte
+	server *ps.Inline
+	worker *worker.Inline
+	live   *predict.Live
+	stale  bool // live has not been refreshed since the last round
+}
+
+const self = "backtest"
+
+// newLearner returns a job that has learned nothing. It runs synchronously on the processor, and one batch holds a round of all its lanes.
+func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, store *blob.Bucket) (_ *learner, err error) {
+	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
+	a := tidemill.Assignment{
+		Job: job.Model, Spec: *job, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0}, Program: jobrecord.Program,
+		Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
+	}
+	s, l := &a.Spec, &learner{train: job.Train, stale: true}
+	s.Device, s.Shards, s.Train.Staleness, s.Train.HotRows, s.Train.HotBatches = "", 1, 0, 0, 0
+	if a.Schema, err = model.EncodeSchema(schema); err != nil {
+		return nil, err
+	}
+	if sum := s.Architecture.Graph; sum != "" {
+		if l.graph, err = snapshot.ReadGraph(ctx, store, sum); err != nil {
+			return nil, err
+		}
+	}
+	if l.model, err = model.CompileIn(ctx, store, s, schema, engine.Options{Threads: 1, Gradients: true}); err != nil {
+		return nil, err
+	}
+	if l.server, err = ps.NewInline(ctx, ps.Config{Member: self, Bucket: store, Logger: slog.New(slog.DiscardHandler)}, a); err != nil {
+		return nil, err
+	}
+	l.live = predict.NewLive(l.model, l.server)
+	l.worker, err = worker.NewInline(ctx, &a, l.model, l.server)
+	return l, err
+}
+
+// roundAt returns the size of the job's round after so many rows, if enough rows are waiting.
+func (l *learner) roundAt(rows int64) int64 {
+	size, _ := order.SizeAt(&l.train, rows)
+	return size
+}
+
+// learn trains on the rows from first up to next in one round. It returns what worker.Inline.Train does.
+func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last bool) ([]float32, error) {
+	for l.worker.Added() < next {
+		l.worker.Add(q.blockOf(l.worker.Added()).rows)
+	}
+	l.stale = true
+	return l.worker.Train(ctx, next-first, last)
+}
+
+// trainsAsItServes reports whether the losses that learn returns are those that Evaluate would have returned before it.
+func (l *learner) trainsAsItServes() bool {
+	s := l.model.Spec
+	if l.model.Solves() {
+		return !s.Label.Delay.IsZero()
+	}
+	return s.Optimizer.Average == nil && s.Architecture.Dropout == 0 && s.Architecture.Kind != tidemill.Graph
+}
+
+// Evaluate implements evaluator.
+func (l *learner) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error) {
+	if l.stale {
+		if err := l.live.Refresh(); err != nil {
+			return nil, nil, err
+		}
+		l.stale = false
+	}
+	return l.live.Evaluate(rows)
+}
+
+// version returns a copy of the present state.
+func (l *learner) version() (*predict.Model, error) {
+	files, err := l.server.Version()
+	if err != nil {
+		return nil, err
+	}
+	files.Graph = l.graph
+	return predict.Load(files)
+}

@@ -1,0 +1,190 @@
+package backtest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/chart"
+)
+
+// This file puts a Result into words, tables and charts. The terminal and the HTML page show the same tables.
+
+// metricName returns the metric in words.
+func (r *Result) metricName() string {
+	if r.Metric == SquaredError {
+		return "mean squared error"
+	}
+	return "log loss"
+}
+
+// Summary returns a few sentences on the rows and the delay.
+func (r *Result) Summary() []string {
+	order := "in the order in which they were written"
+	if r.TimeColumn != "" {
+		order = "in the order of column " + r.TimeColumn
+	}
+	delay := "Labels arrive " + r.Delay + " late."
+	switch r.Delay {
+	case "0":
+		delay = "Labels arrive at once."
+	case "forever":
+		delay = "No further label arrives."
+	}
+	return []string{
+		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", chart.Count(r.All.Rows), r.Source, r.where(r.All.First), r.where(r.All.Last), order),
+		fmt.Sprintf("The labels of %s earlier rows were known at the start. %s The loss is the %s of %s.", chart.Count(r.Backlog), delay, r.metricName(), r.Label),
+	}
+}
+
+// where returns a place as a time in UTC, or as the number of a row.
+func (r *Result) where(p Place) string {
+	switch span := r.All.Last.Time.Sub(r.All.First.Time); {
+	case r.TimeColumn == "":
+		return "row " + chart.Count(p.Row+1)
+	case span < 4*time.Hour:
+		return p.Time.Format(time.DateTime)
+	}
+	return p.Time.Format("2006-01-02 15:04")
+}
+
+func number(x float64) string { return strconv.FormatFloat(x, 'g', 4, 64) }
+
+// amount writes a loss with four significant digits, and without an exponent where that is not much longer.
+func amount(x float64) string {
+	if text := number(x); !strings.Contains(text, "e+0") {
+		return text
+	}
+	return strconv.FormatFloat(x, 'f', 0, 64)
+}
+
+func signed(x float64) string {
+	if x > 0 {
+		return "+" + amount(x)
+	}
+	return amount(x)
+}
+
+func ratio(loss, constant float64) string {
+	if constant == 0 {
+		return "–"
+	}
+	return strconv.FormatFloat(loss/constant, 'f', 3, 64)
+}
+
+func (d *Difference) interval() string {
+	if d.Interval == nil {
+		return "too few rows"
+	}
+	return signed(d.Interval[0]) + " to " + signed(d.Interval[1])
+}
+
+// Tables returns the losses in all, their differences, and the losses by period.
+func (r *Result) Tables() []chart.Table {
+	all := &r.All
+	losses := chart.Table{Title: "What clients would have got", Head: []string{"predictor", "loss", "vs constant", "without the gate", "answered by the constant", "takeovers"}}
+	differences := chart.Table{Title: "Differences in loss (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
+	for k, c := range all.Contenders {
+		losses.Rows = append(losses.Rows, []string{
+			c.Name, amount(c.Loss), ratio(c.Loss, all.Constant), ratio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), chart.Count(r.Replays[k].TakeoverCount),
+		})
+		for _, d := range c.Differences {
+			differences.Rows = append(differences.Rows, []string{c.Name, d.Against, signed(d.Mean), d.interval(), d.Verdict()})
+		}
+	}
+	losses.Rows = append(losses.Rows,
+		[]string{AgainstLastLabel, amount(all.LastLabel), ratio(all.LastLabel, all.Constant)},
+		[]string{AgainstConstant, amount(all.Constant), ratio(all.Constant, all.Constant)})
+	periods := chart.Table{
+		Title: "Loss by period of " + r.Period + " (± is the 95 % interval of the difference to the constant)",
+		Head:  []string{"from", "rows", AgainstConstant, AgainstLastLabel},
+	}
+	for _, c := range all.Contenders {
+		periods.Head = append(periods.Head, c.Name)
+	}
+	for _, p := range r.Periods {
+		row := []string{r.where(p.First), chart.Count(p.Rows), amount(p.Constant), amount(p.LastLabel)}
+		for _, c := range p.Contenders {
+			text := amount(c.Loss)
+			if d := c.Differences[constantAt]; d.Interval != nil {
+				text += " ± " + amount(d.Interval[1]-d.Mean)
+			}
+			row = append(row, text)
+		}
+		periods.Rows = append(periods.Rows, row)
+	}
+	return []chart.Table{losses, differences, periods}
+}
+
+// Page returns the result as a page with charts.
+func (r *Result) Page() *chart.Page {
+	page := &chart.Page{Title: "Backtest on " + r.Source, Text: r.Summary(), Tables: r.Tables(), Notes: r.Notes}
+	page.Figures = []chart.Figure{
+		r.figure("loss", "Loss by period", "The "+r.metricName()+" of the answers in each period. Triangles mark takeovers.", false),
+		r.figure("total", "Loss so far", "The "+r.metricName()+" of all answers up to the end of each period.", true),
+	}
+	for _, replay := range r.Replays {
+		t := chart.Table{Title: "Decisions of the gate for " + replay.Name, Head: []string{"from", "serves", "why"}}
+		for _, c := range replay.Takeovers {
+			t.Rows = append(t.Rows, []string{r.where(c.Place), c.Serves, c.Why})
+		}
+		page.Tables = append(page.Tables, t)
+	}
+	return page
+}
+
+// figure draws the loss of each predictor over the periods; with running set, its mean up to each period.
+func (r *Result) figure(id, title, says string, running bool) chart.Figure {
+	lines := []chart.Line{constantAt: {Name: AgainstConstant, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
+	for k, c := range r.All.Contenders {
+		lines = append(lines, chart.Line{Name: c.Name, Class: chart.Series(k)})
+	}
+	f := chart.Figure{ID: id, Title: title, Says: says, Wide: true, Head: []string{"until"}, Plot: &chart.Plot{Left: []string{"row"}, Below: r.axis}}
+	if r.TimeColumn != "" {
+		f.Plot.Left = append(f.Plot.Left, "time")
+	}
+	rows, sums := 0.0, make([]float64, len(lines))
+	for _, p := range r.Periods {
+		if !running {
+			rows, sums = 0, make([]float64, len(lines))
+		}
+		losses, row := []float64{constantAt: p.Constant, lastAt: p.LastLabel}, []string{r.where(p.Last)}
+		for _, c := range p.Contenders {
+			losses = append(losses, c.Loss)
+		}
+		rows += float64(p.Rows)
+		for k, loss := range losses {
+			sums[k] += loss * float64(p.Rows)
+			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, sums[k]/rows), append(row, amount(sums[k]/rows))
+		}
+		f.Rows = append(f.Rows, row)
+	}
+	for _, l := range lines {
+		f.Head = append(f.Head, l.Name)
+	}
+	for _, replay := range r.Replays {
+		for _, c := range replay.Takeovers {
+			if !running && c.Row >= r.Periods[0].Last.Row {
+				f.Plot.Events = append(f.Plot.Events, float64(c.Row))
+			}
+		}
+	}
+	slices.Sort(f.Plot.Events)
+	f.Key, f.Plot.Lines = lines, lines
+	return f
+}
+
+// axis returns the labels of a position on the axis of rows: the row, and its time as far as the periods tell it.
+func (r *Result) axis(x float64) []string {
+	labels := []string{chart.Count(int64(x))}
+	for _, p := range r.Periods {
+		if r.TimeColumn != "" && float64(p.Last.Row+1) >= x {
+			share := max(0, x-float64(p.First.Row)) / float64(p.Last.Row+1-p.First.Row)
+			t := p.First.Time.Add(time.Duration(share * float64(p.Last.Time.Sub(p.First.Time))))
+			return append(labels, chart.ShortTime(t, r.All.First.Time, r.All.Last.Time))
+		}
+	}
+	return labels
+}

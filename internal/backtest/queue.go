@@ -1,0 +1,94 @@
+package backtest
+
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
+
+// A queue holds a contender's usable rows until their labels have been learned. Rows are numbered from 0 in the order of the history;
+// the queue has those from first up to end. Their memory is Go's, so the queue releases nothing.
+type queue struct {
+	first, end int64
+	blocks     []block
+	// By row, from first on:
+	ranks           []int64
+	labels, weights []float32
+	answered        []float32 // the loss of the line's newest state when the row was predicted; 0 for a row that was not
+}
+
+// A block is consecutive rows of a queue, with their windowed columns.
+type block struct {
+	first int64
+	rows  arrow.RecordBatch
+}
+
+// add appends rows. weights is empty if all weigh 1.
+func (q *queue) add(rows arrow.RecordBatch, ranks []int64, labels, weights []float32) {
+	if len(ranks) == 0 {
+		return
+	}
+	if len(weights) == 0 {
+		weights = slices.Repeat([]float32{1}, len(ranks))
+	}
+	q.blocks, q.end = append(q.blocks, block{q.end, rows}), q.end+int64(len(ranks))
+	q.ranks, q.labels, q.weights = append(q.ranks, ranks...), append(q.labels, labels...), append(q.weights, weights...)
+	q.answered = append(q.answered, make([]float32, len(ranks))...)
+}
+
+// drop forgets the blocks that end at or before a row.
+func (q *queue) drop(row int64) {
+	for len(q.blocks) > 0 && q.first+q.blocks[0].rows.NumRows() <= row {
+		n := q.blocks[0].rows.NumRows()
+		q.blocks[0] = block{}
+		q.first, q.blocks = q.first+n, q.blocks[1:]
+		q.ranks, q.labels, q.weights, q.answered = q.ranks[n:], q.labels[n:], q.weights[n:], q.answered[n:]
+	}
+}
+
+// rank returns a row's rank in the history.
+func (q *queue) rank(row int64) int64 { return q.ranks[row-q.first] }
+
+// before returns the number of rows whose rank is below the given one. It counts all rows that were dropped.
+func (q *queue) before(rank int64) int64 {
+	i, _ := slices.BinarySearch(q.ranks, rank)
+	return q.first + int64(i)
+}
+
+// span returns the elements of one of the queue's slices for the rows from first up to next.
+func (q *queue) span(values []float32, first, next int64) []float32 {
+	return values[first-q.first : next-q.first]
+}
+
+// blockOf returns the block that has a row.
+func (q *queue) blockOf(row int64) block {
+	i, found := slices.BinarySearchFunc(q.blocks, row, func(b block, row int64) int { return int(b.first - row) })
+	if !found {
+		i--
+	}
+	return q.blocks[i]
+}
+
+// evaluator is the part of predict.Scorer and predict.Live that scores rows.
+type evaluator interface {
+	Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error)
+}
+
+// outputs are a model's predictions and losses on consecutive rows.
+type outputs struct{ predictions, losses []float32 }
+
+// evaluate scores the rows from first up to next, into the memory of out.
+func (q *queue) evaluate(out *outputs, by evaluator, first, next int64) error {
+	out.predictions, out.losses = out.predictions[:0], out.losses[:0]
+	for first < next {
+		b := q.blockOf(first)
+		end := min(next, b.first+b.rows.NumRows())
+		rows := b.rows.NewSlice(first-b.first, end-b.first)
+		predictions, losses, err := by.Evaluate(rows)
+		if rows.Release(); err != nil {
+			return err
+		}
+		out.predictions, out.losses, first = append(out.predictions, predictions...), append(out.losses, losses...), end
+	}
+	return nil
+}

@@ -1,0 +1,183 @@
+package backtest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+)
+
+// Result is the outcome of a backtest.
+type Result struct {
+	Source     string `json:"source"`
+	TimeColumn string `json:"time_column,omitempty"` // "" if the rows were replayed in the order in which they were written
+	Label      string `json:"label"`
+	Metric     string `json:"metric"` // LogLoss or SquaredError
+	Delay      string `json:"delay"`
+	Period     string `json:"period"`
+	// Backlog is the number of rows whose labels were known when scoring began.
+	Backlog int64    `json:"backlog"`
+	All     Score    `json:"all"`
+	Periods []Score  `json:"periods"`
+	Replays []Replay `json:"replays"` // by contender
+	Notes   []string `json:"notes,omitempty"`
+}
+
+// Values of Result.Metric.
+const (
+	LogLoss      = "log_loss"
+	SquaredError = "squared_error"
+)
+
+// A Place is a row of the history.
+type Place struct {
+	Row  int64     `json:"row"` // from 0, in time order
+	Time time.Time `json:"time,omitzero"`
+}
+
+// A Score has the weighted mean losses on a stretch of rows.
+type Score struct {
+	First      Place   `json:"first"`
+	Last       Place   `json:"last"`
+	Rows       int64   `json:"rows"`
+	Constant   float64 `json:"constant"`
+	LastLabel  float64 `json:"last_label"`
+	Contenders []Loss  `json:"contenders"`
+}
+
+// A Loss is one contender's part of a Score.
+type Loss struct {
+	Name string `json:"name"`
+	// Loss is that of the answers that clients got, and Ungated that of the newest state, whatever the gate decided.
+	Loss    float64 `json:"loss"`
+	Ungated float64 `json:"ungated"`
+	// ConstantShare is the share of the rows that the constant answered, and EarlierShare the share that an earlier version did.
+	ConstantShare float64 `json:"constant_share"`
+	EarlierShare  float64 `json:"earlier_share"`
+	// Differences compares Loss with the constant, with the last known label, and with each earlier contender, in this order.
+	Differences []Difference `json:"differences"`
+}
+
+// A Difference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
+type Difference struct {
+	Against string  `json:"against"`
+	Mean    float64 `json:"mean"`
+	// Interval is the lower and the upper end of a 95 % confidence interval that allows for correlated rows; nil below 256 rows.
+	Interval []float64 `json:"interval"`
+}
+
+// Values of Difference.Against for the baselines.
+const (
+	AgainstConstant  = "constant"
+	AgainstLastLabel = "last known label"
+)
+
+// Verdict returns "better" or "worse" if the interval excludes 0, and otherwise "unclear".
+func (d *Difference) Verdict() string {
+	switch {
+	case d.Interval != nil && d.Interval[1] < 0:
+		return "better"
+	case d.Interval != nil && d.Interval[0] > 0:
+		return "worse"
+	}
+	return "unclear"
+}
+
+// A Replay describes how one contender was replayed.
+type Replay struct {
+	Name string `json:"name"`
+	// Step is the mean number of labels from one update to the next; 0 if there was no update.
+	Step float64 `json:"step"`
+	// Skipped counts the rows between the bounds that the contender could not use, by cause.
+	Skipped map[string]int64 `json:"skipped,omitempty"`
+	// Takeovers lists the first 200 changes of the champion, of TakeoverCount.
+	Takeovers     []Takeover `json:"takeovers,omitempty"`
+	TakeoverCount int64      `json:"takeover_count"`
+}
+
+// A Takeover is a decision of the gate that changes which predictor serves.
+type Takeover struct {
+	Place
+	Serves string `json:"serves"`
+	Why    string `json:"why"`
+}
+
+// Values of Takeover.Serves.
+const (
+	ServesConstant = "constant"
+	ServesEarlier  = "earlier version"
+	ServesNewest   = "newest version"
+)
+
+func (r *replay) place(rank, ms int64) Place {
+	if r.history.column() == "" {
+		return Place{Row: rank}
+	}
+	return Place{rank, utc(min(max(ms, firstTime), lastTime))}
+}
+
+// firstTime and lastTime bound the times that JSON can express: the years 1 to 9999.
+const firstTime, lastTime = -62135596799000, 253402300799000
+
+func (r *replay) result(players []*player, board *scores) (*Result, error) {
+	board.closePeriod()
+	out := &Result{
+		Source: r.cfg.Rows.Name, TimeColumn: r.history.column(), Label: players[0].spec.Label.Column, Metric: LogLoss,
+		Delay: r.delay.String(), Period: board.period.String(), Backlog: r.backlog, Periods: board.periods,
+	}
+	if players[0].spec.Label.Type == tidemill.Regression {
+		out.Metric = SquaredError
+	}
+	for _, p := range players {
+		one := Replay{Name: p.name, Skipped: p.skipped, Takeovers: p.takeovers, TakeoverCount: p.changes}
+		if p.pace.updates > 0 {
+			one.Step = float64(p.pace.labels) / float64(p.pace.updates)
+		}
+		out.Replays = append(out.Replays, one)
+		for _, note := range append(p.notes, p.caveats()...) {
+			r.note("%s: %s", p.name, note)
+		}
+	}
+	if !(board.all.weight > 0) {
+		return nil, &tidemill.InputError{
+			What:   strings.Join(append([]string{"no row between --from and --until can be scored"}, r.notes...), "; "),
+			Remedy: "check the label, the weight and the condition of each job",
+		}
+	}
+	if r.delay.IsZero() && r.cfg.Delay == nil {
+		r.note("no delay is stated, so each label is known before the next row is predicted; if labels arrive later, say so in --delay")
+	}
+	if r.backlog == 0 {
+		r.note("no label is known at --from, so the first rows are answered by the constant")
+	}
+	out.All, out.Notes = board.score(board.all), r.notes
+	return out, nil
+}
+
+// caveats returns the facts that a reader needs to interpret a contender's loss.
+func (p *player) caveats() (notes []string) {
+	var skipped []string
+	for _, cause := range slices.Sorted(maps.Keys(p.skipped)) {
+		skipped = append(skipped, fmt.Sprintf("%d %s", p.skipped[cause], cause))
+	}
+	if skipped != nil {
+		notes = append(notes, "rows that it cannot use are not scored: "+strings.Join(skipped, ", "))
+	}
+	if p.learner == nil {
+		return append(notes, "the result holds only if the file was not trained on the scored rows")
+	}
+	s, delay := p.spec, p.r.delay
+	if s.Label.Delay != delay && p.r.join == nil {
+		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
+	}
+	if p.windows != nil && !delay.IsZero() && !delay.Forever && !p.follows {
+		notes = append(notes, "its windows count each row at once, before its label arrives; in a cluster that needs stream.follow or a label join")
+	}
+	if !p.updates {
+		notes = append(notes, "gate.prove: "+s.Gate.Prove+" is replayed with the default gate and without live updates; in a cluster each version first waits for its test")
+	}
+	return notes
+}

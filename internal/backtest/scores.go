@@ -1,0 +1,163 @@
+package backtest
+
+import (
+	"math"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// The predictors of a tally are the two baselines, followed by the contenders.
+const (
+	constantAt = iota
+	lastAt
+	contendersAt
+)
+
+// scores sums the losses on the rows that all contenders have answered, in all and by period.
+type scores struct {
+	r         *replay
+	players   []*player
+	baselines *baselines
+	period    tidemill.Delay
+	all, open *tally
+	number    int64 // of the open period
+	periods   []Score
+	losses    []float64 // of one row, by predictor
+	answers   []answer  // of one row, by contender
+}
+
+// A tally has the sums of a stretch of rows.
+type tally struct {
+	first, last Place
+	rows        int64
+	weight      float64
+	losses      []float64     // by predictor
+	ungated     []float64     // by contender
+	servedBy    [][3]int64    // by contender: the rows of each predictor that can serve
+	leads       [][]gate.Lead // by contender: the differences to each predictor before it
+}
+
+func newScores(r *replay, players []*player, period tidemill.Delay) *scores {
+	n := len(players)
+	return &scores{
+		r: r, players: players, baselines: newBaselines(players[0].spec), period: period, all: newTally(n),
+		losses: make([]float64, contendersAt+n), answers: make([]answer, n),
+	}
+}
+
+func newTally(contenders int) *tally {
+	t := &tally{losses: make([]float64, contendersAt+contenders), ungated: make([]float64, contenders), servedBy: make([][3]int64, contenders)}
+	for k := range contenders {
+		t.leads = append(t.leads, make([]gate.Lead, contendersAt+k))
+	}
+	return t
+}
+
+// add takes the players' answers to a chunk. The baselines learn from the rows of the first player.
+func (s *scores) add(c *chunk) error {
+	first, at := &s.players[0].out, make([]int, len(s.players))
+	for i, rank := range first.ranks {
+		label, weight := first.labels[i], first.weights[i]
+		s.losses[constantAt], s.losses[lastAt] = s.baselines.losses(label, c.known[rank-c.first])
+		if !s.r.delay.Forever || rank < s.r.backlog {
+			s.baselines.wait(rank, label, weight)
+		}
+		common := rank >= s.r.from
+		for k, p := range s.players {
+			out := &p.out
+			for at[k] < len(out.ranks) && out.ranks[at[k]] < rank {
+				at[k]++
+			}
+			if common = common && at[k] < len(out.ranks) && out.ranks[at[k]] == rank; !common {
+				break
+			}
+			if !sameLabel(&s.players[0].spec.Label, label, &p.spec.Label, out.labels[at[k]]) {
+				return tidemill.Invalid("%s and %s predict different labels: they differ in row %d", "backtest them separately", s.players[0].name, p.name, rank+1)
+			}
+			s.answers[k] = out.scored[at[k]-len(out.ranks)+len(out.scored)]
+			s.losses[contendersAt+k] = s.answers[k].served
+		}
+		if common {
+			if err := s.count(rank, c.times[rank-c.first], float64(weight)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// sameLabel reports whether the labels of two jobs mean the same.
+func sameLabel(a *tidemill.LabelSpec, x float32, b *tidemill.LabelSpec, y float32) bool {
+	if a.Type == tidemill.Multiclass {
+		return a.Classes[int(x)] == b.Classes[int(y)]
+	}
+	return math.Abs(a.Offset+float64(x)-b.Offset-float64(y)) <= 1e-6*(math.Abs(float64(x))+math.Abs(float64(y)))
+}
+
+// monday is the time of a Monday at midnight UTC, from which periods are counted.
+const monday = 4 * 24 * 3600 * 1000
+
+// count adds the row whose losses are in s.
+func (s *scores) count(rank, time int64, weight float64) error {
+	var number int64
+	if s.period.Rows > 0 {
+		number = (rank - s.r.from) / s.period.Rows
+	} else {
+		number = int64(math.Floor(float64(time-monday) / float64(s.period.Time.Milliseconds())))
+	}
+	if s.open == nil || number != s.number {
+		if s.closePeriod(); len(s.periods) == mostPeriods {
+			return tidemill.Invalid("a period of %s makes more than %d periods", "give a longer --period", s.period, mostPeriods)
+		}
+		s.open, s.number = newTally(len(s.players)), number
+	}
+	place := s.r.place(rank, time)
+	for _, t := range []*tally{s.all, s.open} {
+		if t.rows == 0 {
+			t.first = place
+		}
+		t.last, t.rows, t.weight = place, t.rows+1, t.weight+weight
+		for k, loss := range s.losses {
+			t.losses[k] += weight * loss
+		}
+		for k, a := range s.answers {
+			t.ungated[k] += weight * a.ungated
+			t.servedBy[k][a.by]++
+			for other := range t.leads[k] {
+				t.leads[k][other].Add(weight * (a.served - s.losses[other]))
+			}
+		}
+	}
+	return nil
+}
+
+// closePeriod ends the open period, if there is one.
+func (s *scores) closePeriod() {
+	if s.open != nil && s.open.weight > 0 {
+		s.periods = append(s.periods, s.score(s.open))
+	}
+	s.open = nil
+}
+
+// score returns the means of a tally.
+func (s *scores) score(t *tally) Score {
+	mean := func(k int) float64 { return t.losses[k] / t.weight }
+	out := Score{First: t.first, Last: t.last, Rows: t.rows, Constant: mean(constantAt), LastLabel: mean(lastAt)}
+	names := []string{constantAt: AgainstConstant, lastAt: AgainstLastLabel}
+	for k, p := range s.players {
+		l := Loss{
+			Name: p.name, Loss: mean(contendersAt + k), Ungated: t.ungated[k] / t.weight,
+			ConstantShare: float64(t.servedBy[k][byConstant]) / float64(t.rows), EarlierShare: float64(t.servedBy[k][byAnchor]) / float64(t.rows),
+		}
+		for other, name := range names {
+			d := Difference{Against: name, Mean: l.Loss - mean(other)}
+			if margin, ok := t.leads[k][other].Margin(); ok {
+				d.Interval = []float64{d.Mean - margin/t.weight, d.Mean + margin/t.weight}
+			}
+			l.Differences = append(l.Differences, d)
+		}
+		out.Contenders, names = append(out.Contenders, l), append(names, p.name)
+	}
+	return out
+}

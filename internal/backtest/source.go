@@ -1,0 +1,88 @@
+package backtest
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/merged"
+)
+
+// A Source is a file or a topic. A backtest reads it once.
+type Source struct {
+	Name string
+	// read calls f with all rows in the order in which they were written. f does not release them. Later rows may have wider types.
+	read func(ctx context.Context, f func(arrow.RecordBatch) error) error
+	// appended returns the number of rows that were appended before a time; nil for a file.
+	appended func(ctx context.Context, t time.Time) (int64, error)
+}
+
+// File returns the rows of a file. warn is told of settings that could have been detected otherwise.
+func File(name string, opts file.Options, warn func(string)) *Source {
+	opts.Widen = true
+	return &Source{Name: name, read: func(ctx context.Context, f func(arrow.RecordBatch) error) error {
+		in, err := os.Open(name)
+		if err != nil {
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.Cause(err).Error(), Remedy: "check the name"}
+		}
+		defer in.Close()
+		rows, err := file.OpenRows(name, in, opts)
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		for _, w := range file.Describe(rows).Warnings {
+			warn(w)
+		}
+		for ctx.Err() == nil {
+			c, err := rows.Next(chunkRows)
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			err = f(c.Rows)
+			if c.Rows.Release(); err != nil {
+				return err
+			}
+		}
+		return ctx.Err()
+	}}
+}
+
+// Topic returns the rows that a topic holds now, from all partitions. The caller closes the topic after the backtest.
+func Topic(ctx context.Context, topic source.Topic) (*Source, error) {
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &Source{Name: info.Name}
+	s.read = func(ctx context.Context, f func(arrow.RecordBatch) error) error {
+		asWritten := &tidemill.Spec{Stream: tidemill.StreamSpec{Offsets: info.First}, Train: tidemill.TrainSpec{Backlog: info.Next}}
+		return merged.Scan(ctx, topic, info, asWritten, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+			defer b.Rows.Release()
+			return true, f(b.Rows)
+		})
+	}
+	s.appended = func(ctx context.Context, t time.Time) (n int64, err error) {
+		for p, first := range info.First {
+			at, err := topic.OffsetAt(ctx, p, t)
+			if err != nil {
+				return 0, err
+			}
+			n += max(0, min(at, info.Next[p])-first)
+		}
+		return n, nil
+	}
+	return s, nil
+}

@@ -1,0 +1,67 @@
+package chart
+
+import (
+	_ "embed"
+	"fmt"
+	"html"
+	"io"
+	"strings"
+	"time"
+)
+
+// Page is a self-contained HTML page with figures and tables.
+type Page struct {
+	Title   string
+	Text    []string // paragraphs below the title
+	Figures []Figure
+	Tables  []Table // those without rows are left out
+	Notes   []string
+}
+
+// Table is a table of a Page. Rows may be shorter than Head.
+type Table struct {
+	Title string
+	Head  []string
+	Rows  [][]string
+}
+
+//go:embed series.css
+var seriesCSS string
+
+// seriesColours is the number of colours in series.css.
+const seriesColours = 6
+
+// Series returns the Line.Class for the i-th of several models on a Page.
+func Series(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
+
+// ShortTime returns a label for t on an axis from first to last.
+func ShortTime(t, first, last time.Time) string {
+	return newClock(t.Location(), first.UnixMilli(), last.UnixMilli()).short(t.UnixMilli())
+}
+
+// WriteHTML writes the page. It has no scripts and loads nothing.
+func (p *Page) WriteHTML(w io.Writer) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, `<!doctype html>
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">
+<meta http-equiv="Content-Security-Policy" content="%s"><title>%[2]s</title><style>
+%s%s%s</style></head><body>
+<h1>%[2]s</h1>
+`, policy, html.EscapeString(p.Title), reportCSS, CSS, seriesCSS)
+	for _, text := range p.Text {
+		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(text))
+	}
+	b.WriteString(HTML(p.Figures, widths...))
+	for _, t := range p.Tables {
+		table(&b, t.Title, t.Head, t.Rows)
+	}
+	if len(p.Notes) > 0 {
+		b.WriteString("<h3>Notes</h3>\n")
+	}
+	for _, note := range p.Notes {
+		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(note))
+	}
+	b.WriteString("</body></html>\n")
+	_, err := io.WriteString(w, b.String())
+	return err
+}

@@ -1,0 +1,13 @@
+package windowed
+
+// Expire drops the pages that no later row will look at, without waiting for a table to be full. It is for callers whose rows come in
+// time order. now is the time of the newest row, in Unix milliseconds. A call looks at all pages, so it does nothing until a table's
+// pages can have expired since the last one.
+func (m *Pages) Expire(now int64) {
+	for i := range m.tables {
+		if t := &m.tables[i]; now >= t.swept+t.horizon/4 {
+			t.drop(func(until int64) bool { return until < now })
+			t.swept = now
+		}
+	}
+}

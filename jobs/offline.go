@@ -1,0 +1,93 @@
+package jobs
+
+import (
+	"context"
+	"log/slog"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/sql"
+)
+
+// Offline completes jobs and imports as a Service does, but without a cluster, and starts nothing. A backtest uses it.
+type Offline struct {
+	svc   *Service
+	topic source.Topic
+}
+
+// NewOffline returns an Offline for which topic stands in for the topic of every job. files holds the graph files and model files that
+// submissions name.
+func NewOffline(topic source.Topic, files *blob.Bucket) (*Offline, error) {
+	empty, err := lease.NewMem(lease.Options{})
+	if err != nil {
+		return nil, err
+	}
+	return &Offline{New(Config{Records: empty, Sessions: empty, Bucket: files, Logger: slog.New(slog.DiscardHandler)}), topic}, nil
+}
+
+// Draft returns the spec of a submission as it is written, and its label join, which is nil if it has none.
+func (s *Submission) Draft() (*tidemill.Spec, *sql.Rows, error) {
+	doc, rows, _, err := s.document()
+	if err != nil {
+		return nil, nil, err
+	}
+	return doc.Spec, rows, nil
+}
+
+// Complete makes every check and choice of a submit, and returns the job's spec with the notes for its author. The job reads the
+// stand-in topic from its first row, whatever its file says.
+func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, []string, error) {
+	doc, _, located, err := s.document()
+	if err != nil {
+		return nil, nil, err
+	}
+	doc.Change(func(d *tidemill.Spec) {
+		d.Stream, d.Train.UntilEnd = tidemill.StreamSpec{Topic: d.Stream.Topic}, s.UntilEnd
+	})
+	j := &newJob{svc: o.svc, doc: doc, topic: o.topic}
+	if err := j.validate(ctx); err != nil {
+		return nil, nil, located(err)
+	}
+	return &j.a.Spec, j.out.Notes, nil
+}
+
+// Import returns the version that an import would create, and the notes for its author. The version predicts the label of base, or
+// the column i.Label if base is nil.
+func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v *snapshot.VersionFiles, notes []string, err error) {
+	info, err := o.topic.Info(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	if base == nil {
+		if base, notes, err = o.svc.labelIn(ctx, i, o.topic); err != nil {
+			return nil, nil, err
+		}
+	}
+	if _, err := o.svc.modelFile(ctx, i.Sum, tidemill.Place{File: i.File}); err != nil {
+		return nil, nil, err
+	}
+	s := importedSpec(i.Model, base)
+	for _, c := range base.Columns { // the job may compute its label, time or weight
+		if c.Expr != "" && (c.Name == s.Label.Column || c.Name == s.Time.Column || c.Name == s.Weight) {
+			s.Columns = append(s.Columns, c)
+		}
+	}
+	m, note, err := o.svc.compileImport(ctx, i, s, info.Schema)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer m.Close()
+	if note != "" {
+		notes = append(notes, note)
+	}
+	if _, err := expr.Joins(s, info.Schema, expr.Score(i.File, "", i.Columns)); err != nil {
+		return nil, nil, err
+	}
+	v, err = importedFiles(m)
+	return v, notes, err
+}

@@ -1,0 +1,68 @@
+package worker
+
+import (
+	"context"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/worker/core"
+)
+
+// Inline trains a job in the caller's goroutine, as a backtest does. The caller takes the place of the stream and of the trainer: it
+// adds rows and decides on the size of each round. The job has one partition and one parameter server, and nothing is retried.
+type Inline struct {
+	o     *loop
+	added int64 // offset after the last row that was added
+	cur   core.Batch
+}
+
+// NewInline returns a worker for the job of a, which begins at offset 0. m is the job's compiled spec.
+func NewInline(ctx context.Context, a *tidemill.Assignment, m *model.Model, server wire.PS) (*Inline, error) {
+	o := newLoop(New(Config{Member: a.Partitions[0].Member}), a, 0, m, nil, nil, nil)
+	o.ps, o.in = []wire.PS{server}, &reading{rows: &readAhead{free: make(chan *block, 2)}}
+	_, err := o.request(ctx, core.Effect{Kind: core.SendFence})
+	return &Inline{o: o, cur: core.Batch{Members: []int{0}}}, err
+}
+
+// Add appends rows to the partition. The caller still owns them.
+func (w *Inline) Add(rows arrow.RecordBatch) {
+	ahead, b := w.o.in.rows, w.o.batch
+	var k *block
+	select {
+	case k = <-ahead.free:
+	default:
+		k = new(block)
+	}
+	rows.Retain()
+	k.Batch, k.refs = tidemill.Batch{Range: tidemill.Range{First: w.added, Next: w.added + rows.NumRows()}, Rows: rows}, 1
+	k.fill(b.early, b.ws)
+	ahead.have, w.added = append(ahead.have, k), k.Range.Next
+}
+
+// Added returns the number of rows that were added.
+func (w *Inline) Added() int64 { return w.added }
+
+// Train trains on the next n rows, which must have been added, in one round. last says that the job ends with them. It returns the
+// loss on each row before the round, valid until the next call; there are fewer if a row gave a gradient that is not finite.
+func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float32, err error) {
+	o, b := w.o, w.o.batch
+	w.cur.Round++
+	w.cur.Range = tidemill.Range{First: w.cur.Range.Next, Next: w.cur.Range.Next + n}
+	if o.final = -1; last {
+		o.final = w.cur.Range.Next
+	}
+	if err := b.begin(ctx, w.cur); err != nil {
+		return nil, err
+	}
+	if err := b.pull(ctx, 0, w.cur); err != nil {
+		return nil, err
+	}
+	if err := b.compute(ctx); err != nil {
+		return nil, err
+	}
+	b.tag.Bad = nil // the server would list them until a snapshot
+	return b.result.Losses, b.push(ctx, 0, w.cur)
+}
