@@ -42,7 +42,7 @@ func (s *Submission) Draft() (*tidemill.Spec, *sql.Rows, error) {
 // Complete makes every check and choice of a submit, and returns the job's spec with the notes for its author. The job reads the
 // stand-in topic from its first row, whatever its file says.
 func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, []string, error) {
-	doc, _, located, err := s.document()
+	doc, rows, located, err := s.document()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -50,6 +50,9 @@ func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, 
 		d.Stream, d.Train.UntilEnd = tidemill.StreamSpec{Topic: d.Stream.Topic}, s.UntilEnd
 	})
 	j := &newJob{svc: o.svc, doc: doc, topic: o.topic}
+	if rows != nil {
+		j.join = joinDelay(rows.Name, rows.Within, rows.Time)
+	}
 	if err := j.validate(ctx); err != nil {
 		return nil, nil, located(err)
 	}

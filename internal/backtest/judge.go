@@ -18,7 +18,9 @@ const (
 
 // A judge holds the versions of one contender and feeds its gate, as judge/internal/line does in a node.
 type judge struct {
-	line     *gate.Line // nil with gate.mode: off
+	line     *gate.Line     // nil with gate.mode: off
+	delay    tidemill.Delay // the job's label.delay
+	unmarked bool           // the gate no longer needs its marked versions
 	q        *queue
 	constant *predict.Constant // has learned the labels that the gate has seen
 	versions map[int64]*version
@@ -31,8 +33,9 @@ type judge struct {
 // A version is a frozen model. It keeps its losses on the rows that the gate will count next.
 type version struct {
 	*predict.Scorer
-	first int64 // the row of the first loss in ahead
-	ahead outputs
+	constant *predict.Constant // as of its cut; nil if the job has no delay
+	first    int64             // the row of the first loss in ahead
+	ahead    outputs
 }
 
 // losses returns the version's losses on the rows from first up to next. They are valid until the next call.
@@ -80,7 +83,10 @@ func (j *judge) offer(m *predict.Model, cut int64, last, compare bool) error {
 		return nil
 	}
 	v, fine := &version{Scorer: m.NewScorer()}, gate.FindingOf(nil)
-	e := gate.Offer{Version: j.made, Cut: tidemill.Cut{cut}, Last: last}
+	e := gate.Offer{Version: j.made, Cut: tidemill.Cut{cut}, Last: last, Examples: cut, Time: j.q.times[cut-1-j.q.first]}
+	if gate.Lag(j.delay) > 0 {
+		v.constant = predict.NewConstant(m.Spec(), j.constant.Values(), float64(cut))
+	}
 	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: gate.FindingOf(m.Finite()), Loads: fine, ParityRows: 1}
 	if before := j.versions[j.newest()]; before != nil && compare {
 		if err := j.compare(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
@@ -90,6 +96,11 @@ func (j *judge) offer(m *predict.Model, cut int64, last, compare bool) error {
 	j.versions[j.made] = v
 	err := j.step(e)
 	needed := j.line.Answering()
+	for _, mark := range j.line.Marks() {
+		if !j.unmarked {
+			needed = append(needed, mark.Version)
+		}
+	}
 	for n := range j.versions {
 		if !slices.Contains(needed, n) {
 			delete(j.versions, n)
@@ -148,4 +159,43 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 		}
 	}
 	return j.step(e)
+}
+
+// countMarked gives the gate the losses of its marked versions on rows that count has passed on.
+func (j *judge) countMarked(first, next int64, live bool) error {
+	q := j.q
+	marked := func(row int64) int64 {
+		if j.delay.Time > 0 {
+			return j.line.Marked(0, row, q.times[row-q.first])
+		}
+		return j.line.Marked(0, row, row)
+	}
+	for end := first; first < next; first = end {
+		by := marked(first)
+		for end++; end < next && marked(end) == by; {
+			end++
+		}
+		v := j.versions[by]
+		if v == nil {
+			continue
+		}
+		losses, err := v.losses(q, first, end)
+		if err != nil {
+			return err
+		}
+		labels := q.span(q.labels, first, end)
+		e := gate.Delayed{By: by, Live: live, Loss: losses, Prior: v.constant.Losses(labels, nil, len(labels)), Weights: q.span(q.weights, first, end)}
+		if err := j.step(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// countAnswered replaces countMarked for rows that were predicted at the job's own delay. The state that predicted them is the one that a
+// marked version stands in for, so they need not be scored again.
+func (j *judge) countAnswered(first, next int64) error {
+	q := j.q
+	j.unmarked = true
+	return j.step(gate.Delayed{By: j.newest(), Live: true, Loss: q.span(q.answered, first, next), Prior: q.span(q.prior, first, next), Weights: q.span(q.weights, first, next)})
 }

@@ -73,6 +73,8 @@ const (
 	mostPages = 1 << 26
 	// mostTakeovers bounds the takeovers that a result lists.
 	mostTakeovers = 200
+	// As with marked versions, the gate ignores the answers of a model that has learned less than 1/maxGrowth of the rows before them.
+	maxGrowth = 4
 	// fileRound is the number of labels that the gate of a model file gets at a time, once it has seen many.
 	fileRound = 256
 )
@@ -97,8 +99,12 @@ func newPlayer(ctx context.Context, r *replay, e *entry, store *blob.Bucket) (_ 
 	}
 	loss := engine.Loss(e.spec)
 	p.judge = judge{q: &p.q, constant: newConstant(e.spec, loss), versions: map[int64]*version{}, decided: p.decided}
+	if p.learner != nil {
+		p.judge.delay = e.spec.Label.Delay
+	}
 	if e.spec.Gate.Mode != tidemill.GateOff {
-		p.judge.line, err = gate.NewLine(gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate}, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
+		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay}
+		p.judge.line, err = gate.NewLine(cfg, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
 	}
 	return p, err
 }
@@ -168,8 +174,11 @@ func (p *player) add(c *chunk) (err error) {
 	if err := p.plan.Labels(&p.in, rows); err != nil {
 		return err
 	}
-	first := p.q.end
-	p.q.add(rows, ranks, p.in.Labels[:len(ranks)], p.in.Weights)
+	first, times := p.q.end, make([]int64, len(ranks))
+	for i, rank := range ranks {
+		times[i] = c.times[rank-c.first]
+	}
+	p.q.add(rows, ranks, times, p.in.Labels[:len(ranks)], p.in.Weights)
 	p.out = answers{ranks, p.q.span(p.q.labels, first, p.q.end), p.q.span(p.q.weights, first, p.q.end), p.out.scored[:0]}
 	return nil
 }
@@ -302,7 +311,24 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 			}
 		}
 	}
-	return p.judge.count(first, next, p.caught, losses, updated)
+	if err := p.judge.count(first, next, p.caught, losses, updated); err != nil {
+		return err
+	}
+	switch {
+	case p.judge.line == nil || gate.Lag(p.judge.delay) == 0 || p.judge.newest() == 0:
+		return nil
+	case first >= p.predicted && p.atOwnDelay():
+		return p.judge.countAnswered(first, next)
+	case p.caught || p.q.rank(first) >= p.r.backlog/2: // the newest rows of a backlog decide
+		return p.judge.countMarked(first, next, p.caught)
+	}
+	return nil
+}
+
+// atOwnDelay reports whether labels arrive as late as the job's label.delay says. A label join also waits for time.max_out_of_order.
+func (p *player) atOwnDelay() bool {
+	own, delay := p.spec.Label.Delay, p.r.delay
+	return own == delay || p.r.join != nil && own.Time > 0 && own.Time+p.spec.Time.MaxOutOfOrder == delay.Time
 }
 
 // With live updates a version matters only as an anchor, and each is a full copy of the model. So versions lie further apart than the job
@@ -367,6 +393,9 @@ func (p *player) predict(first, next int64) error {
 	}
 	if line != nil {
 		copy(q.span(q.answered, first, next), line.losses)
+		if labels := q.span(q.labels, first, next); gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
+			copy(q.span(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
+		}
 	}
 	by := byConstant
 	if champion, head := j.champion(); head {

@@ -1,6 +1,7 @@
 package backtest
 
 import (
+	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -12,9 +13,11 @@ type queue struct {
 	first, end int64
 	blocks     []block
 	// By row, from first on:
-	ranks           []int64
+	ranks, times    []int64
 	labels, weights []float32
-	answered        []float32 // the loss of the line's newest state when the row was predicted; 0 for a row that was not
+	// answered is the loss of the line's newest state when the row was predicted, and prior that of the constant then. prior is NaN if the
+	// two are no evidence for the gate.
+	answered, prior []float32
 }
 
 // A block is consecutive rows of a queue, with their windowed columns.
@@ -24,7 +27,7 @@ type block struct {
 }
 
 // add appends rows. weights is empty if all weigh 1.
-func (q *queue) add(rows arrow.RecordBatch, ranks []int64, labels, weights []float32) {
+func (q *queue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weights []float32) {
 	if len(ranks) == 0 {
 		return
 	}
@@ -33,7 +36,8 @@ func (q *queue) add(rows arrow.RecordBatch, ranks []int64, labels, weights []flo
 	}
 	q.blocks, q.end = append(q.blocks, block{q.end, rows}), q.end+int64(len(ranks))
 	q.ranks, q.labels, q.weights = append(q.ranks, ranks...), append(q.labels, labels...), append(q.weights, weights...)
-	q.answered = append(q.answered, make([]float32, len(ranks))...)
+	unknown := slices.Repeat([]float32{float32(math.NaN())}, len(ranks))
+	q.times, q.answered, q.prior = append(q.times, times...), append(q.answered, unknown...), append(q.prior, unknown...)
 }
 
 // drop forgets the blocks that end at or before a row.
@@ -42,7 +46,8 @@ func (q *queue) drop(row int64) {
 		n := q.blocks[0].rows.NumRows()
 		q.blocks[0] = block{}
 		q.first, q.blocks = q.first+n, q.blocks[1:]
-		q.ranks, q.labels, q.weights, q.answered = q.ranks[n:], q.labels[n:], q.weights[n:], q.answered[n:]
+		q.ranks, q.times, q.labels, q.weights = q.ranks[n:], q.times[n:], q.labels[n:], q.weights[n:]
+		q.answered, q.prior = q.answered[n:], q.prior[n:]
 	}
 }
 

@@ -170,7 +170,7 @@ func (p *player) caveats() (notes []string) {
 		return append(notes, "the result holds only if the file was not trained on the scored rows")
 	}
 	s, delay := p.spec, p.r.delay
-	if s.Label.Delay != delay && p.r.join == nil {
+	if !p.atOwnDelay() {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
 	if p.windows != nil && !delay.IsZero() && !delay.Forever && !p.follows {
