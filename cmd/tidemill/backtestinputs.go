@@ -63,6 +63,9 @@ func (in *backtestInputs) resolve(ctx context.Context, given []string, cfg *back
 		if err != nil {
 			return err
 		}
+		if short := filepath.Base(name); !slices.ContainsFunc(given, func(other string) bool { return other != name && filepath.Base(other) == short }) {
+			c.Name = short
+		}
 		if cfg.Contenders = append(cfg.Contenders, c); c.Stream == nil {
 			continue
 		}

@@ -254,7 +254,7 @@ func TestPagesWordForWord(t *testing.T) {
 		t.Skip("takes minutes and the default ports: bash .ci/run guide")
 	}
 	dir := filepath.Join(t.TempDir(), "tidemill")
-	for _, page := range []string{"../../README.md", "first-job.md", "understand.md"} {
+	for _, page := range []string{"../../README.md", "first-job.md", "understand.md", "backtest.md"} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			text, err := os.ReadFile(page)
 			if err != nil {

@@ -14,6 +14,7 @@
 //	contender.go completes jobs and model files as submit and import do
 //	backtest.go  the replay
 //	player.go    replays one contender; queue.go holds its rows until their labels arrive
+//	serve.go     its answers
 //	learner.go   its worker and parameter server
 //	judge.go     its versions and its gate
 //	pace.go      how often its served model is updated

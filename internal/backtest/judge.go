@@ -79,10 +79,11 @@ func (j *judge) step(e gate.Event) error {
 // also gets its losses and those of its predecessor on the newest rows.
 func (j *judge) offer(m *predict.Model, cut int64, last, compare bool) error {
 	j.made, j.cut = j.made+1, cut
+	v, fine := &version{Scorer: m.NewScorer()}, gate.FindingOf(nil)
 	if j.line == nil {
+		j.versions[j.made] = v
 		return nil
 	}
-	v, fine := &version{Scorer: m.NewScorer()}, gate.FindingOf(nil)
 	e := gate.Offer{Version: j.made, Cut: tidemill.Cut{cut}, Last: last, Examples: cut, Time: j.q.times[cut-1-j.q.first]}
 	if gate.Lag(j.delay) > 0 {
 		v.constant = predict.NewConstant(m.Spec(), j.constant.Values(), float64(cut))

@@ -203,7 +203,7 @@ func (p *player) learnBacklog(ctx context.Context, complete bool) error {
 		if err := p.learn(ctx, next, last && p.r.delay.Forever); err != nil {
 			return err
 		}
-		if tenths := 10 * (p.q.rank(next-1) + 1) / p.r.backlog; tenths > p.tenths || last {
+		if tenths := 10 * (p.q.rank(next-1) + 1) / p.r.backlog; tenths > p.tenths && p.judge.line != nil || last {
 			if err := p.makeVersion(last); err != nil {
 				return err
 			}
@@ -232,7 +232,7 @@ func (p *player) advance(ctx context.Context, c *chunk, row int64) (next int64, 
 	was := step()
 	if p.due(c, row, was) {
 		if p.updates && p.learned > 0 {
-			probed = min(p.q.end-row, p.pace.probeRows(was, (row-known)/delaySteps >= order.RoundRows(&p.spec.Train)))
+			probed = min(p.q.end-row, p.pace.probeRows(was, row-known, order.RoundRows(&p.spec.Train)))
 			if err := p.q.evaluate(&p.probe, p.learner, row, row+probed); err != nil {
 				return 0, err
 			}
@@ -249,11 +249,11 @@ func (p *player) advance(ctx context.Context, c *chunk, row int64) (next int64, 
 		return 0, err
 	}
 	if probed = min(probed, next-row); probed > 0 {
-		var stale, fresh float64
-		for i, w := range p.q.span(p.q.weights, row, row+probed) {
-			stale, fresh = stale+float64(w*p.probe.losses[i]), fresh+float64(w*p.newest.losses[i])
+		var sum float64
+		for i := range int(probed) {
+			sum += divergence(&p.spec.Label, p.newest.of(i), p.probe.of(i))
 		}
-		p.pace.probed(stale, fresh, was, order.RoundRows(&p.spec.Train))
+		p.pace.probed(sum, probed, was, order.RoundRows(&p.spec.Train))
 	}
 	return next, nil
 }
@@ -270,6 +270,11 @@ func (p *player) due(c *chunk, row, step int64) bool {
 // update learns the rows below known.
 func (p *player) update(ctx context.Context, known int64) error {
 	p.pace.updates, p.pace.labels, p.updatedAt = p.pace.updates+1, p.pace.labels+known-p.learned, p.now
+	unit := 1.0
+	if p.spec.Label.Type == tidemill.Regression {
+		unit = 2 // the engines' squared loss is half the squared error
+	}
+	p.pace.observe(p.q.span(p.q.answered, p.learned, known), unit)
 	for p.learned < known {
 		if err := p.learn(ctx, min(known, p.learned+p.roundAt()), false); err != nil {
 			return err
@@ -358,85 +363,10 @@ func (p *player) versionDue() bool {
 // makeVersion offers the present state to the gate. last says that it has learned the whole backlog.
 func (p *player) makeVersion(last bool) (err error) {
 	m := p.fixed
-	if p.versionAt = p.now; p.learner != nil && p.judge.line != nil {
+	if p.versionAt = p.now; p.learner != nil {
 		if m, err = p.learner.version(); err != nil {
 			return err
 		}
 	}
 	return p.judge.offer(m, p.learned, last, !p.caught)
-}
-
-// predict answers the rows from first up to next as the gate's champion does, and appends the answers to p.out.
-func (p *player) predict(first, next int64) error {
-	q, j := &p.q, &p.judge
-	// ungated is the job's newest state, and line the newest that the gate has accepted. They are nil before there is one.
-	var ungated, line, served *outputs
-	score := func(out *outputs, by evaluator) (*outputs, error) { return out, q.evaluate(out, by, first, next) }
-	var err error
-	if p.updates && p.learned > 0 {
-		if ungated, err = score(&p.newest, p.learner); err != nil {
-			return err
-		}
-	}
-	if line = ungated; !p.updated() {
-		if line = nil; j.versions[j.newest()] != nil {
-			line, err = score(&p.other, j.versions[j.newest()])
-		} else if j.line == nil && j.made > 0 {
-			line, err = score(&p.other, p.fixed.NewScorer())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if !p.updates {
-		ungated = line
-	}
-	if line != nil {
-		copy(q.span(q.answered, first, next), line.losses)
-		if labels := q.span(q.labels, first, next); gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
-			copy(q.span(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
-		}
-	}
-	by := byConstant
-	if champion, head := j.champion(); head {
-		by, served = byNewest, line
-	} else if champion != 0 {
-		by = byAnchor
-		if served, err = score(new(outputs), j.versions[champion]); err != nil {
-			return err
-		}
-	}
-	var constant []float32
-	loss := func(out *outputs, i int, label float32) float64 {
-		if out != nil {
-			k := len(out.predictions) / len(out.losses)
-			if loss := lossOf(&p.spec.Label, out.predictions[i*k:(i+1)*k], label); loss-loss == 0 {
-				return loss
-			}
-		}
-		if constant == nil { // a client without a finite answer is assumed to fall back on it too
-			constant = j.constant.Values()
-		}
-		return lossOf(&p.spec.Label, constant, label)
-	}
-	for i, label := range q.span(q.labels, first, next) {
-		a := answer{served: loss(served, i, label), by: by}
-		if a.ungated = a.served; ungated != served {
-			a.ungated = loss(ungated, i, label)
-		}
-		p.out.scored = append(p.out.scored, a)
-	}
-	return nil
-}
-
-// decided notes a change of the champion while rows are scored.
-func (p *player) decided(c *tidemill.Champion) {
-	if !p.caught || p.r.delay.Forever {
-		return
-	}
-	if p.changes++; len(p.takeovers) == mostTakeovers {
-		return
-	}
-	serves := map[string]string{gate.KindWithdraw: ServesConstant, gate.KindRollback: ServesEarlier, gate.KindGate: ServesNewest}[c.Kind]
-	p.takeovers = append(p.takeovers, Takeover{Place: p.r.place(p.rank, p.now), Serves: serves, Why: c.Why})
 }

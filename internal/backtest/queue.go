@@ -82,6 +82,12 @@ type evaluator interface {
 // outputs are a model's predictions and losses on consecutive rows.
 type outputs struct{ predictions, losses []float32 }
 
+// of returns the predictions for the i-th row.
+func (o *outputs) of(i int) []float32 {
+	k := len(o.predictions) / len(o.losses)
+	return o.predictions[i*k : (i+1)*k]
+}
+
 // evaluate scores the rows from first up to next, into the memory of out.
 func (q *queue) evaluate(out *outputs, by evaluator, first, next int64) error {
 	out.predictions, out.losses = out.predictions[:0], out.losses[:0]

@@ -3,6 +3,7 @@ package backtest
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -119,14 +120,19 @@ func (r *replay) place(rank, ms int64) Place {
 	return Place{rank, utc(min(max(ms, firstTime), lastTime))}
 }
 
+// shortDelay returns d as text, with 6h for 6h0m0s.
+func shortDelay(d tidemill.Delay) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}
+
 // firstTime and lastTime bound the times that JSON can express: the years 1 to 9999.
 const firstTime, lastTime = -62135596799000, 253402300799000
 
 func (r *replay) result(players []*player, board *scores) (*Result, error) {
 	board.closePeriod()
 	out := &Result{
-		Source: r.cfg.Rows.Name, TimeColumn: r.history.column(), Label: players[0].spec.Label.Column, Metric: LogLoss,
-		Delay: r.delay.String(), Period: board.period.String(), Backlog: r.backlog, Periods: board.periods,
+		Source: filepath.Base(r.cfg.Rows.Name), TimeColumn: r.history.column(), Label: players[0].spec.Label.Column, Metric: LogLoss,
+		Delay: shortDelay(r.delay), Period: shortDelay(board.period), Backlog: r.backlog, Periods: board.periods,
 	}
 	if players[0].spec.Label.Type == tidemill.Regression {
 		out.Metric = SquaredError

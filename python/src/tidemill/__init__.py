@@ -14,6 +14,7 @@ estimators. Errors are the kinds of `tidemill.errors`."""
 
 from ._stream.produce import Produced, Progress
 from ._version import __version__
+from .backtests import Backtest, BacktestLoss, BacktestScore, Difference, backtest
 from .client import Client, connect
 from .contributions import Contributions
 from .errors import (
@@ -42,6 +43,9 @@ from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizer
 
 __all__ = [
     "Architecture",
+    "Backtest",
+    "BacktestLoss",
+    "BacktestScore",
     "Champion",
     "Check",
     "Client",
@@ -52,6 +56,7 @@ __all__ = [
     "CorruptError",
     "Decision",
     "DeniedError",
+    "Difference",
     "Evaluation",
     "ExistsError",
     "Explanation",
@@ -88,6 +93,7 @@ __all__ = [
     "UnavailableError",
     "Version",
     "__version__",
+    "backtest",
     "connect",
     "learn",
     "load_snapshot",

@@ -37,6 +37,7 @@ from ._stream.node import Sending
 from ._stream.node import Topics as Hosted
 from ._stream.produce import Bar, Produced, Progress, Run, as_input, grouped
 from ._stream.topic import Stream as Topics
+from .backtests import Backtest, Contenders, backtest
 from .columns import Rows
 from .contributions import BATCH_ROWS, Contributions
 from .errors import DeniedError, InvalidError, MissingError, NotFoundError, NotReadyError, TidemillError, UnavailableError
@@ -360,6 +361,11 @@ class Client:
         rows come by partition."""
         spec, file, _ = read_spec(job)
         return remembered(self, document(spec, file), data)
+
+    def backtest(self, jobs: Contenders, data: Any = None, **options: Any) -> Backtest:
+        """Is `tidemill.backtest`, where `jobs` may also name jobs of the cluster, and `data` and `labels` its topics. Without
+        `data` the jobs' own topic is replayed. The cluster is not changed."""
+        return backtest(jobs, data, **{**options, "flags": [*self.flags(), *options.get("flags", ())]})
 
     def job(self, name: str) -> Job:
         """Returns a job by its name; whether there is one says its first use."""

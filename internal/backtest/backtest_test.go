@@ -1,0 +1,368 @@
+package backtest
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// event is a row of the test streams, which have one row a minute.
+type event struct {
+	id, card int
+	x, y     float64
+}
+
+var begin = time.Date(2026, 5, 4, 0, 0, 0, 0, time.UTC)
+
+func minute(n int) string { return begin.Add(time.Duration(n) * time.Minute).Format(time.RFC3339) }
+
+// events returns a stream whose binary label follows x.
+func events(n int) []event {
+	r, out := rand.New(rand.NewPCG(5, 6)), make([]event, n)
+	for i := range out {
+		if out[i] = (event{id: i, card: r.IntN(50), x: r.NormFloat64()}); r.Float64() < 1/(1+math.Exp(-3*out[i].x)) {
+			out[i].y = 1
+		}
+	}
+	return out
+}
+
+// bursts returns a stream in which each card has 10 rows with the same label, a coin toss, and never comes again.
+func bursts(n int) []event {
+	out := events(n)
+	for i := range out {
+		out[i].card, out[i].y = i/10, float64(tidemill.Mix(uint64(i/10))&1)
+	}
+	return out
+}
+
+func writeFile(t *testing.T, text string) string {
+	name := filepath.Join(t.TempDir(), "rows.csv")
+	check(t, os.WriteFile(name, []byte(text), 0o644))
+	return name
+}
+
+func csvOf(t *testing.T, rows []event) string {
+	var b strings.Builder
+	b.WriteString("ts,id,card,x,y\n")
+	for _, e := range rows {
+		fmt.Fprintf(&b, "%s,%d,c%d,%.4f,%g\n", minute(e.id), e.id, e.card, e.x, e.y)
+	}
+	return writeFile(t, b.String())
+}
+
+func fileOf(name string) *Source { return File(name, file.Options{}, func(string) {}) }
+
+const (
+	head     = "model: m\nstream: {topic: t}\ntime: {column: ts}\n"
+	features = "features: [{column: x}, {column: card}]\n"
+	logistic = head + "label: {column: y}\n" + features + "architecture: {kind: logistic}\n"
+	auto     = head + "label: {column: y}\n" + features + "architecture: {kind: auto}\n"
+)
+
+// config returns a backtest of jobs from a position on. delay may be "".
+func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg Config) {
+	t.Helper()
+	var err error
+	if cfg.Rows = rows; from != "" {
+		cfg.From, err = ParsePosition(from)
+		check(t, err)
+	}
+	if delay != "" {
+		d, err := spec.ParseDelay(delay)
+		check(t, err)
+		cfg.Delay = &d
+	}
+	for i, text := range jobs {
+		c, err := Job(fmt.Sprint("job", i), "job", []byte(text))
+		check(t, err)
+		cfg.Contenders = append(cfg.Contenders, c)
+	}
+	return cfg
+}
+
+func run(t *testing.T, cfg Config) *Result {
+	t.Helper()
+	r, err := Run(t.Context(), cfg)
+	check(t, err)
+	return r
+}
+
+// Labels change no answer before they arrive, and they change answers soon after.
+func TestLabelsCountOnceTheyArrive(t *testing.T) {
+	rows := events(3000)
+	changed := slices.Clone(rows)
+	for i := 2000; i < 2100; i++ {
+		changed[i].y = 1 - changed[i].y
+	}
+	held := strings.Replace(auto, "{column: y}", "{column: y, delay: 200 rows}", 1)
+	for _, delay := range []string{"200 rows", "201m"} {
+		var results []*Result
+		for _, rows := range [][]event{rows, changed} {
+			cfg := config(t, fileOf(csvOf(t, rows)), "1500 rows", delay, logistic, auto, held)
+			cfg.Period.Rows = 1
+			results = append(results, run(t, cfg))
+		}
+		differ := func(first, next int, of func(Score) float64) bool {
+			return !slices.EqualFunc(results[0].Periods[first-1500:next-1500], results[1].Periods[first-1500:next-1500], func(a, b Score) bool { return of(a) == of(b) })
+		}
+		for k, of := range []func(Score) float64{
+			func(s Score) float64 { return s.Constant }, func(s Score) float64 { return s.LastLabel },
+			func(s Score) float64 { return s.Contenders[0].Loss }, func(s Score) float64 { return s.Contenders[1].Loss }, func(s Score) float64 { return s.Contenders[2].Loss },
+		} {
+			if differ(1500, 2000, of) || differ(2100, 2201, of) {
+				t.Errorf("delay %s: predictor %d used a label before it arrived", delay, k)
+			}
+			if next := 2202 + min(1, k/2)*32; !differ(2201, next, of) {
+				t.Errorf("delay %s: predictor %d has not used the first changed label by row %d", delay, k, next)
+			}
+		}
+	}
+}
+
+// A model that looks good only through the newest labels is shown as such. If its job states the delay, the gate sees it too.
+func TestDelayExposesALeak(t *testing.T) {
+	rows := fileOf(csvOf(t, bursts(6000)))
+	sgd := logistic + "optimizer: {sparse: {sgd: {lr: 2}}, dense: {sgd: {lr: 1}}}\ntrain: {batch: 1}\n"
+	at0 := run(t, config(t, rows, "30%", "0", sgd)).All
+	if c := at0.Contenders[0]; c.Loss > 0.8*at0.Constant || c.Differences[constantAt].Verdict() != "better" || at0.LastLabel > 0.4*at0.Constant {
+		t.Errorf("without a delay: %+v", at0)
+	}
+	late := run(t, config(t, rows, "30%", "1h", sgd, strings.Replace(sgd, "{column: y}", "{column: y, delay: 1h}", 1))).All
+	if c := late.Contenders[0]; c.Differences[constantAt].Verdict() != "worse" || c.ConstantShare > 0.1 {
+		t.Errorf("a job without label.delay should fool its gate: %+v", c)
+	}
+	if c := late.Contenders[1]; c.Loss > 1.05*late.Constant || c.Ungated < 1.1*late.Constant || c.Differences[contendersAt].Verdict() != "better" {
+		t.Errorf("a job with label.delay should be withdrawn: %+v beside %v", c, late.Constant)
+	}
+}
+
+// When the stream changes, the gate limits the loss, and the result lists its decisions.
+func TestGateWithdrawsAndReturns(t *testing.T) {
+	rows := events(9000)
+	for i := 4000; i < len(rows); i++ {
+		rows[i].y = 1 - rows[i].y
+	}
+	job := logistic + "optimizer: {sparse: {sgd: {lr: 0.01}}, dense: {sgd: {lr: 0.05}}}\n"
+	r := run(t, config(t, fileOf(csvOf(t, rows)), "3000 rows", "", job, job+"gate: {mode: \"off\"}\n"))
+	gated, off, decisions := r.All.Contenders[0], r.All.Contenders[1], r.Replays[0].Takeovers
+	if gated.Loss >= gated.Ungated || off.Loss != off.Ungated || off.ConstantShare != 0 || math.Abs(off.Loss/gated.Ungated-1) > 0.01 {
+		t.Errorf("with the gate %+v, without %+v", gated, off)
+	}
+	if len(decisions) < 2 || decisions[0].Serves != ServesConstant || decisions[0].Row < 4000 || decisions[0].Row > 4200 || decisions[len(decisions)-1].Serves != ServesNewest {
+		t.Errorf("decisions: %+v", decisions)
+	}
+}
+
+// The rows are replayed in event time, wherever they come from and in whatever order they were written.
+func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
+	rows := events(5000)
+	job := head + "label: {column: y}\nwhere: x > -1.5\ncolumns: [{name: n, count: \"*\", by: [card], within: 2h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: auto}\n"
+	sorted := csvOf(t, rows)
+	want := run(t, config(t, fileOf(sorted), minute(2000), "3h", job))
+	if passed := int64(len(slices.DeleteFunc(slices.Clone(rows[2000:]), func(e event) bool { return e.x <= -1.5 }))); want.All.Rows != passed ||
+		want.Replays[0].Skipped[tidemill.Excluded] != 3000-passed || want.Backlog != 2000-179 {
+		t.Errorf("%d rows of %d after a backlog of %d, and %v skipped", want.All.Rows, passed, want.Backlog, want.Replays[0].Skipped)
+	}
+	rand.New(rand.NewPCG(1, 1)).Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
+	stream := mem.New(mem.Config{})
+	defer stream.Close()
+	_, err := produce.Run(t.Context(), stream, produce.Config{Topic: "t", Files: []string{sorted}, Partitions: 16, KeyColumn: "card"})
+	check(t, err)
+	topic, err := stream.Open(t.Context(), "t")
+	check(t, err)
+	partitions, err := Topic(t.Context(), topic)
+	check(t, err)
+	for name, source := range map[string]*Source{"shuffled": fileOf(csvOf(t, rows)), "16 partitions": partitions} {
+		if got := run(t, config(t, source, minute(2000), "3h", job)); !reflect.DeepEqual(got.Periods, want.Periods) {
+			t.Errorf("%s: %+v, want %+v", name, got.All, want.All)
+		}
+	}
+}
+
+// A label join gives the result of the same labels in a column, at the delay of its interval.
+func TestLabelJoin(t *testing.T) {
+	rows, labels := events(4000), "at,event\n"
+	for _, e := range rows {
+		if e.y == 1 && e.id < 3900 {
+			labels += fmt.Sprintf("%s,%d\n", minute(e.id+e.id%100), e.id)
+		} else if e.id%7 == 0 && e.id < 3800 { // too late to count
+			labels += fmt.Sprintf("%s,%d\n", minute(e.id+121), e.id)
+		}
+	}
+	const statement = `CREATE MODEL m WITH (architecture.kind = 'auto') AS SELECT x, card,
+		EXISTS (SELECT 1 FROM l WHERE l.event = t.id AND l.at BETWEEN t.ts AND t.ts + INTERVAL '2' HOUR) AS label FROM t`
+	source := fileOf(csvOf(t, rows))
+	cfg := config(t, source, "25%", "", statement)
+	cfg.Labels = fileOf(writeFile(t, labels))
+	got := run(t, cfg)
+	cfg = config(t, source, "25%", "", strings.Replace(auto, "{column: y}", "{column: y, delay: 2h}", 1))
+	cfg.Until, _ = ParsePosition("3880 rows") // the labels of the last two hours are not settled
+	if want := run(t, cfg); got.Delay != "2h" || got.All.Rows != 2880 || got.All.Constant != want.All.Constant || got.All.Contenders[0].Loss != want.All.Contenders[0].Loss {
+		t.Errorf("delay %s: %+v, want %+v", got.Delay, got.All, want.All)
+	}
+}
+
+// The baselines of a regression have the losses that their definitions give, with weights.
+func TestBaselinesOfNumbers(t *testing.T) {
+	rows := events(1000)
+	for i := range rows {
+		rows[i].y, rows[i].x = float64(i%17+i/100), float64(1+i%3)
+	}
+	var constant, last, total float64
+	for i := 300; i < len(rows); i++ {
+		var sum, weight float64
+		for _, e := range rows[:i-5] {
+			sum, weight = sum+e.x*e.y, weight+e.x
+		}
+		e := rows[i]
+		constant, last, total = constant+e.x*math.Pow(e.y-sum/weight, 2), last+e.x*math.Pow(e.y-rows[i-6].y, 2), total+e.x
+	}
+	job := head + "label: {column: y, type: regression}\nweight: x\nfeatures: [{column: card}]\narchitecture: {kind: linear, loss: huber}\n"
+	r := run(t, config(t, fileOf(csvOf(t, rows)), "300 rows", "5 rows", job))
+	if r.Metric != SquaredError || math.Abs(r.All.Constant*total/constant-1) > 1e-6 || math.Abs(r.All.LastLabel*total/last-1) > 1e-6 {
+		t.Errorf("%s %v and %v, want %v and %v", r.Metric, r.All.Constant, r.All.LastLabel, constant/total, last/total)
+	}
+}
+
+// The step stays small where the newest label matters, and grows where it does not. Either way the loss is near that of a step of 1.
+func TestStepAdapts(t *testing.T) {
+	for name, c := range map[string]struct {
+		rows        []event
+		least, most float64
+	}{"bursts": {bursts(6000), 1, 1.5}, "independent rows": {events(12_000), 5, 128}} {
+		cfg := config(t, fileOf(csvOf(t, c.rows)), "2000 rows", "", auto)
+		r := run(t, cfg)
+		cfg.Step = 1
+		exact := run(t, cfg).All.Contenders[0].Loss
+		if step, loss := r.Replays[0].Step, r.All.Contenders[0].Loss; step < c.least || step > c.most || math.Abs(loss/exact-1) > 0.03 {
+			t.Errorf("%s: a step of %.1f gives %.4f, and one of 1 gives %.4f", name, step, loss, exact)
+		}
+	}
+}
+
+// For every kind of model, the live state answers as a version made of it does.
+func TestLiveStateEqualsItsVersion(t *testing.T) {
+	rows := events(1500)
+	classes := slices.Clone(rows)
+	for i := range classes {
+		classes[i].y += float64(classes[i].card % 2)
+	}
+	binary := head + "label: {column: y}\n" + features
+	for name, job := range map[string]string{
+		"auto": auto, "logistic": logistic, "old rules": logistic + "rules: 0\n", "open": head + "label: {column: y}\nignore: [id]\n",
+		"deepfm":     binary + "architecture: {kind: deepfm, dropout: 0.2}\n",
+		"averages":   binary + "architecture: {kind: fm}\noptimizer: {average: {decay: 0.99}}\ntrain: {max_rows: 20, staleness: 2, lanes: 4}\n",
+		"proven":     logistic + "gate: {prove: not_worse}\n",
+		"vocabulary": head + "label: {column: y}\nfeatures: [{column: x, bucketize: {quantiles: 8, learn_rows: 100}}, {column: card, vocabulary: {learn_rows: 200}}]\narchitecture: {kind: mlp}\n",
+		"regression": head + "label: {column: y, type: regression}\n" + features + "architecture: {kind: linear}\n",
+		"classes":    head + "label: {column: y, type: multiclass, classes: [0, 1, 2]}\n" + features + "architecture: {kind: softmax}\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, of := t.Context(), rows
+			if name == "classes" {
+				of = classes
+			}
+			r := &replay{cfg: config(t, fileOf(csvOf(t, of)), "1000 rows", "20 rows", job)}
+			r.cfg.Progress = func(int64, int64) {}
+			defer r.close()
+			check(t, errors.Join(r.findDelay(ctx), r.read(ctx), r.findBounds(ctx)))
+			store, err := snapshot.OpenBucket(ctx, "mem://")
+			check(t, err)
+			defer store.Close()
+			entries, err := r.enter(ctx, store)
+			check(t, err)
+			p, err := newPlayer(ctx, r, &entries[0], store)
+			check(t, err)
+			board := newScores(r, []*player{p}, tidemill.Delay{Rows: 1000})
+			check(t, r.play(ctx, []*player{p}, board))
+			if all := board.score(board.all); all.Contenders[0].Ungated > 0.9*all.Constant {
+				t.Errorf("it has not learned: %+v", all)
+			}
+			version, err := p.learner.version()
+			check(t, err)
+			var live, frozen outputs
+			check(t, errors.Join(p.q.evaluate(&live, p.learner, p.learned, p.q.end), p.q.evaluate(&frozen, version.NewScorer(), p.learned, p.q.end)))
+			if len(live.losses) < 20 || !reflect.DeepEqual(live, frozen) {
+				t.Errorf("live %v, version %v", live.predictions, frozen.predictions)
+			}
+			if trained, err := p.learner.learn(ctx, &p.q, p.learned, p.q.end, false); err != nil {
+				t.Fatal(err)
+			} else if p.learner.trainsAsItServes() && !slices.EqualFunc(trained, live.losses, func(a, b float32) bool { return math.Abs(float64(a-b)) < 1e-4 }) {
+				t.Errorf("training has the losses %v, and serving %v", trained, live.losses)
+			}
+		})
+	}
+}
+
+// Memory does not grow with the history, although its windows get new keys all the time.
+func TestMemoryIsBounded(t *testing.T) {
+	job := head + "label: {column: y, delay: 1d}\ncolumns: [{name: n, count: \"*\", by: [card], within: 1h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: logistic}\n"
+	cfg := config(t, fileOf(csvOf(t, bursts(300_000))), "5000 rows", "", job)
+	var heaps []int64
+	cfg.Progress = func(done, all int64) {
+		if all > 0 && done >= int64(50_000+240_000*len(heaps)) {
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			heaps = append(heaps, int64(m.HeapAlloc))
+		}
+	}
+	if run(t, cfg); len(heaps) != 2 || heaps[1]-heaps[0] > 512<<10 {
+		t.Errorf("the heap has %v bytes after 50,000 and 290,000 rows", heaps)
+	}
+}
+
+func TestBadInput(t *testing.T) {
+	rows := fileOf(csvOf(t, events(600)))
+	undated := fileOf(writeFile(t, "x,y\n"+strings.Repeat("1,1\n2,0\n", 100)))
+	const plain = "model: m\nstream: {topic: t}\nlabel: {column: y}\n"
+	delayed := func(delay string) string {
+		return strings.Replace(logistic, "{column: y}", "{column: y, delay: "+delay+"}", 1)
+	}
+	for want, cfg := range map[string]Config{
+		"has 600 rows, from 2026-05-04T00:00:00Z":     config(t, rows, "2027-01-01", "", logistic),
+		"training ends at --from":                     config(t, rows, "", "forever", logistic),
+		"say in --delay":                              config(t, rows, "", "", delayed("1h"), delayed("2h")),
+		"labels arrive 1d late, and the time column":  config(t, undated, "", "1d", plain),
+		"2026-05-01 is a time":                        config(t, undated, "2026-05-01", "", plain),
+		"has no column \"ts\"":                        config(t, undated, "", "", logistic),
+		"job1 has a regression label":                 config(t, rows, "", "", logistic, head+"label: {column: y, type: regression}\n"+features+"architecture: {kind: linear}\n"),
+		"predict different labels":                    config(t, rows, "", "", logistic, strings.Replace(logistic, "{column: y}", "{column: y, positive: [0]}", 1)),
+		"no row between --from and --until can be sc": config(t, rows, "", "", logistic+"where: x > 99\n"),
+		"job:5:": config(t, rows, "", "", strings.Replace(logistic, "card", "cart", 1)),
+	} {
+		if _, err := Run(t.Context(), cfg); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("want %q, got %v", want, err)
+		}
+	}
+	for _, text := range []string{"", "soon", "101%", "5000", "-3 rows"} {
+		if _, err := ParsePosition(text); !errors.Is(err, tidemill.ErrInvalid) {
+			t.Errorf("position %q: %v", text, err)
+		}
+	}
+}

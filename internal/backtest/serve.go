@@ -1,0 +1,80 @@
+package backtest
+
+import (
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// This file answers a player's rows as a replica would.
+
+// predict answers the rows from first up to next as the gate's champion does, and appends the answers to p.out.
+func (p *player) predict(first, next int64) error {
+	q, j := &p.q, &p.judge
+	// ungated is the job's newest state, and line the newest that the gate has accepted. They are nil before there is one.
+	var ungated, line, served *outputs
+	score := func(out *outputs, by evaluator) (*outputs, error) { return out, q.evaluate(out, by, first, next) }
+	var err error
+	if p.updates && p.learned > 0 {
+		if ungated, err = score(&p.newest, p.learner); err != nil {
+			return err
+		}
+	}
+	if line = ungated; !p.updated() {
+		if line = nil; j.versions[j.newest()] != nil {
+			line, err = score(&p.other, j.versions[j.newest()])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !p.updates {
+		ungated = line
+	}
+	if line != nil {
+		copy(q.span(q.answered, first, next), line.losses)
+		if labels := q.span(q.labels, first, next); gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
+			copy(q.span(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
+		}
+	}
+	by := byConstant
+	if champion, head := j.champion(); head {
+		by, served = byNewest, line
+	} else if champion != 0 {
+		by = byAnchor
+		if served, err = score(new(outputs), j.versions[champion]); err != nil {
+			return err
+		}
+	}
+	var constant []float32
+	loss := func(out *outputs, i int, label float32) float64 {
+		if out != nil {
+			if loss := lossOf(&p.spec.Label, out.of(i), label); loss-loss == 0 {
+				return loss
+			}
+		}
+		if constant == nil { // a client without a finite answer is assumed to fall back on it too
+			constant = j.constant.Values()
+		}
+		return lossOf(&p.spec.Label, constant, label)
+	}
+	for i, label := range q.span(q.labels, first, next) {
+		a := answer{served: loss(served, i, label), by: by}
+		if a.ungated = a.served; ungated != served {
+			a.ungated = loss(ungated, i, label)
+		}
+		p.out.scored = append(p.out.scored, a)
+	}
+	return nil
+}
+
+// decided notes a change of the champion while rows are scored.
+func (p *player) decided(c *tidemill.Champion) {
+	if !p.caught || p.r.delay.Forever {
+		return
+	}
+	if p.changes++; len(p.takeovers) == mostTakeovers {
+		return
+	}
+	serves := map[string]string{gate.KindWithdraw: ServesConstant, gate.KindRollback: ServesEarlier, gate.KindGate: ServesNewest}[c.Kind]
+	p.takeovers = append(p.takeovers, Takeover{Place: p.r.place(p.rank, p.now), Serves: serves, Why: c.Why})
+}

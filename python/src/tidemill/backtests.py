@@ -1,0 +1,174 @@
+"""What clients would have got from jobs and model files on past rows."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import tempfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date, datetime, timedelta
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from ._program import find_binary
+from ._stream import schema
+from .columns import to_table, write_arrow
+from .learned import failure
+from .spec import JobSpec, Spec, document
+
+
+@dataclass(frozen=True)
+class Difference:
+    """A contender's loss minus that of another predictor on the same rows. Below 0 the contender is better."""
+
+    mean: float
+    interval: tuple[float, float] | None
+    """A 95 % confidence interval that allows for correlated rows; None for fewer than 256 rows."""
+
+
+@dataclass(frozen=True)
+class BacktestLoss:
+    """The result of one job or model file on a stretch of rows."""
+
+    loss: float
+    """The loss of the answers that clients would have got."""
+    ungated: float
+    """The loss of the newest state of the model, whatever the gate decided."""
+    constant_share: float
+    """The share of the rows that the constant answered."""
+    against: dict[str, Difference]
+    """The differences to `"constant"`, to `"last known label"`, and to each earlier contender by its name."""
+
+
+@dataclass(frozen=True)
+class BacktestScore:
+    """The mean losses on a stretch of rows."""
+
+    first: datetime | int
+    """The time of the first row, or its number if the rows have no time."""
+    last: datetime | int
+    rows: int
+    constant: float
+    last_label: float
+    contenders: dict[str, BacktestLoss]
+    """By name, in the order in which they were given."""
+
+
+@dataclass(frozen=True)
+class Backtest:
+    """The result of a backtest."""
+
+    metric: str
+    """`log_loss` or `squared_error`."""
+    delay: str
+    all: BacktestScore
+    periods: tuple[BacktestScore, ...]
+    notes: tuple[str, ...]
+    figures: dict[str, Any] = field(default_factory=dict, repr=False)
+    """All that `tidemill backtest --json` prints, such as the gate's decisions in `replays`."""
+
+
+Contenders: TypeAlias = Spec | os.PathLike[str] | Sequence[Spec | os.PathLike[str]]
+Position: TypeAlias = str | int | date | None
+Length: TypeAlias = str | int | timedelta | None
+
+
+def backtest(
+    jobs: Contenders,
+    data: Any = None,
+    *,
+    start: Position = None,
+    until: Position = None,
+    delay: Length = None,
+    period: Length = None,
+    time: str | None = None,
+    labels: Any = None,
+    label: str | None = None,
+    columns: Sequence[str] | None = None,
+    positive: str | None = None,
+    step: int | None = None,
+    html: str | os.PathLike[str] | None = None,
+    flags: Sequence[str] = (),
+) -> Backtest:
+    """Replays labelled rows in event time, and measures what clients would have got. It changes no cluster, and needs
+    none for files and tables. `Client.backtest` also takes the names of jobs and topics.
+
+    `jobs` is one or a list of: a spec as for `Client.submit`, the path of a job file, the path of a model file. A spec that is no
+    file is named job1.yaml or job1.sql by its position, and has to name other files by absolute paths. `data` is a table or the
+    path of a file. Rows from `start` up to `until` are scored, and earlier ones only train. Each is a time, a number of rows, or a
+    share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; by default it is what the jobs say.
+    `labels` has the labels of a statement's label join. `html` names a file for the charts. The other arguments are the flags of
+    `tidemill backtest` with the same names, and `flags` adds further ones."""
+    given = [jobs] if isinstance(jobs, (str, os.PathLike, JobSpec, Mapping)) else list(jobs)
+    with tempfile.TemporaryDirectory(prefix="tidemill-backtest-") as name:
+        folder = Path(name)
+        options = {
+            "rows": source(data, folder / "rows.arrow"),
+            "labels": source(labels, folder / "labels.arrow"),
+            "from": position(start),
+            "until": position(until),
+            "delay": length(delay),
+            "period": length(period),
+            "time": time,
+            "label": label,
+            "columns": None if columns is None else ",".join(columns),
+            "positive": positive,
+            "step": step,
+            "html": html,
+        }
+        command = [str(find_binary()), "backtest", "--json", *flags, *(f"--{k}={v}" for k, v in options.items() if v is not None)]
+        arguments = [job_argument(job, folder / f"job{i + 1}") for i, job in enumerate(given)]
+        done = subprocess.run([*command, "--", *arguments], capture_output=True, text=True, encoding="utf-8")
+    if done.returncode:
+        raise failure(done.returncode, done.stderr.splitlines())
+    o = json.loads(done.stdout)
+    return Backtest(o["metric"], o["delay"], score(o["all"]), tuple(score(p) for p in o["periods"]), tuple(o.get("notes", ())), o)
+
+
+def job_argument(job: Spec | os.PathLike[str], stem: Path) -> str:
+    """Returns a path or a name as it is, and writes any other spec to a file."""
+    statement = isinstance(job, str) and re.match(r"(\s|--.*\n)*create\s", job, re.IGNORECASE) is not None
+    if isinstance(job, os.PathLike) or (isinstance(job, str) and not statement and "\n" not in job and ": " not in job):
+        return os.fspath(job)
+    path = stem.with_suffix(".sql" if statement else ".yaml")
+    path.write_text(document(job).text, encoding="utf-8")
+    return str(path)
+
+
+def source(data: Any, path: Path) -> str | None:
+    """Returns a path or a topic's name as it is, and writes a table to a file."""
+    if data is None or isinstance(data, (str, os.PathLike)):
+        return None if data is None else str(os.fspath(data))
+    table = to_table(data)
+    write_arrow(table.select(schema.filled(table.schema).names), path)
+    return str(path)
+
+
+def position(value: Position) -> str | None:
+    if isinstance(value, date):
+        return value.isoformat()
+    return f"{value} rows" if isinstance(value, int) else value
+
+
+def length(value: Length) -> str | None:
+    if isinstance(value, timedelta):
+        return f"{value // timedelta(milliseconds=1)}ms"
+    return f"{value} rows" if isinstance(value, int) else value
+
+
+def place(o: dict[str, Any]) -> datetime | int:
+    if "time" not in o:
+        return int(o["row"])
+    whole, _, fraction = o["time"].removesuffix("Z").partition(".")
+    return datetime.fromisoformat(f"{whole}.{fraction:0<6}+00:00")
+
+
+def score(o: dict[str, Any]) -> BacktestScore:
+    contenders = {}
+    for c in o["contenders"]:
+        against = {d["against"]: Difference(d["mean"], d["interval"] and tuple(d["interval"])) for d in c["differences"]}
+        contenders[c["name"]] = BacktestLoss(c["loss"], c["ungated"], c["constant_share"], against)
+    return BacktestScore(place(o["first"]), place(o["last"]), o["rows"], o["constant"], o["last_label"], contenders)
