@@ -155,7 +155,7 @@ func TestDelayExposesALeak(t *testing.T) {
 	if c := late.Contenders[0]; c.Differences[constantAt].Verdict() != "worse" || c.ConstantShare > 0.1 {
 		t.Errorf("a job without label.delay should fool its gate: %+v", c)
 	}
-	if c := late.Contenders[1]; c.Loss > 1.05*late.Constant || c.Ungated < 1.1*late.Constant || c.Differences[contendersAt].Verdict() != "better" {
+	if c := late.Contenders[1]; c.ConstantShare < 0.8 || c.Loss > 0.8*c.Ungated || c.Differences[contendersAt].Verdict() != "better" {
 		t.Errorf("a job with label.delay should be withdrawn: %+v beside %v", c, late.Constant)
 	}
 }

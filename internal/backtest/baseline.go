@@ -76,17 +76,17 @@ func (b *baselines) losses(label float32, known int64) (constant, last float64) 
 		b.last = w.label
 	}
 	labels := []float32{label}
+	if regression {
+		if constant = lossOf(&b.spec.Label, b.constant.Values(), label); math.IsNaN(float64(b.last)) {
+			return constant, constant
+		}
+		return constant, lossOf(&b.spec.Label, []float32{b.last}, label)
+	}
 	constant = float64(b.constant.Losses(labels, nil, 1)[0])
-	switch after := b.after[b.last]; {
-	case regression && math.IsNaN(float64(b.last)):
-		return 2 * constant, 2 * constant
-	case regression: // the engines' squared loss is half the squared error
-		return 2 * constant, lossOf(&b.spec.Label, []float32{b.last}, label)
-	case after == nil:
-		return constant, constant
-	default:
+	if after := b.after[b.last]; after != nil {
 		return constant, float64(after.Losses(labels, nil, 1)[0])
 	}
+	return constant, constant
 }
 
 // wait keeps the label of the row that was last passed to losses, until it arrives.

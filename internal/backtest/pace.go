@@ -13,7 +13,7 @@ import (
 // hardly changes the predictions. To measure that, the rows after some updates are also predicted with the old state: a probe. The
 // divergence of the two predictions is the loss that waiting one step adds, if the newer one is right. A row waits half a step on average.
 //
-// A larger step only makes the served model older. It never uses a label early.
+// A larger step never uses a label early. It does make the rounds larger, and the probes do not see how that changes the learner.
 type pace struct {
 	step  int64
 	fixed bool

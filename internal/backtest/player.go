@@ -297,7 +297,8 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 	var losses []float32
 	switch {
 	case p.judge.line == nil:
-	case first >= p.predicted && (p.learner == nil || updated && p.r.delay.IsZero()): // the state has not changed since the rows were predicted
+	case (p.learner == nil || updated && p.r.delay.IsZero()) && !math.IsNaN(float64(p.q.span(p.q.answered, first, next)[0])):
+		// The state has not changed since the rows were predicted.
 		losses = p.q.span(p.q.answered, first, next)
 	case updated && !p.learner.trainsAsItServes():
 		if err := p.q.evaluate(&p.other, p.learner, first, next); err != nil {

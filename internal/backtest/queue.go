@@ -15,8 +15,8 @@ type queue struct {
 	// By row, from first on:
 	ranks, times    []int64
 	labels, weights []float32
-	// answered is the loss of the line's newest state when the row was predicted, and prior that of the constant then. prior is NaN if the
-	// two are no evidence for the gate.
+	// answered is the loss of the line's newest state when the row was predicted, and prior that of the constant then. Both are NaN
+	// for a row that no version has predicted, and prior also if the row is no evidence at the label delay.
 	answered, prior []float32
 }
 
