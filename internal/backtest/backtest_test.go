@@ -252,9 +252,10 @@ func TestBaselinesOfNumbers(t *testing.T) {
 func TestStepAdapts(t *testing.T) {
 	for name, c := range map[string]struct {
 		rows        []event
+		delay       string
 		least, most float64
-	}{"bursts": {bursts(6000), 1, 1.5}, "independent rows": {events(12_000), 5, 128}} {
-		cfg := config(t, fileOf(csvOf(t, c.rows)), "2000 rows", "", auto)
+	}{"bursts": {bursts(6000), "0", 1, 1.5}, "late bursts": {bursts(6000), "10h", 1, 1.5}, "independent rows": {events(12_000), "0", 3, 512}} {
+		cfg := config(t, fileOf(csvOf(t, c.rows)), "2000 rows", c.delay, logistic)
 		r := run(t, cfg)
 		cfg.Step = 1
 		exact := run(t, cfg).All.Contenders[0].Loss
@@ -321,10 +322,11 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 // Memory does not grow with the history, although its windows get new keys all the time.
 func TestMemoryIsBounded(t *testing.T) {
 	job := head + "label: {column: y, delay: 1d}\ncolumns: [{name: n, count: \"*\", by: [card], within: 1h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: logistic}\n"
-	cfg := config(t, fileOf(csvOf(t, bursts(300_000))), "5000 rows", "", job)
+	cfg := config(t, fileOf(csvOf(t, bursts(150_000))), "5000 rows", "", job)
+	cfg.Step = 64
 	var heaps []int64
 	cfg.Progress = func(done, all int64) {
-		if all > 0 && done >= int64(50_000+240_000*len(heaps)) {
+		if all > 0 && done >= int64(30_000+110_000*len(heaps)) {
 			var m runtime.MemStats
 			runtime.GC()
 			runtime.GC()
@@ -332,8 +334,8 @@ func TestMemoryIsBounded(t *testing.T) {
 			heaps = append(heaps, int64(m.HeapAlloc))
 		}
 	}
-	if run(t, cfg); len(heaps) != 2 || heaps[1]-heaps[0] > 512<<10 {
-		t.Errorf("the heap has %v bytes after 50,000 and 290,000 rows", heaps)
+	if run(t, cfg); len(heaps) != 2 || heaps[1]-heaps[0] > 256<<10 {
+		t.Errorf("the heap has %v bytes after 30,000 and 140,000 rows", heaps)
 	}
 }
 

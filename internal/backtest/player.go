@@ -44,8 +44,9 @@ type player struct {
 	takeovers []Takeover
 	changes   int64 // all takeovers, also those beyond mostTakeovers
 
-	in                   engine.Inputs
-	newest, other, probe outputs
+	in            engine.Inputs
+	newest, other outputs
+	probe         probe // the last one, until its labels arrive
 }
 
 // answers has a player's usable rows of one chunk.
@@ -92,7 +93,7 @@ func newPlayer(ctx context.Context, r *replay, e *entry, store *blob.Bucket) (_ 
 		p.fixed, err = predict.Load(e.file)
 	} else {
 		p.learner, err = newLearner(ctx, e.spec, schema, store)
-		p.updates = delta.Wanted(&e.spec.Gate)
+		p.updates, p.pace.exact = delta.Wanted(&e.spec.Gate), e.spec.Architecture.Kind == tidemill.Auto && r.until-r.from <= exactRows
 	}
 	if err != nil {
 		return nil, err
@@ -124,6 +125,9 @@ func (p *player) play(ctx context.Context, c *chunk) error {
 	}
 	if err := p.add(c); err != nil {
 		return err
+	}
+	if span := c.times[len(c.times)-1] - c.times[0]; span > 0 && p.r.history.column() != "" {
+		p.pace.least = int64(len(c.times)) * p.spec.Train.Linger.Milliseconds() / span
 	}
 	if p.now, p.rank = c.times[0], c.first; !p.caught {
 		if err := p.learnBacklog(ctx, c.end() >= p.r.backlog); err != nil {
@@ -221,41 +225,24 @@ func (p *player) advance(ctx context.Context, c *chunk, row int64) (next int64, 
 	if p.r.delay.Forever {
 		return p.q.end, p.predict(row, p.q.end)
 	}
-	known := p.q.before(c.known[p.rank-c.first])
-	step := func() int64 {
-		if !p.updates && !p.pace.fixed {
-			return p.roundAt()
-		}
-		return p.pace.next(row-known, p.roundAt())
-	}
-	var probed int64
-	was := step()
-	if p.due(c, row, was) {
-		if p.updates && p.learned > 0 {
-			probed = min(p.q.end-row, p.pace.probeRows(was, row-known, order.RoundRows(&p.spec.Train)))
-			if err := p.q.evaluate(&p.probe, p.learner, row, row+probed); err != nil {
-				return 0, err
-			}
-		}
-		if err := p.update(ctx, known); err != nil {
+	if p.due(c, row, p.step()) {
+		if err := p.update(ctx, p.q.before(c.known[p.rank-c.first])); err != nil {
 			return 0, err
 		}
 	}
 	next = row + 1
-	for step := step(); next < p.q.end && !p.due(c, next, step); {
+	for step := p.step(); next < p.q.end && !p.due(c, next, step); {
 		next++
 	}
-	if err := p.predict(row, next); err != nil {
-		return 0, err
+	return next, p.predict(row, next)
+}
+
+// step returns the number of labels that the next update waits for.
+func (p *player) step() int64 {
+	if !p.updates && !p.pace.fixed {
+		return p.roundAt()
 	}
-	if probed = min(probed, next-row); probed > 0 {
-		var sum float64
-		for i := range int(probed) {
-			sum += divergence(&p.spec.Label, p.newest.of(i), p.probe.of(i))
-		}
-		p.pace.probed(sum, probed, was, order.RoundRows(&p.spec.Train))
-	}
-	return next, nil
+	return p.pace.next(p.roundAt())
 }
 
 // due reports whether step new labels have arrived when a row is predicted, and serve.every allows an update.
@@ -267,14 +254,19 @@ func (p *player) due(c *chunk, row, step int64) bool {
 	return last < row && p.q.rank(last) < c.known[i]
 }
 
-// update learns the rows below known.
+// update learns the rows below known, and probes the rows after them if the pace asks for it.
 func (p *player) update(ctx context.Context, known int64) error {
-	p.pace.updates, p.pace.labels, p.updatedAt = p.pace.updates+1, p.pace.labels+known-p.learned, p.now
-	unit := 1.0
-	if p.spec.Label.Type == tidemill.Regression {
-		unit = 2 // the engines' squared loss is half the squared error
+	o, step, most := &p.probe, p.step(), order.RoundRows(&p.spec.Train)
+	if o.first < o.next && o.next <= known {
+		p.pace.probed(&p.spec.Label, o, p.q.span(p.q.labels, o.first, o.next), most)
 	}
-	p.pace.observe(p.q.span(p.q.answered, p.learned, known), unit)
+	if o.first, o.next, o.step = known, known, step; p.updates {
+		o.next = min(p.q.end, known+p.pace.probeRows(step, most))
+	}
+	if err := p.q.evaluate(&o.stale, p.learner, o.first, o.next); err != nil {
+		return err
+	}
+	p.pace.updates, p.pace.labels, p.updatedAt = p.pace.updates+1, p.pace.labels+known-p.learned, p.now
 	for p.learned < known {
 		if err := p.learn(ctx, min(known, p.learned+p.roundAt()), false); err != nil {
 			return err
@@ -285,7 +277,7 @@ func (p *player) update(ctx context.Context, known int64) error {
 			}
 		}
 	}
-	return nil
+	return p.q.evaluate(&o.fresh, p.learner, o.first, o.next)
 }
 
 // updated reports whether the head of the line has live updates. They stop while the gate rejects new versions.
@@ -311,7 +303,7 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 		if err != nil {
 			return err
 		}
-		if updated && losses == nil {
+		if p.pace.observe(&p.spec.Label, trained); updated && losses == nil {
 			if losses = trained; int64(len(trained)) < next-first { // some rows were put aside, so the newest version is scored instead
 				losses, updated = nil, false
 			}

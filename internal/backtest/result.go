@@ -182,6 +182,9 @@ func (p *player) caveats() (notes []string) {
 	if p.windows != nil && !delay.IsZero() && !delay.Forever && !p.follows {
 		notes = append(notes, "its windows count each row at once, before its label arrives; in a cluster that needs stream.follow or a label join")
 	}
+	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {
+		notes = append(notes, fmt.Sprintf("to save time it was updated after every %d labels on average; --step 1 updates it after each, as a node does on a slow stream", c.labels/c.updates))
+	}
 	if !p.updates {
 		notes = append(notes, "gate.prove: "+s.Gate.Prove+" is replayed with the default gate and without live updates; in a cluster each version first waits for its test")
 	}
