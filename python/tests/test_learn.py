@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,10 @@ def test_a_table_becomes_a_served_model(client: tidemill.Client, label: str, cla
     model = client.learn(frame, label=label, ignore=[c for c in ("kind", "tall", "code") if c != label])
     assert model.classes == classes
     assert model.loss < 0.7 * model.constant_loss
+    assert model.served is not None
+    assert model.served.ratio < 0.7
+    assert str(model.served).endswith("unseen rows, without learning their labels")
+    assert model.served == model.job.status().served == next(v.served for v in model.job.versions() if v.serves)
     assert (model.rows, model.columns[label], model.columns["length"]) == (4000, "label", "number")
     assert model.decision == "published"
     assert model.columns["took"] == "left out"
@@ -123,3 +128,15 @@ def test_changed_settings_make_another_model(client: tidemill.Client) -> None:
     assert honest.model != leaky.model
     assert honest.columns["kind"] == "left out"
     assert client.learn(frame, label="tall", ignore=["code", "kind"]).model == honest.model
+
+
+def test_the_label_delay(client: tidemill.Client) -> None:
+    frame = flowers(600, seed=8)
+    frame["ts"] = pd.date_range("2026-01-01", periods=len(frame), freq="h")
+    plain = client.learn(frame, label="tall")
+    late = client.learn(frame, label="tall", delay=timedelta(days=2))
+    assert "delay: forever" in plain.spec
+    assert "delay: 2d" in late.spec
+    assert late.model != plain.model
+    with pytest.raises(tidemill.InvalidError, match="is not a label delay"):
+        client.learn(frame, label="tall", delay="soon")

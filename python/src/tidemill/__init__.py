@@ -32,7 +32,7 @@ from .errors import (
     TidemillError,
     UnavailableError,
 )
-from .evaluated import ColumnImportance, Evaluation, Importance
+from .evaluated import ColumnImportance, Evaluation, Importance, Threshold
 from .job import Job, JobStatus, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
@@ -87,6 +87,7 @@ __all__ = [
     "ServedLoss",
     "Snapshot",
     "Stream",
+    "Threshold",
     "TidemillError",
     "Time",
     "Train",

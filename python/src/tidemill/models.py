@@ -128,7 +128,16 @@ class ServedLoss:
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
         if not o:
             return None
-        return cls(o["loss"], o["baseline_loss"], o["rows"], o["version"], o["of"], o["delay"], o["at_delay"], o.get("versions_loss") or None)
+        return cls(
+            o["loss"],
+            o["baseline_loss"],
+            o["rows"],
+            o["version"],
+            o["of"],
+            o["delay"],
+            o["at_delay"],
+            o.get("versions_loss") or None,
+        )
 
     @property
     def ratio(self) -> float:
@@ -144,7 +153,8 @@ class ServedLoss:
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
         if self.source == "constant":
-            return f"loss {self.loss:.4g}, the baseline's, {basis}; the job's versions have {self.versions_loss or 0:.4g} and do not serve"
+            versions = f"the job's versions have {self.versions_loss or 0:.4g} and do not serve"
+            return f"loss {self.loss:.4g}, the baseline's, {basis}; {versions}"
         return f"loss {self.loss:.4g}, baseline {self.baseline_loss:.4g} (ratio {self.ratio:.3f}), {basis}"
 
 
