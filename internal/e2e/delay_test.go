@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -131,4 +132,32 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A job without features finds the time column for its delay, also where the rows span too little time for it to be a feature.
+func TestDelayInfersTheTimeColumn(t *testing.T) {
+	text := []byte("seen,created_at,x,fraud\n")
+	for i := range 200 {
+		seen := time.Date(2026, 3, 1+i*37%100/5, i*7%24, 0, 0, 0, time.UTC).AddDate(0, 0, -i)
+		text = fmt.Appendf(text, "%s,%d,%d.5,%d\n", seen.Format(time.RFC3339), 1_780_002_000+i, i%7, i%2)
+	}
+	s := start(t, t.TempDir(), node.Config{})
+	s.produce("pay", 1, text)
+	s.submit(delayedJob(t, "m", "pay", "10s", "", nil))
+	if yaml, err := s.jobs().Spec(s.ctx, "m"); err != nil || !strings.Contains(yaml, "time: {column: created_at}") {
+		t.Errorf("%v\n%s", err, yaml)
+	}
+}
+
+// A model file can be imported beside a job with a delay, and takes over once it is proven better.
+func TestImportBesideADelay(t *testing.T) {
+	rng := rand.New(rand.NewPCG(41, 1))
+	s := start(t, t.TempDir(), node.Config{})
+	s.add("rows", customers(rng, 2000, false))
+	s.submit(parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), endless))
+	s.until("the job's model serves", func() bool { return s.status("m").Champion > 0 })
+	file := s.imports("m", "lightgbm_binary.txt", jobs.Import{})
+	s.until("the file is under test", func() bool { return len(s.contenders("m")) == 2 })
+	s.add("rows", customers(rng, 1500, false))
+	s.until("the file serves", func() bool { return s.Serving().Live("m") == file.Version })
 }
