@@ -25,11 +25,33 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
+// tunedFraud is a logistic model on the example's aggregates, with buckets that suit the data.
+const tunedFraud = `
+model: tuned
+stream: {topic: payments}
+label: {column: fraud}
+time: {column: ts}
+columns:
+  - {name: card_1h, count: "*", by: [card], within: 1h}
+  - {name: card_1d, count: "*", by: [card], within: 1d}
+  - {name: spent_1h, sum: amount, by: [card], within: 1h}
+features:
+  - {name: amount, column: amount, log1p: true}
+  - {column: shop}
+  - {column: country}
+  - {name: often, column: card_1h, bucketize: {edges: [2, 3, 4, 6, 9]}}
+  - {name: day, column: card_1d, bucketize: {edges: [2, 3, 5, 8, 12, 20]}}
+  - {name: spent, column: spent_1h, log1p: true}
+architecture: {kind: logistic}
+train: {batch: 64, snapshot: {every: 10000 rows}}
+gate: {prove: harm, min_examples: 5000}
+`
+
 // The fraud example, whole: each payment is asked about before it is appended. What its card did just before tells a stolen one,
 // and a job without memory does not know that. One that names nothing but its label finds it out. A fourth job is told what was fraud by
 // chargebacks, up to seven days later: it learns from the same rows, and serves as well.
 func TestFraud(t *testing.T) {
-	testrun.OnlyLong(t, "it trains four jobs on 80,000 rows, and other tests take the same paths")
+	testrun.OnlyLong(t, "it trains five jobs on 80,000 rows, and other tests take the same paths")
 	if raceDetector {
 		t.Skip("it takes minutes under the race detector")
 	}
@@ -72,10 +94,11 @@ func TestFraud(t *testing.T) {
 	s.submit(parse(t, yaml, nil))
 	s.submit(parse(t, yaml, func(sp *tidemill.Spec) {
 		sp.Model, sp.Columns = "plain", nil
-		sp.Features = sp.Features[:4]
+		sp.Features, sp.Gate.Mode = sp.Features[:4], tidemill.GateOff // too weak to be proven on so few frauds
 	}))
+	s.submit(parse(t, []byte(tunedFraud), nil))
 	s.submit(parse(t, []byte("{model: open, stream: {topic: payments}, label: {column: fraud}, train: {until_end: true}}"), nil))
-	jobs := []string{"fraud", "plain", "chargeback", "open"}
+	jobs := []string{"fraud", "plain", "chargeback", "open", "tuned"}
 	for _, job := range jobs {
 		st := s.finish(job)
 		if st.Champion == 0 {
@@ -105,16 +128,22 @@ func TestFraud(t *testing.T) {
 	}
 	with, without, mean, base := workload.AUC(scores["fraud"], positive), workload.AUC(scores["plain"], positive), 0.0, 0.0
 	later := workload.AUC(scores["chargeback"], positive)
-	for i, p := range scores["fraud"] {
+	var loss, tunedLoss float64
+	for i, p := range scores["tuned"] {
 		mean += p / float64(len(positive))
+		y := int64(0)
 		if positive[i] {
-			base += 1 / float64(len(positive))
+			base, y = base+1/float64(len(positive)), 1
 		}
+		loss, tunedLoss = loss+logLoss(scores["fraud"][i], y), tunedLoss+logLoss(p, y)
 	}
 	open := workload.AUC(scores["open"], positive)
 	t.Logf("AUC %.4f with memory, %.4f without, %.4f from chargebacks, %.4f of what was chosen; mean prediction %.5f, %.5f are fraud", with, without, later, open, mean, base)
 	if open < with-0.02 {
 		t.Errorf("AUC %.4f of what was chosen, %.4f of the job by hand", open, with)
+	}
+	if t.Logf("loss %.1f, and %.1f of the tuned logistic model", loss, tunedLoss); loss > 1.15*tunedLoss {
+		t.Error("the default architecture is far behind")
 	}
 	if with < without+0.1 {
 		t.Errorf("AUC %.4f with memory, %.4f without", with, without)
@@ -123,7 +152,7 @@ func TestFraud(t *testing.T) {
 		t.Errorf("the mean prediction is %.5f, and %.5f are fraud", mean, base)
 	}
 	if math.Abs(with-later) > 0.01 {
-		t.Errorf("AUC %.4f with labels known at once, %.4f from chargebacks", with, later)
+		t.Errorf("AUC %.4f with the label in the row, %.4f from chargebacks", with, later)
 	}
 }
 
