@@ -16,7 +16,7 @@
 //	player.go    replays one contender; queue.go holds its rows until their labels arrive
 //	serve.go     its answers
 //	learner.go   its worker and parameter server
-//	judge.go     its versions and its gate
+//	judge.go     its gate; versions.go decides when it makes versions
 //	pace.go      how often its served model is updated
 //	scores.go    sums the losses of all contenders; baseline.go adds the two baselines
 //	result.go    the result; page.go draws it

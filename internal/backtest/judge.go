@@ -33,6 +33,7 @@ type judge struct {
 // A version is a frozen model. It keeps its losses on the rows that the gate will count next.
 type version struct {
 	*predict.Scorer
+	finite   error             // the result of predict.Model.Finite
 	constant *predict.Constant // as of its cut; nil if the job has no delay
 	first    int64             // the row of the first loss in ahead
 	ahead    outputs
@@ -75,20 +76,26 @@ func (j *judge) step(e gate.Event) error {
 	return err
 }
 
+// newVersion returns the version of a model that was trained on cut rows.
+func (j *judge) newVersion(m *predict.Model, cut int64) *version {
+	v := &version{Scorer: m.NewScorer(), finite: m.Finite()}
+	if gate.Lag(j.delay) > 0 {
+		v.constant = predict.NewConstant(m.Spec(), j.constant.Values(), float64(cut))
+	}
+	return v
+}
+
 // offer passes on a version that was trained on cut rows. last says that it has learned the whole backlog. With compare set, the gate
 // also gets its losses and those of its predecessor on the newest rows.
-func (j *judge) offer(m *predict.Model, cut int64, last, compare bool) error {
+func (j *judge) offer(v *version, cut int64, last, compare bool) error {
 	j.made, j.cut = j.made+1, cut
-	v, fine := &version{Scorer: m.NewScorer()}, gate.FindingOf(nil)
 	if j.line == nil {
 		j.versions[j.made] = v
 		return nil
 	}
 	e := gate.Offer{Version: j.made, Cut: tidemill.Cut{cut}, Last: last, Examples: cut, Time: j.q.times[cut-1-j.q.first]}
-	if gate.Lag(j.delay) > 0 {
-		v.constant = predict.NewConstant(m.Spec(), j.constant.Values(), float64(cut))
-	}
-	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: gate.FindingOf(m.Finite()), Loads: fine, ParityRows: 1}
+	fine := gate.FindingOf(nil)
+	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: gate.FindingOf(v.finite), Loads: fine, ParityRows: 1}
 	if before := j.versions[j.newest()]; before != nil && compare {
 		if err := j.compare(&e, v, before, max(j.q.first, cut-compareRows), cut); err != nil {
 			return err

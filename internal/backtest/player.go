@@ -33,6 +33,8 @@ type player struct {
 	pace    pace
 
 	caught    bool  // the backlog is learned
+	stuck     bool  // the gate has found the labels stuck, and no version has been made since they changed again
+	copied    int64 // the rows that the last copy of the model was trained on
 	learned   int64 // rows that the gate and the trainer have seen
 	predicted int64 // the first row that was predicted
 	tenths    int64 // of the backlog, that have a version
@@ -271,17 +273,15 @@ func (p *player) update(ctx context.Context, known int64) error {
 		if err := p.learn(ctx, min(known, p.learned+p.roundAt()), false); err != nil {
 			return err
 		}
-		if p.versionDue() {
-			if err := p.makeVersion(true); err != nil {
-				return err
-			}
+		if err := p.offerIfDue(); err != nil {
+			return err
 		}
 	}
 	return p.q.evaluate(&o.fresh, p.learner, o.first, o.next)
 }
 
 // updated reports whether the head of the line has live updates. They stop while the gate rejects new versions.
-func (p *player) updated() bool { return p.updates && p.judge.newest() == p.judge.made }
+func (p *player) updated() bool { return p.updates && p.judge.newest() == p.judge.made && !p.stuck }
 
 // learn passes the rows up to next to the gate and to the trainer, as one round. last says that the job ends with them.
 func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
@@ -327,39 +327,4 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 func (p *player) atOwnDelay() bool {
 	own, delay := p.spec.Label.Delay, p.r.delay
 	return own == delay || p.r.join != nil && own.Time > 0 && own.Time+p.spec.Time.MaxOutOfOrder == delay.Time
-}
-
-// With live updates a version matters only as an anchor, and each is a full copy of the model. So versions lie further apart than the job
-// says: by a share of the rows learned so far, up to versionRows, and by a share of the rows in the model's tables.
-const (
-	versionRows  = 4096
-	versionShare = 8
-)
-
-// versionDue reports whether the job makes a version now. Its intervals are taken in event time.
-func (p *player) versionDue() bool {
-	if p.learner == nil || p.judge.line == nil {
-		return p.judge.made == 0
-	}
-	since, every := p.learned-p.judge.cut, p.spec.Train.Snapshot
-	least := max(every.Rows, p.learner.server.TableRows()/versionShare/versionShare)
-	if p.updates {
-		least = max(every.Rows, min(p.learned/versionShare, versionRows), p.learner.server.TableRows()/versionShare)
-	}
-	if every.Rows == 0 {
-		least = max(least, min(p.learned/versionShare, compareRows))
-	}
-	wait := max(every.Time, p.spec.Gate.Every).Milliseconds()
-	return since >= least && (p.r.history.column() == "" || p.judge.made == 0 || p.now >= p.versionAt+wait)
-}
-
-// makeVersion offers the present state to the gate. last says that it has learned the whole backlog.
-func (p *player) makeVersion(last bool) (err error) {
-	m := p.fixed
-	if p.versionAt = p.now; p.learner != nil {
-		if m, err = p.learner.version(); err != nil {
-			return err
-		}
-	}
-	return p.judge.offer(m, p.learned, last, !p.caught)
 }

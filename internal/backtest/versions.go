@@ -1,0 +1,70 @@
+package backtest
+
+import "github.com/tidemill/tidemill/judge/gate"
+
+// This file decides when a player makes versions, after its backlog.
+//
+// With live updates a version matters only as an anchor, and each is a full copy of the model. So copies lie further apart than the job's
+// versions would: by a share of the rows learned so far, up to copyRows, and by a share of the rows in the model's tables.
+const (
+	copyRows  = 4096
+	copyShare = 8
+)
+
+// offerIfDue makes a version if the job would, and the gate needs it. The job's intervals are taken in event time.
+func (p *player) offerIfDue() error {
+	j, every := &p.judge, p.spec.Train.Snapshot
+	switch {
+	case p.learner == nil || j.line == nil:
+		if j.made == 0 {
+			return p.makeVersion(true)
+		}
+		return nil
+	case j.line.Watch() != "": // the gate would reject it
+		p.stuck = true
+		return nil
+	case p.learned-j.cut < every.Rows:
+		return nil
+	case p.r.history.column() != "" && j.made > 0 && p.now < p.versionAt+max(every.Time, p.spec.Gate.Every).Milliseconds():
+		return nil
+	case p.stuck || p.learned-p.copied >= p.copyInterval():
+		return p.makeVersion(true)
+	case j.unmarked && p.updated() && j.markDue(p.learned):
+		// The gate measures the age of its evidence in marks. It scores no rows with them here, so the last copy will do.
+		p.versionAt = p.now
+		return j.offer(j.versions[j.made], p.learned, true, false)
+	}
+	return nil
+}
+
+// copyInterval returns the least number of rows between two copies of the model.
+func (p *player) copyInterval() int64 {
+	tables := p.learner.server.TableRows() / copyShare
+	switch {
+	case p.updates:
+		return max(min(p.learned/copyShare, copyRows), tables)
+	case p.spec.Train.Snapshot.Rows > 0: // these versions serve, so the job's interval counts
+		return 0
+	}
+	return max(min(p.learned/copyShare, compareRows), tables/copyShare)
+}
+
+// makeVersion offers a copy of the present state to the gate. last says that it has learned the whole backlog.
+func (p *player) makeVersion(last bool) (err error) {
+	m := p.fixed
+	if p.versionAt, p.copied, p.stuck = p.now, p.learned, false; p.learner != nil {
+		if m, err = p.learner.version(); err != nil {
+			return err
+		}
+	}
+	return p.judge.offer(p.judge.newVersion(m, p.learned), p.learned, last, !p.caught)
+}
+
+// markDue reports whether the gate would mark a version that was trained on cut rows: it marks one every quarter of the delay.
+func (j *judge) markDue(cut int64) bool {
+	marks, at := j.line.Marks(), cut
+	if j.delay.Time > 0 {
+		at = j.q.times[cut-1-j.q.first]
+	}
+	return len(marks) == 0 || 4*(at-marks[len(marks)-1].At) >= gate.Lag(j.delay)
+}
