@@ -70,7 +70,8 @@ func collect(of reflect.Type, path string, keys *[]string) {
 		case kind.Kind() == reflect.Pointer:
 			kind = kind.Elem()
 		}
-		if kind.Kind() == reflect.Struct && kind != reflect.TypeFor[tidemill.BadBudget]() && kind != reflect.TypeFor[time.Time]() && kind.NumField() > 0 {
+		if kind.Kind() == reflect.Struct && kind != reflect.TypeFor[tidemill.BadBudget]() && kind != reflect.TypeFor[tidemill.Delay]() &&
+			kind != reflect.TypeFor[time.Time]() && kind.NumField() > 0 {
 			collect(kind, at, keys)
 			continue
 		}
