@@ -43,15 +43,15 @@ func tenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
 	return []int64{end}
 }
 
-// With a label delay, the last closeTenths of the existing rows get cuts that are one delay apart, but at most closePerTenth in a
+// With a label delay, the last closeTenths of the existing rows get cuts that are half a delay apart, but at most closePerTenth in a
 // tenth, and at least minCloseRows apart.
 const (
-	closeTenths   = 4
+	closeTenths   = 5
 	closePerTenth = 10
 	minCloseRows  = 50
 )
 
-// cutsForDelay adds cuts to the result of tenths if the label delay is shorter than a tenth of the rows. The gate scores a row at the delay
+// cutsForDelay adds cuts to the result of tenths if the label delay is not much longer than a tenth of the rows. The gate scores a row at the delay
 // only if some version is about that much older, and its headline figure is of the last third of the rows.
 func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, error) {
 	s := j.doc.Spec
@@ -68,7 +68,7 @@ func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, err
 		}
 		gap = int64(float64(end-from) * delay / span)
 	}
-	gap = max(gap, minCloseRows, tenth/closePerTenth)
+	gap = max(gap/2, minCloseRows, tenth/closePerTenth)
 	if every := s.Train.Snapshot.Rows; every > 0 && every <= 2*gap {
 		return tenths, nil
 	}

@@ -1,9 +1,17 @@
 package jobs
 
 import (
+	"slices"
 	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/spec"
 )
 
 func TestProofAt(t *testing.T) {
@@ -71,6 +79,45 @@ func TestTenths(t *testing.T) {
 		got := tenths(s, tidemill.Cut{test.next})
 		if len(got) != test.n || got[0] != test.first || got[len(got)-1] != test.last {
 			t.Errorf("%+v: %v", test, got)
+		}
+	}
+}
+
+// A short label delay adds cuts to the second half of the existing rows. The rows are one second apart, and the last has a wrong time.
+func TestCutsForDelay(t *testing.T) {
+	const rows = 10_000
+	stream := mem.New(mem.Config{})
+	defer stream.Close()
+	schema := arrow.NewSchema([]arrow.Field{{Name: "ts", Type: arrow.PrimitiveTypes.Int64}}, nil)
+	topic, err := stream.Create(t.Context(), "t", 1, schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	defer b.Release()
+	for i := range int64(rows) {
+		b.Field(0).(*array.Int64Builder).Append(1_700_000_000 + i + i/(rows-1)*1e9)
+	}
+	rec := b.NewRecordBatch()
+	defer rec.Release()
+	if _, err := topic.Append(t.Context(), 0, rec, ""); err != nil {
+		t.Fatal(err)
+	}
+	info, err := topic.Info(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for delay, gap := range map[tidemill.Delay]int64{
+		{}: 1000, {Forever: true}: 1000, {Rows: 500}: 250, {Rows: 1}: 100, {Rows: 5000}: 1000, {Time: 500 * time.Second}: 250, {Time: 24 * time.Hour}: 1000,
+	} {
+		s := &tidemill.Spec{Label: tidemill.LabelSpec{Delay: delay}, Time: tidemill.TimeSpec{Column: "ts"}}
+		j := &newJob{doc: &spec.Document{Spec: s}, topic: topic, info: info}
+		want := []int64{1000, 2000, 3000, 4000}
+		for at := int64(5000); at <= rows; at += gap {
+			want = append(want, at)
+		}
+		if got, err := j.cutsForDelay(t.Context(), tenths(s, info.Next)); err != nil || !slices.Equal(got, want) {
+			t.Errorf("delay %s: cuts at %v, want %v; %v", delay, got, want, err)
 		}
 	}
 }

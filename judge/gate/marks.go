@@ -17,7 +17,7 @@ const (
 	MaxMarks = marksPerDelay + 2
 	// A marked version scores rows that are between half a delay and maxAge delays newer than it. Where the delay is shorter than the
 	// gaps between rows there are no such rows, so it also scores the first nearRows rows after its cut.
-	maxAge   = 2
+	maxAge   = 1.5
 	nearRows = 100
 	// A marked version is not used once the newest one has learned more than maxGrowth times as many rows. The first versions of a job
 	// say little about its present ones.
@@ -93,7 +93,7 @@ func (l *Line) Marked(partition int, offset, at int64) int64 {
 // Scored returns how many rows after a version's cut Marked accepts, given that the next version is so many rows and positions later.
 // A caller that samples a backlog need not read the others.
 func Scored(d tidemill.Delay, rows int64, positions float64) int64 {
-	if reach := float64(maxAge * Lag(d)); reach > 0 && positions > reach {
+	if reach := maxAge * float64(Lag(d)); reach > 0 && positions > reach {
 		return min(rows, max(nearRows, int64(float64(rows)*reach/positions)))
 	}
 	return rows
