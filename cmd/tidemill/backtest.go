@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -154,7 +153,7 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 				for _, text := range row[:len(row)-1] {
 					fmt.Fprintf(columns, "  %s\t", cell(text))
 				}
-				fmt.Fprintf(columns, "  %s%s\n", cell(row[len(row)-1]), strings.Repeat("\t", min(1, len(t.Head)-len(row))))
+				fmt.Fprintf(columns, "  %s\n", cell(row[len(row)-1]))
 			}
 			_ = columns.Flush()
 		}

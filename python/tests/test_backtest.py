@@ -24,7 +24,13 @@ def stream(n: int = 6000) -> pa.Table:
 
 def job(name: str, column: str, kind: str = "logistic") -> dict[str, Any]:
     features = [{"column": column}]
-    return {"model": name, "stream": {"topic": name}, "label": {"column": "y"}, "features": features, "architecture": {"kind": kind}}
+    return {
+        "model": name,
+        "stream": {"topic": name},
+        "label": {"column": "y"},
+        "features": features,
+        "architecture": {"kind": kind},
+    }
 
 
 def test_a_table_needs_no_node(binary: Path, tmp_path: Path) -> None:

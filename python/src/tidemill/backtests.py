@@ -98,8 +98,8 @@ def backtest(
 
     `jobs` is one or a list of: a spec as for `Client.submit`, the path of a job file, the path of a model file. A spec that is no
     file is named job1.yaml or job1.sql by its position, and has to name other files by absolute paths. `data` is a table or the
-    path of a file. Rows from `start` up to `until` are scored, and earlier ones only train. Each is a time, a number of rows, or a
-    share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; by default it is what the jobs say.
+    path of a file. Rows from `start` up to `until` are scored, and earlier ones only train. Each is a time, a number of rows, or
+    a share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; by default as the jobs say.
     `labels` has the labels of a statement's label join. `html` names a file for the charts. The other arguments are the flags of
     `tidemill backtest` with the same names, and `flags` adds further ones."""
     given = [jobs] if isinstance(jobs, (str, os.PathLike, JobSpec, Mapping)) else list(jobs)
