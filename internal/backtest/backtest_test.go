@@ -239,7 +239,8 @@ func TestBaselinesOfNumbers(t *testing.T) {
 			sum, weight = sum+e.x*e.y, weight+e.x
 		}
 		e := rows[i]
-		constant, last, total = constant+e.x*math.Pow(e.y-sum/weight, 2), last+e.x*math.Pow(e.y-rows[i-6].y, 2), total+e.x
+		fromMean, fromLast := e.y-sum/weight, e.y-rows[i-6].y
+		constant, last, total = constant+e.x*fromMean*fromMean, last+e.x*fromLast*fromLast, total+e.x
 	}
 	job := head + "label: {column: y, type: regression}\nweight: x\nfeatures: [{column: card}]\narchitecture: {kind: linear, loss: huber}\n"
 	r := run(t, config(t, fileOf(csvOf(t, rows)), "300 rows", "5 rows", job))
