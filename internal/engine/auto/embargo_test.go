@@ -288,7 +288,6 @@ func TestWarmStartKeepsAnswers(t *testing.T) {
 	}
 }
 
-
 // A job that gains a delay soon stops relying on the newest labels.
 func TestWarmStartUnlearnsTheLeak(t *testing.T) {
 	const label = tidemill.Binary

@@ -54,6 +54,8 @@ class Label:
     _: KW_ONLY
     offset: float | None = None
     """regression: a number near labels that lie far from 0; the model learns their difference from it"""
+    delay: str | int | None = None
+    """how late labels arrive: 0, a duration such as 7d, a number of rows such as 50 rows, or forever"""
 
 
 @dataclass
