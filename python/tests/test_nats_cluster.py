@@ -11,8 +11,11 @@ import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import nats
+import nats.aio.client
 import nats.errors
 import pytest
 
@@ -77,3 +80,18 @@ def test_topics_have_three_replicas_in_a_cluster(n: int, want: int, tmp_path: Pa
         client.produce("t", {"x": [1, 2, 3]}, partitions=2)
         assert sorted(client.read("t")["x"].to_pylist()) == [1, 2, 3]
         assert asyncio.run(replicas(url)) == [want] * 3  # the bucket of topics, and two partitions
+
+
+def test_a_server_that_is_offline_for_a_moment_is_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    request, refused = nats.aio.client.Client.request, set()
+
+    async def refuse_once(nc: nats.aio.client.Client, subject: str, *args: Any, **kwargs: Any) -> Any:
+        if ".STREAM.CREATE." in subject and subject not in refused:
+            refused.add(subject)
+            return SimpleNamespace(data=b'{"error": {"err_code": 10005, "description": "no suitable peers, peer offline"}}')
+        return await request(nc, subject, *args, **kwargs)
+
+    with servers(1, tmp_path) as url, tidemill.connect(f"127.0.0.1:{free_ports(1)[0]}", stream=url) as client:
+        monkeypatch.setattr(nats.aio.client.Client, "request", refuse_once)
+        assert client.produce("t", {"x": [1, 2, 3]}, partitions=2).rows == 3
+    assert len(refused) == 3  # the bucket of topics, and two partitions

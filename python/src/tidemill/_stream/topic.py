@@ -183,10 +183,10 @@ class Stream:
         except ValueError as e:
             raise CorruptError("the stream's answer cannot be read: corrupt") from e
         if "error" in answer:
-            err = answer["error"]
-            if int(err.get("err_code", 0)) == NO_LEADER:
-                raise TransientError(str(err.get("description", "")))
-            raise ApiError(int(err.get("err_code", 0)), str(err.get("description", "")))
+            code, text = int(answer["error"].get("err_code", 0)), str(answer["error"].get("description", ""))
+            if code == NO_LEADER or (code == NO_PEERS and "offline" in text):  # a server that is offline may return
+                raise TransientError(text)
+            raise ApiError(code, text)
         return answer
 
     async def persist(self, what: str, f: Callable[[], Awaitable[T]], timeout: float = 60.0) -> T:
@@ -297,7 +297,7 @@ class Stream:
             except ApiError as e:
                 if e.code == STREAM_IN_USE:
                     return
-                too_few = e.code == NOT_CLUSTERED or (e.code == NO_PEERS and "offline" not in str(e))
+                too_few = e.code in (NOT_CLUSTERED, NO_PEERS)
                 if not too_few or config["num_replicas"] == 1:
                     raise api_error(e, "make the bucket of topics") from e
                 config["num_replicas"] = 1
