@@ -14,6 +14,7 @@
 // The alternative takes over when owed exceeds the account's record by 8 nats. The record is the
 // highest sum from which the account has returned to 0, so the limit follows the stream's age and
 // noise. No limit for a withdrawal exceeds 150 nats, which bounds the harm at any age.
+// A line with live updates corrects itself, so it is replaced only after it has lost 50 nats.
 //
 // # Each version
 //

@@ -21,7 +21,7 @@ const (
 	mostLimit    = 150   // nats that no limit exceeds, except for Debt
 	updatedLimit = 50    // nats that a line with live updates loses at least before it is replaced
 	lostShare    = 0.002 // share of the baseline's loss between two versions that a takeover by a version needs at least
-	youngRows    = 300   // rows after a takeover in which a version is withdrawn at lostLimit, whatever the record
+	youngRows    = 300   // rows after a takeover in which the record does not delay a withdrawal
 	slackShare   = 0.02  // share by which the newest versions may trail an anchor of their own line and still count as equal
 	debtShare    = 0.25  // share of Debt that the line has to save as well, before it replaces the baseline
 	deepDebt     = 25    // limits of Debt from which on the evidence has to hold for one more row
