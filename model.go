@@ -506,8 +506,8 @@ type TrainSpec struct {
 	// MaxBadRows is how many rows may be put aside before the job pauses, or which share of them: of all rows where the job
 	// has an end, else of the last 10,000 or so. Default 1%, at least 10 rows.
 	MaxBadRows  BadBudget `json:"max_bad_rows,omitzero" yaml:"max_bad_rows"`
-	Parallelism int       `json:"parallelism,omitempty" yaml:"parallelism"` // most workers to use; 0: all
-	PS          int       `json:"ps,omitempty" yaml:"ps"`                   // most parameter servers to use; 0: all
+	Parallelism int       `json:"parallelism,omitempty" yaml:"parallelism"` // most workers to use; 0: all, or one for Auto
+	PS          int       `json:"ps,omitempty" yaml:"ps"`                   // most parameter servers to use; 0: all, or one for Auto
 	UntilEnd    bool      `json:"until_end,omitempty" yaml:"until_end"`     // stop at the end offsets found at submit
 	// End is the cut at which a bounded job stops; set at submit.
 	End Cut `json:"end,omitempty" yaml:"-"`

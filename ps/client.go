@@ -83,7 +83,7 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 
 // pullMessage returns a message that reads the memory of req.
 func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
-	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart}
+	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After}
 	for t, ids := range req.IDs {
 		m.Ids[t] = rawOf(ids)
 	}

@@ -193,7 +193,7 @@ func pullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart()}, nil
+	return &wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart(), After: m.GetAfter()}, nil
 }
 
 // pushes are requests that were applied.

@@ -471,7 +471,7 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 		}
 		scale := optim.Scale(j.model.Sparse[t].Schedule, before)
 		j.pushed += int64(len(ids))
-		j.updateTable(t, ids, &req.parts[t], req.Grads[t], j.places.of(req.Partition, t, len(ids)), scale, before, k, others, other)
+		j.updateTable(t, ids, &req.parts[t], req.Grads[t], j.places.of(req.Partition, t, len(ids), j.model.Sparse[t].Rule), scale, before, k, others, other)
 		others = 0
 	}
 	for i := range others {

@@ -241,7 +241,7 @@ func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 	c := calls.Get().(*call)
 	c.pull, c.reply, c.ids = req, into, share(c.ids[:0], req.IDs, len(j.shards), false)
 	err = j.do(ctx, &core.Event{
-		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round,
+		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round, After: req.After,
 	}, c)
 	c.pull, c.reply = nil, nil
 	calls.Put(c)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/ps/optim"
 )
 
 // Shards share nothing, so what one request asks of several can be done at the same time while the
@@ -217,10 +218,15 @@ func (p *places) begin(partition, t, n int) []int32 {
 	return *rows
 }
 
-// of returns what the last pull found of its first n ids, if it was of as many.
-func (p places) of(partition, t, n int) []int32 {
-	if partition >= len(p) || t >= len(p[partition]) || len(p[partition][t]) < n {
+// of returns the row numbers for a push of n ids to a table with the given rule, or nil if the partition's last pull was of other
+// ids, as it is when a worker pulls for several lanes at once.
+func (p places) of(partition, t, n int, rule optim.Rule) []int32 {
+	if partition >= len(p) || t >= len(p[partition]) {
 		return nil
 	}
-	return p[partition][t][:n]
+	rows := p[partition][t]
+	if _, pages := rule.(optim.Latest); len(rows) == n || pages && len(rows) > n {
+		return rows[:n]
+	}
+	return nil
 }

@@ -253,7 +253,7 @@ func (s *roundSum) updateTable(a *accumulator, t int, spans []span) int {
 	hinted := true
 	for _, sp := range spans {
 		p := s.terms[sp.term]
-		hints := s.job.places.of(p.Partition, t, len(p.IDs[t]))
+		hints := s.job.places.of(p.Partition, t, len(p.IDs[t]), s.model.Sparse[t].Rule)
 		if hints != nil {
 			hints = hints[sp.from:sp.end]
 		} else {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -42,6 +43,23 @@ func (r *run) members(p *pool) *core.Event {
 		}
 	}
 	return ev
+}
+
+// onOneNode reports whether a job gets one server and one worker. The rounds of auto are too small to gain from more, unless the job
+// asks for them.
+func onOneNode(s *tidemill.Spec) bool {
+	return s.Architecture.Kind == tidemill.Auto && s.Train.PS <= 1 && s.Train.Parallelism <= 1 && s.Train.Lanes <= 1
+}
+
+// denseByShard returns the number of dense parameters in each of v shards.
+func denseByShard(tensors []snapshot.TensorLayout, v int) []int {
+	dense := make([]int, v)
+	for _, t := range tensors {
+		for b := range t.Blocks() {
+			dense[tidemill.BlockShard(t.Name, b, v)] += t.BlockLen(b)
+		}
+	}
+	return dense
 }
 
 // chosen returns n of names, which are sorted: owners before others, and by the job's lot among equals.

@@ -234,6 +234,7 @@ func (r *run) lead(ctx context.Context) bool {
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 		CutBacklogs: cutsBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
+		Dense: denseByShard(r.model.Layout.Tensors, r.spec.Shards), OneNode: onOneNode(&r.spec),
 	})
 	defer r.sequencers.Wait()
 	defer func() { r.stopSequencer() }()

@@ -21,7 +21,7 @@ import (
 )
 
 // batcher computes one batch at a time: rows to inputs, parameters to gradient, gradient to
-// pushes; while a batch is pushed the next one may be prepared. Its buffers are reused. A ps
+// pushes; while a batch is pushed the next one is prepared and pulled. Its buffers are reused. A ps
 // keeps what a push refers to until the round is applied: gradients are not touched before the
 // next batch's parameters have been pulled, and ids, which are needed for that pull,
 // alternate between two sets of buffers.
@@ -33,8 +33,11 @@ type batcher struct {
 
 	cur       core.Batch
 	*prepared           // of the current batch
-	spare     *prepared // of the next batch, or of the one before
+	spare     *prepared // of the batch before
 	state     *feature.State
+	hasState  bool          // a learned state has been pulled
+	guessed   [][]uint64    // by table: memory for checkGuess
+	slots     chan struct{} // compute holds one of these
 	ws        *feature.Workspace
 	others    []*feature.Workspace // of the processors that help to make numbers
 	params    engine.Params
@@ -56,8 +59,6 @@ type batcher struct {
 // prepared is what is known of a batch before its parameters are.
 type prepared struct {
 	rng   tidemill.Range
-	ready bool  // rng was read
-	err   error // why nothing is ready, once it was tried
 	from  *readAhead
 	parts []part // of from
 	// made: in is of the parts' blocks, with all that a step needs. Otherwise it is made of rec:
@@ -75,6 +76,7 @@ type prepared struct {
 	offsets []int32        // of shared
 	look    []engine.Lookup
 	sparse  bool  // ids, look and asks are filled in
+	guess   bool  // they follow from the learned state of an earlier round
 	asks    []ask // by ps
 	paged
 }
@@ -124,36 +126,15 @@ func newBatcher(o *loop, a *tidemill.Assignment) *batcher {
 // kept returns the number of examples of the current batch.
 func (b *batcher) kept() int { return b.in.N }
 
-// begin makes cur the current batch, prepared now unless it was ahead.
+// begin makes cur the current batch and prepares it. The batch before may still be pushed.
 func (b *batcher) begin(ctx context.Context, cur core.Batch) error {
 	b.cur = cur
 	b.prepared.release()
 	b.prepared, b.spare = b.spare, b.prepared
-	if b.rng == cur.Range && (b.ready || b.err != nil) {
-		return b.err
-	}
 	if b.o.crowded() {
 		b.inherit(b.spare)
 	}
 	return b.prepare(ctx, cur.Range)
-}
-
-// ahead prepares the batch after the current one, which is being pushed. It is called again when
-// a push is repeated: what was read then is there already, and cannot be read twice. What it
-// cannot do is left to begin, which says why.
-func (b *batcher) ahead(ctx context.Context, rng tidemill.Range) {
-	if !b.settled() && b.deriver == nil && b.m.Memory == nil || b.spare.rng == rng && (b.spare.ready || b.spare.err != nil) {
-		return
-	}
-	current := b.prepared
-	b.prepared = b.spare
-	if err := b.prepare(ctx, rng); err != nil {
-		b.prepared.release()
-		if ctx.Err() == nil {
-			b.rng, b.err = rng, err
-		}
-	}
-	b.prepared = current
 }
 
 // inherit takes over those buffers of the batch before that no push refers to, so that a partition has only one set of them.
@@ -173,18 +154,17 @@ func (p *prepared) release() {
 		p.from.drop(p.parts[i].block)
 	}
 	clear(p.parts)
-	p.parts, p.ready, p.made = p.parts[:0], false, false
+	p.parts, p.made = p.parts[:0], false
 }
 
 // prepare reads a batch's rows, and makes of them what can be made before the pull.
 func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.prepared.release()
-	b.err = nil
 	b.from = b.o.in.rows
 	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
 		return err
 	}
-	b.rng, b.ready, b.bad, b.rowOf, b.sparse, b.filled = rng, true, b.bad[:0], nil, false, false
+	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p part) bool { return p.plan != b.m.Plan })
 	if b.m.Memory != nil && (b.hot != nil || rng.First < b.o.first) {
@@ -221,9 +201,27 @@ func (b *batcher) build(pulled bool) error {
 		}
 	}
 	if !pulled && !b.settled() {
-		return nil
+		// The state seldom changes a batch's ids from one round to the next, so a guess usually saves a round trip.
+		if b.guess = b.o.remote && b.hasState; !b.guess {
+			return nil
+		}
 	}
 	return b.identify()
+}
+
+// checkGuess makes the ids again with the state of the batch's round, and pulls again if they are not the guessed ones.
+func (b *batcher) checkGuess(ctx context.Context) error {
+	b.guessed = resized(b.guessed, len(b.look))
+	for t := range b.look {
+		b.guessed[t] = append(b.guessed[t][:0], b.look[t].Unique...)
+	}
+	if err := b.identify(); err != nil {
+		return err
+	}
+	if slices.EqualFunc(b.guessed, b.look, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
+		return nil
+	}
+	return b.pullAgain(ctx)
 }
 
 // settled reports whether the ids of rows are known before the state of their round.
@@ -236,7 +234,12 @@ func (b *batcher) compute(ctx context.Context) error {
 	if err := b.learned(); err != nil {
 		return err
 	}
-	known := b.sparse && b.deriver == nil
+	if b.guess {
+		if err := b.checkGuess(ctx); err != nil {
+			return err
+		}
+	}
+	known := b.sparse
 	if known && b.lacks() { // pages came with the parameters
 		if err := b.columns(); err != nil {
 			return err

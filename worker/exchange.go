@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -50,12 +53,13 @@ func (b *batcher) deal(asks []ask, t int, ids []uint64) {
 }
 
 // pull asks one ps for its rows. Different ps may be asked at the same time.
-func (b *batcher) pull(ctx context.Context, i int, cur core.Batch) error {
+func (b *batcher) pull(ctx context.Context, i int) error {
 	p := &b.peers[i]
 	p.pull = wire.PullRequest{Header: b.header(), IDs: b.asks[i].ids, Bare: !b.sparse}
 	if b.lacks() && !b.sparse {
 		p.pull = b.pagePull(i)
 	}
+	p.pull.After = b.cur.Range.First
 	switch {
 	case i != b.home:
 	case b.deriver == nil:
@@ -63,10 +67,13 @@ func (b *batcher) pull(ctx context.Context, i int, cur core.Batch) error {
 	default:
 		p.pull.Known = b.deriver.Frozen()
 	}
+	if i < len(b.o.pulls) && b.o.pulls[i] != nil {
+		return b.o.pulls[i].pull(ctx, b.o.ps[i], b.cur.Members, &p.pull, &p.reply)
+	}
 	if b.hot == nil || p.pull.Bare || p.pull.Apart {
 		return b.o.ps[i].Pull(ctx, &p.pull, &p.reply)
 	}
-	kept, err := b.hot.pull(ctx, b.o.ps[i], i, &cur, &p.pull, &p.reply)
+	kept, err := b.hot.pull(ctx, b.o.ps[i], i, &b.cur, &p.pull, &p.reply)
 	if f := b.o.w.cfg.Events.Kept; f != nil && kept > 0 && err == nil {
 		f(b.o.job, kept)
 	}
@@ -77,21 +84,27 @@ func (b *batcher) pull(ctx context.Context, i int, cur core.Batch) error {
 // have changed, since this partition's push is still missing. At others the learned state may have: who
 // derives ids from it keeps the one that they were derived from.
 func (b *batcher) pullAgain(ctx context.Context) error {
-	for i := range b.peers {
-		for {
-			err := b.pull(ctx, i, b.cur)
-			if err == nil {
-				break
-			}
-			if !core.Repeats(err) || !retry.Sleep(ctx, retryFirst) {
-				return err
-			}
-		}
+	if b.o.remote { // other partitions compute meanwhile
+		<-b.slots
+		defer func() { b.slots <- struct{}{} }()
 	}
-	if b.deriver != nil {
-		return nil
+	var others errgroup.Group
+	for i := 1; i < len(b.peers); i++ {
+		others.Go(func() error { return b.pullRetrying(ctx, i) })
+	}
+	if err := cmp.Or(b.pullRetrying(ctx, 0), others.Wait()); err != nil || b.deriver != nil {
+		return err
 	}
 	return b.learned()
+}
+
+// pullRetrying repeats a pull after transient errors.
+func (b *batcher) pullRetrying(ctx context.Context, i int) error {
+	for {
+		if err := b.pull(ctx, i); err == nil || !core.Repeats(err) || !retry.Sleep(ctx, retryFirst) {
+			return err
+		}
+	}
 }
 
 // learned takes over the learned state that came with the home shard's answer.
@@ -103,6 +116,7 @@ func (b *batcher) learned() error {
 	if home == nil {
 		return fmt.Errorf("pull: the learned state is missing: %w", tidemill.ErrCorrupt)
 	}
+	b.hasState = true
 	if b.deriver != nil {
 		return b.deriver.Use(home)
 	}
@@ -172,11 +186,9 @@ func (b *batcher) scatter() {
 				continue
 			}
 			dim := b.m.Layout.Tables[t].Dim
-			g := p.grads[t][:0]
-			for _, at := range b.asks[i].at[t] {
-				g = append(g, b.result.RowGrads[t][int(at)*dim:(int(at)+1)*dim]...)
-			}
-			p.grads[t] = g
+			at := b.asks[i].at[t]
+			p.grads[t] = engine.Sized(p.grads[t], len(at)*dim)
+			pick(p.grads[t], b.result.RowGrads[t], at, dim)
 		}
 		p.push = wire.PushRequest{
 			Header: b.header(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,
@@ -225,6 +237,6 @@ func (b *batcher) tell() error {
 }
 
 // push sends one ps its share. Different ps may be sent to at the same time.
-func (b *batcher) push(ctx context.Context, i int, _ core.Batch) error {
+func (b *batcher) push(ctx context.Context, i int) error {
 	return b.o.ps[i].Push(ctx, &b.peers[i].push)
 }

@@ -23,7 +23,8 @@ type Inline struct {
 func NewInline(ctx context.Context, a *tidemill.Assignment, m *model.Model, server wire.PS) (*Inline, error) {
 	o := newLoop(New(Config{Member: a.Partitions[0].Member}), a, 0, m, nil, nil, nil)
 	o.ps, o.in = []wire.PS{server}, &reading{rows: &readAhead{free: make(chan *block, 2)}}
-	_, err := o.request(ctx, core.Effect{Kind: core.SendFence})
+	o.remote = false
+	err := o.call(ctx, &core.Effect{Kind: core.SendFence}).Err
 	return &Inline{o: o, cur: core.Batch{Members: []int{0}}}, err
 }
 
@@ -57,12 +58,12 @@ func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float3
 	if err := b.begin(ctx, w.cur); err != nil {
 		return nil, err
 	}
-	if err := b.pull(ctx, 0, w.cur); err != nil {
+	if err := b.pull(ctx, 0); err != nil {
 		return nil, err
 	}
 	if err := b.compute(ctx); err != nil {
 		return nil, err
 	}
 	b.tag.Bad = nil // the server would list them until a snapshot
-	return b.result.Losses, b.push(ctx, 0, w.cur)
+	return b.result.Losses, b.push(ctx, 0)
 }

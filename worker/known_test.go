@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/wire"
-	"github.com/tidemill/tidemill/worker/core"
 )
 
 // homeOnly is a parameter server that has learned something and keeps no rows.
@@ -72,7 +71,7 @@ architecture: {kind: logistic}
 		w := newBatcher(&loop{m: m, ps: []wire.PS{&homeOnly{learned: home, old: old}}}, a)
 		var sent []int
 		for range 3 {
-			if err := w.pull(t.Context(), 0, core.Batch{}); err != nil {
+			if err := w.pull(t.Context(), 0); err != nil {
 				t.Fatal(err)
 			}
 			sent = append(sent, len(w.peers[0].reply.Home))

@@ -2,14 +2,12 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -38,29 +36,33 @@ type loop struct {
 	step       int64 // rows per batch at most
 	partitions int   // of the job that are read here
 
-	core  *core.Core
-	todo  []core.Effect
-	peers []tidemill.Member
-	ps    []wire.PS
-	m     *model.Model
-	batch *batcher
+	core   *core.Core
+	calls  calls
+	peers  []tidemill.Member
+	ps     []wire.PS
+	remote bool           // some ps is in another process
+	pulls  []*sharedPulls // by ps; nil where the partition pulls alone
+	m      *model.Model
+	batch  *batcher
 
 	grants   grants        // from the link's goroutine
 	relinked chan struct{} // the link was made anew; capacity 1
 	link     atomic.Pointer[link]
 
-	survey   *survey
-	in       *reading // nil until opened
-	offers   []wire.Offer
-	upTo     int64 // offers end there
-	welcome  bool  // the trainer has said where it stands
-	joined   bool
-	torn     bool
-	pending  time.Time // when the short batch at the log's end was first seen; zero if none
-	reported int64     // acknowledged below, as last reported
-	fresh    bool      // something to report
-	started  time.Time
-	computed time.Duration
+	survey     *survey
+	in         *reading // nil until opened
+	offers     []wire.Offer
+	upTo       int64 // offers end there
+	welcome    bool  // the trainer has said where it stands
+	joined     bool
+	torn       bool
+	pending    time.Time // when the short batch at the log's end was first seen; zero if none
+	reported   int64     // acknowledged below, as last reported
+	fresh      bool      // something to report
+	unreported int       // batches acknowledged since the last report
+	started    time.Time // when the oldest unacknowledged batch began, or the one before it was acknowledged
+	computed   time.Duration
+	trained    int // rows of the batch that was computed last
 }
 
 func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *link, s *survey, log *mergedLog) *loop {
@@ -82,8 +84,12 @@ func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l
 	}
 	for _, id := range a.PSes() {
 		o.peers = append(o.peers, a.Members[id])
+		o.remote = o.remote || id != w.cfg.Member
 	}
-	o.core = core.New(core.Config{Partition: partition, Staleness: a.Spec.Train.Staleness, PS: len(o.peers), Keep: core.Keeps(&a.Spec.Train), Pages: m.Memory != nil})
+	o.calls.answers = make(chan core.Event, 2*len(o.peers))
+	o.core = core.New(core.Config{
+		Partition: partition, Staleness: a.Spec.Train.Staleness, PS: len(o.peers), Keep: core.Keeps(&a.Spec.Train), Pages: m.Memory != nil, Overlap: true,
+	})
 	o.batch = newBatcher(o, a)
 	o.link.Store(l)
 	return o
@@ -246,10 +252,19 @@ func (o *loop) again(ctx context.Context, try func() error) error {
 }
 
 func (o *loop) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() {
+		cancel()
+		o.calls.wait()
+		for _, s := range o.pulls {
+			s.leave(o.partition)
+		}
+	}()
 	if err := o.open(ctx); err != nil {
 		return o.fault(ctx, err)
 	}
-	if err := o.feed(ctx, &core.Event{Kind: core.Begin}); err != nil {
+	o.feed(&core.Event{Kind: core.Begin})
+	if err := o.drive(ctx); err != nil {
 		return err
 	}
 	if !o.joined {
@@ -271,13 +286,8 @@ func (o *loop) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-o.grants.wake:
-			for _, g := range o.grants.take() {
-				if ev, ok := o.granted(g); !ok {
-					continue
-				} else if err = o.feed(ctx, &ev); err != nil {
-					break
-				}
-			}
+			o.takeGrants()
+			err = o.drive(ctx)
 		case <-o.relinked:
 			o.report(true)
 		case p := <-o.in.rows.more():
@@ -286,6 +296,15 @@ func (o *loop) run(ctx context.Context) error {
 		}
 		if err != nil {
 			return err
+		}
+	}
+}
+
+// takeGrants passes the grants that have arrived to the core.
+func (o *loop) takeGrants() {
+	for _, g := range o.grants.take() {
+		if ev, ok := o.granted(g); ok {
+			o.feed(&ev)
 		}
 	}
 }
@@ -394,7 +413,7 @@ func (o *loop) tell() {
 }
 
 func (o *loop) report(joined bool) {
-	o.fresh = false
+	o.fresh, o.unreported = false, 0
 	o.reported = o.core.Next()
 	r := &wire.Report{Joined: joined, Next: o.core.Next(), Acked: o.core.Next(), Offers: append([]wire.Offer(nil), o.offers...)}
 	r.AtEnd, r.End = o.welcome, o.upTo
@@ -435,193 +454,5 @@ func (o *loop) last(ctx context.Context, r *wire.Report) error {
 		case <-o.grants.wake:
 			o.grants.take()
 		}
-	}
-}
-
-// feed steps the core and carries out all that follows.
-func (o *loop) feed(ctx context.Context, ev *core.Event) error {
-	o.todo = append(o.todo, o.stepCore(ev)...)
-	for i := 0; i < len(o.todo); i++ {
-		e := o.todo[i]
-		if err := ctx.Err(); err != nil {
-			o.todo = o.todo[:0]
-			return err
-		}
-		var evs []core.Event
-		switch e.Kind {
-		case core.SendFence, core.SendPull, core.SendPush:
-			if e.Kind == core.SendPull && !e.Again {
-				o.started = time.Now()
-				if err := o.batch.begin(ctx, e.Batch); err != nil {
-					o.todo = o.todo[:0]
-					return o.fault(ctx, fmt.Errorf("partition %d, offsets %v: %w", o.partition, e.Batch.Range, err))
-				}
-			}
-			// All requests to the parameter servers of one phase go out together.
-			n := i + 1
-			for n < len(o.todo) && o.todo[n].Kind == e.Kind {
-				n++
-			}
-			evs = o.ask(ctx, o.todo[i:n])
-			i = n - 1
-		case core.Joined:
-			if !o.joined {
-				o.upTo = e.Next
-			}
-			o.joined = true
-			o.report(true)
-		case core.Compute:
-			t := time.Now()
-			err := o.compute(ctx)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if _, only := engine.GPUs(o.m.Spec); errors.Is(err, engine.ErrDevice) && !(only && errors.Is(err, engine.ErrRoom)) {
-				// Others may have what this worker has lost: it waits for an assignment, and does nothing more.
-				o.todo = o.todo[:0]
-				return o.last(ctx, &wire.Report{})
-			}
-			o.computed = time.Since(t)
-			evs = []core.Event{{Kind: core.Computed, Err: err}}
-		case core.Acked:
-			o.acked(e)
-			// What was granted meanwhile is queued before the last batch is begun, so that there is
-			// always one to prepare ahead.
-			for _, g := range o.grants.take() {
-				if ev, ok := o.granted(g); ok {
-					evs = append(evs, ev)
-				}
-			}
-		case core.Torn:
-			o.torn = true
-			o.todo = o.todo[:0]
-			return o.last(ctx, nil)
-		case core.Fault:
-			o.todo = o.todo[:0]
-			return o.fault(ctx, e.Err)
-		case core.Over:
-			o.todo = o.todo[:0]
-			o.w.cfg.Logger.Debug("partition taken over", "job", o.job, "partition", o.partition, "err", e.Err)
-			return o.last(ctx, &wire.Report{})
-		}
-		for k := range evs {
-			o.todo = append(o.todo, o.stepCore(&evs[k])...)
-		}
-		if i > 256 { // a long run of batches: do not let the queue grow with it
-			o.todo = append(o.todo[:0], o.todo[i+1:]...)
-			i = -1
-		}
-	}
-	o.todo = o.todo[:0]
-	return nil
-}
-
-func (o *loop) stepCore(ev *core.Event) []core.Effect {
-	effects := o.core.Step(ev)
-	if f := o.w.cfg.Record; f != nil {
-		f(fmt.Sprintf("%s/%d/%d/%d/%d", o.job, o.partition, o.generation, o.epoch, o.routes), o.core.Config(), ev, effects)
-	}
-	return effects
-}
-
-func (o *loop) compute(ctx context.Context) error {
-	slots := o.w.slots
-	if o.batch.onGPU {
-		slots = o.w.gpus
-	}
-	select {
-	case slots <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	defer func() { <-slots }()
-	return o.batch.compute(ctx)
-}
-
-func (o *loop) acked(e core.Effect) {
-	now := time.Now()
-	if f := o.w.cfg.Events.Batch; f != nil {
-		f(o.job, o.partition, o.batch.kept(), now.Sub(o.started), o.computed)
-	}
-	if e.Next-o.reported >= wire.Window(int(o.step))/4 {
-		_, _ = o.offer() // a failing reader is noticed by run
-		o.report(false)
-	}
-}
-
-// ask sends requests of one kind, to several parameter servers at the same time, and returns
-// their answers as events.
-func (o *loop) ask(ctx context.Context, es []core.Effect) []core.Event {
-	if es[0].Again && !retry.Sleep(ctx, retryFirst) {
-		return nil
-	}
-	if !o.w.cfg.Alive() {
-		return []core.Event{o.answer(es[0], wire.Held{}, fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced))}
-	}
-	evs := make([]core.Event, len(es))
-	if es[0].Kind == core.SendPush {
-		if rng, ok := o.core.Ahead(); ok && !o.crowded() && (o.step >= worthAhead || len(o.peers) > 1) {
-			// The next batch is read and transformed while this one is pushed.
-			ready := make(chan struct{})
-			go func() {
-				defer close(ready)
-				o.batch.ahead(ctx, rng)
-			}()
-			defer func() { <-ready }()
-		}
-	}
-	if len(es) == 1 {
-		held, err := o.request(ctx, es[0])
-		evs[0] = o.answer(es[0], held, err)
-		return evs
-	}
-	done := make(chan struct{}, len(es))
-	for i, e := range es[1:] {
-		go func() {
-			held, err := o.request(ctx, e)
-			evs[i+1] = o.answer(e, held, err)
-			done <- struct{}{}
-		}()
-	}
-	held, err := o.request(ctx, es[0])
-	evs[0] = o.answer(es[0], held, err)
-	for range es[1:] {
-		<-done
-	}
-	return evs
-}
-
-// worthAhead is how many rows a batch has at least for a second goroutine to be worth its cost
-// when the parameter server is this very process.
-const worthAhead = 64
-
-// manyPartitions is from how many partitions on a worker has others to compute while one is pushed.
-const manyPartitions = 64
-
-// crowded reports whether preparing a batch ahead would only take memory.
-func (o *loop) crowded() bool { return o.partitions >= max(manyPartitions, 4*cap(o.w.slots)) }
-
-func (o *loop) answer(e core.Effect, held wire.Held, err error) core.Event {
-	kind := core.Pushed
-	switch e.Kind {
-	case core.SendFence:
-		kind = core.Fenced
-	case core.SendPull:
-		kind = core.Pulled
-	}
-	if errors.Is(err, tidemill.ErrFull) { // the request is repeated, and no other message names this cause
-		o.w.cfg.Logger.Warn("will try again", "what", "call a parameter server", "job", o.job, "err", err)
-	}
-	return core.Event{Kind: kind, PS: e.PS, Held: held, Err: err}
-}
-
-func (o *loop) request(ctx context.Context, e core.Effect) (wire.Held, error) {
-	switch e.Kind {
-	case core.SendFence:
-		return o.ps[e.PS].Fence(ctx, &wire.FenceRequest{Job: o.job, Generation: o.generation, Partition: o.partition, Epoch: o.epoch, Routes: o.routes})
-	case core.SendPull:
-		return wire.Held{}, o.batch.pull(ctx, e.PS, e.Batch)
-	default:
-		return wire.Held{}, o.batch.push(ctx, e.PS, e.Batch)
 	}
 }

@@ -135,7 +135,8 @@ type job struct {
 	model *model.Model
 	spec  string // hash of the spec that model was compiled from
 	link  *link
-	log   *mergedLog // nil without lanes
+	log   *mergedLog     // nil without lanes
+	pulls []*sharedPulls // of the loops, which all have the same generation and map of the shards
 	loops map[int]*running
 	said  time.Time // that it waits for a graph file
 }
@@ -244,6 +245,9 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	if j.log == nil && len(a.Lanes) > 0 {
 		j.log = newMergedLog(j.w, &a)
 	}
+	if len(j.loops) == 0 {
+		j.pulls = newSharedPulls(&a, j.w.cfg.Member)
+	}
 	survey := newSurvey()
 	for p, o := range a.Partitions {
 		if o.Member != j.w.cfg.Member || j.loops[p] != nil {
@@ -252,7 +256,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		lctx, cancel := context.WithCancel(ctx)
 		r := &running{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
 		r.loop = newLoop(j.w, &a, p, j.model, j.link, survey, j.log)
-		r.loop.in = kept[p]
+		r.loop.in, r.loop.pulls = kept[p], j.pulls
 		delete(kept, p)
 		j.loops[p] = r
 		j.link.add(r.loop)

@@ -362,10 +362,15 @@ func (n *Node) rpcHandlers() uint32 {
 	return 128
 }
 
+// clusterStreams is the number of calls that another node may have open. Each partition of a worker can have a push and a pull under
+// way, and a pull waits for pushes, so the limit must be far above twice the number of partitions.
+const clusterStreams = 1 << 15
+
 // serveRPC starts the server that other nodes and commands talk to.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.policy()
 	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Done: n.auditCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
+	cfg.MaxStreams = clusterStreams
 	if n.cfg.Security.TLS() {
 		creds, err := n.cfg.Security.ServerCredentials(rpc.RequireClientCerts)
 		if err != nil {

@@ -30,6 +30,13 @@ func ioBuffer(p tidemill.Protocols) int {
 	return 256 << 10
 }
 
+// Flow-control windows between the cluster's own processes, in bytes. gRPC's estimated windows start at 64 KiB, so that the first
+// pulls and pushes of a connection would each wait for several round trips.
+const (
+	streamWindow = 16 << 20
+	connWindow   = 64 << 20
+)
+
 // Buffers are kept by size, from 1<<leastBuffer to 1<<mostBuffer bytes.
 const (
 	leastBuffer = 10

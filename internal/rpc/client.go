@@ -71,6 +71,9 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 		grpc.WithUnaryInterceptor(r.unary),
 		grpc.WithStreamInterceptor(r.stream),
 	}
+	if cfg.Protocols.Known() {
+		opts = append(opts, grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow))
+	}
 	if cfg.Dialer != nil {
 		opts = append(opts, grpc.WithContextDialer(cfg.Dialer))
 	}

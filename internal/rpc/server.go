@@ -108,6 +108,9 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		//nolint:staticcheck // its successor is registered for the process, by an init
 		grpc.RPCDecompressor(deflate{cfg.MaxMessage}),
 	}
+	if cfg.Protocols.Known() {
+		opts = append(opts, grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow))
+	}
 	if cfg.Admit != nil {
 		opts = append(opts, grpc.InTapHandle(func(ctx context.Context, info *tap.Info) (context.Context, error) {
 			ctx, err := cfg.Admit(ctx, info.FullMethodName)

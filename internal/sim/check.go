@@ -517,6 +517,13 @@ func (x *psWatch) fenced(p *psNode, ev *pscore.Event) {
 	x.epochs[ev.Partition] = ev.Epoch
 }
 
+// served checks that a pull includes all earlier pushes of its partition, although it may have been sent before they arrived.
+func (x *psWatch) served(p *psNode, ev *pscore.Event) {
+	if next, known := x.next[ev.Partition]; known && next < ev.After {
+		_ = p.w.fail("%s serves partition %d a pull for offset %d, and has applied it only below %d", p.n.id(), ev.Partition, ev.After, next)
+	}
+}
+
 func (x *psWatch) accepted(p *psNode, ev *pscore.Event) {
 	if ev.Generation != x.generation {
 		_ = p.w.fail("%s accepts a push of generation %d in generation %d", p.n.id(), ev.Generation, x.generation)

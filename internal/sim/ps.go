@@ -130,6 +130,7 @@ func (p *psNode) step(ev *pscore.Event) {
 			case pscore.Refuse:
 				c.answer(nil, e.Err)
 			case pscore.Serve:
+				p.watch.served(p, &c.ev)
 				var sum uint64
 				for _, id := range c.ids {
 					if s, ok := p.shards[tidemill.ShardOf(id, p.w.cfg.Shards)]; ok {

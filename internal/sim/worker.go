@@ -33,7 +33,8 @@ type loop struct {
 	first      int64 // offset at which the part begins
 	end        int64 // of a bounded job; −1 otherwise
 
-	rows    []uint64 // of the batch in hand
+	rows    []uint64 // of the batch that is pulled
+	pushed  []uint64 // of the batch that was computed last
 	have    tidemill.Range
 	waiting []workercore.Effect // requests that wait for the rows
 	pulled  uint64
@@ -83,7 +84,7 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 		if l == nil || l.epoch != o.Epoch || l.generation != a.Generation || l.routes != a.Routes() {
 			pss := a.PSes()
 			l = &loop{
-				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss)}),
+				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss), Overlap: true}),
 				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
 			}
 			parts := order.PartsOf(&a)
@@ -142,7 +143,7 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 			} else {
 				l.grad = gradientOf(l.pulled, first, l.source)
 			}
-			l.pulled = 0
+			l.pulled, l.pushed = 0, l.rows
 			k.w.on(k.n, k.n.incarnation, 100+k.w.delay()/4, func() { k.step(p, l, &workercore.Event{Kind: workercore.Computed}) })
 		case workercore.Acked:
 			k.w.checks.acked(k.w, l, p, e.Next)
@@ -192,12 +193,12 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 		hdr.Kind, kind, name = pscore.Fence, workercore.Fenced, "fence"
 	case workercore.SendPull:
 		hdr.Kind, kind, name = pscore.Pull, workercore.Pulled, "pull"
-		ids = l.rows
+		ids, hdr.After = l.rows, e.Batch.Range.First
 	case workercore.SendPush:
 		hdr.Kind, kind, name = pscore.Push, workercore.Pushed, "push"
 		hdr.Range, hdr.Members = e.Batch.Range, slices.Clone(e.Batch.Members)
 		hdr.Floor, hdr.Examples = e.Batch.Range.First, e.Batch.Range.Next-e.Batch.Range.First
-		hdr.Payload = gradient{slices.Clone(l.rows), l.grad, l.generation}
+		hdr.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation}
 	}
 	if !k.n.alive() {
 		k.step(p, l, &workercore.Event{Kind: kind, PS: e.PS, Err: fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced)})

@@ -30,6 +30,8 @@ type PullRequest struct {
 	// Known names what the caller has of the transform state and will not change any more (feature.State.Frozen), so
 	// that it is not sent again; 0: nothing.
 	Known uint64
+	// After holds the answer back, at a staleness other than 0, until the partition's offsets below it are applied.
+	After int64
 }
 
 // PullReply receives parameters. The caller owns it and may use it again; its slices are

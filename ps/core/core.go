@@ -31,7 +31,7 @@ type Core struct {
 	epochs     []uint64 // by partition: the newest epoch heard of
 	members    []int    // partitions of the round being gathered
 	gathered   []entry  // its entries, by ascending partition
-	waiting    []waiter // pulls of the next round
+	waiting    []waiter // pulls that cannot be served yet
 	marking    *Event   // a snapshot that waits for its round or cut
 	basis      basis    // of the next one
 	deltas     deltas
@@ -52,9 +52,12 @@ type entry struct {
 	payload   any
 }
 
+// waiter is a pull that waits for the round before its own, or at a staleness other than 0 for its partition's rows below after.
 type waiter struct {
-	id    uint64
-	round int64
+	id        uint64
+	round     int64
+	partition int
+	after     int64
 }
 
 // EventKind says what happened.
@@ -68,7 +71,8 @@ const (
 	Assign EventKind = iota + 1
 	// Restored: the runner stands at Cut, Round and Examples of Generation: snapshot Number's, or 0.
 	Restored
-	// Pull asks for parameters: at staleness 0 those after round Round−1.
+	// Pull asks for parameters: at staleness 0 those after round Round−1, otherwise any that include the partition's
+	// offsets below After.
 	Pull
 	// Push brings the gradient of Range: Rows examples, the round's Members, the Floor below
 	// which every shard has applied everything, and an opaque Payload.
@@ -105,6 +109,7 @@ type Event struct {
 	Round      int64
 	Range      tidemill.Range
 	Floor      int64
+	After      int64
 	Members    []int // partitions of the round, ascending; the core does not keep the slice
 	Examples   int64
 	Cut        tidemill.Cut
@@ -393,17 +398,41 @@ func (c *Core) has(ev *Event) bool {
 }
 
 func (c *Core) pull(ev *Event) {
-	if c.staleness != 0 || ev.Round == c.round+1 {
+	w := waiter{ev.ID, ev.Round, ev.Partition, ev.After}
+	if c.due(w) {
 		c.emit(Effect{Kind: Serve, ID: ev.ID})
 		return
 	}
-	if ev.Round <= c.round {
+	if c.staleness == 0 && ev.Round <= c.round {
 		// Only a partition that took no part in the round may be behind, and none is: every
 		// partition's push completes the round it pulled for.
 		c.refuse(ev.ID, tidemill.ErrConflict, "round %d is applied already, parameters stand after %d", ev.Round, c.round)
 		return
 	}
-	c.waiting = append(c.waiting, waiter{ev.ID, ev.Round})
+	c.waiting = append(c.waiting, w)
+}
+
+// due reports whether the parameters are those that a pull asks for.
+func (c *Core) due(w waiter) bool {
+	if c.staleness == 0 {
+		return w.round == c.round+1
+	}
+	return c.ledger[w.partition].next >= w.after
+}
+
+// applied answers the snapshot, the delta and the pulls that have waited for the pushes that were just applied.
+func (c *Core) applied() {
+	c.finishSnapshot()
+	c.finishDelta()
+	keep := c.waiting[:0]
+	for _, w := range c.waiting {
+		if c.due(w) {
+			c.emit(Effect{Kind: Serve, ID: w.id})
+		} else {
+			keep = append(keep, w)
+		}
+	}
+	c.waiting = keep
 }
 
 func (c *Core) push(ev *Event) {
@@ -423,8 +452,7 @@ func (c *Core) push(ev *Event) {
 	if c.staleness != 0 {
 		c.apply(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.finishSnapshot()
-		c.finishDelta()
+		c.applied()
 		return
 	}
 	if ev.Round != c.round+1 {
@@ -461,20 +489,9 @@ func (c *Core) push(ev *Event) {
 		c.round++
 	}
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
-	if len(c.gathered) > 0 {
-		return
+	if len(c.gathered) == 0 {
+		c.applied()
 	}
-	c.finishSnapshot()
-	c.finishDelta()
-	keep := c.waiting[:0]
-	for _, w := range c.waiting {
-		if w.round == c.round+1 {
-			c.emit(Effect{Kind: Serve, ID: w.id})
-		} else {
-			keep = append(keep, w)
-		}
-	}
-	c.waiting = keep
 }
 
 // holds reports whether r is applied already, or overlaps what is without being equal.

@@ -83,6 +83,10 @@ type Config struct {
 	// sum of the offsets at which those end.
 	CutBacklogs bool
 	Existing    int64
+	// Dense is the number of dense parameters by shard, which the servers share as evenly as they can; nil: there are none.
+	Dense []int
+	// OneNode gives the job one parameter server and one worker, in the same process if possible.
+	OneNode bool
 }
 
 // part is one partition as the trainer sees it.
@@ -407,7 +411,7 @@ func (c *Core) recovered(ev *Event) {
 }
 
 func (c *Core) members(ev *Event) {
-	was := c.ps
+	was := c.servers()
 	c.all = roster{ev.Workers, ev.PS, ev.Profiles}
 	c.eligible()
 	c.leaving = ev.Leaving
@@ -426,7 +430,7 @@ func (c *Core) members(ev *Event) {
 			return
 		}
 	}
-	if !slices.Equal(was, c.ps) {
+	if !slices.Equal(was, c.servers()) {
 		c.retarget()
 	}
 	c.place(false)
@@ -481,7 +485,7 @@ func (c *Core) place(fresh bool) {
 	changed := fresh
 	seq := a.Seq + 1
 	if a.Shards == nil {
-		owners := Place(c.cfg.Job, c.cfg.Shards, c.ps, nil, nil)
+		owners := c.shardOwners(make([]string, c.cfg.Shards))
 		a.Shards = make([]tidemill.Owner, len(owners))
 		for i, m := range owners {
 			a.Shards[i] = tidemill.Owner{Member: m, Epoch: seq}
@@ -506,19 +510,6 @@ func (c *Core) place(fresh bool) {
 	if changed {
 		c.write()
 	}
-}
-
-// partitionOwners returns who should own each partition.
-func (c *Core) partitionOwners() []string {
-	prev := make([]string, len(c.asg.Partitions))
-	for i, o := range c.asg.Partitions {
-		prev[i] = o.Member
-	}
-	names := make([]string, 0, len(c.workers))
-	for w := range c.workers {
-		names = append(names, w)
-	}
-	return Place(c.cfg.Job, len(prev), names, c.workers, prev)
 }
 
 // parked gives partitions of dead workers to nobody, so that a returning worker of the same

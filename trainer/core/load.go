@@ -11,7 +11,7 @@ const patience = 5
 // the shards, or while they are moving, say nothing about where they should be.
 func (c *Core) loaded(ev *Event) {
 	p := &c.plan
-	if c.phase != phaseRunning || ev.Routes != c.routes || p.hold || p.move != nil || len(c.leaving) > 0 || len(p.target) != len(c.asg.Shards) {
+	if c.phase != phaseRunning || ev.Routes != c.routes || p.hold || p.move != nil || len(c.leaving) > 0 || c.cfg.OneNode || len(p.target) != len(c.asg.Shards) {
 		p.heat = 0
 		return
 	}

@@ -117,7 +117,7 @@ func (c *Core) retarget() {
 	if len(c.ps) == 0 { // those that leave keep what nobody can take
 		p.target = now
 	} else {
-		p.target = Place(c.cfg.Job, len(now), c.ps, nil, now)
+		p.target = c.shardOwners(now)
 	}
 	if m := p.move; m != nil && p.target[m.shard] != m.to {
 		p.move = nil

@@ -11,19 +11,28 @@ import (
 
 // Core is the protocol of one partition at its worker: fence the predecessor, learn where it
 // stopped, then take granted batches one after the other: pull, compute, push, until every ps
-// has it. It is a step function without I/O, clock or goroutine; the simulator and the runner
-// use the same one. A new assignment makes a new Core.
+// has it. The pull of a batch may overlap the push of the one before (PROTOCOL 41). It is a step
+// function without I/O, clock or goroutine; the simulator and the runner use the same one.
+// A new assignment makes a new Core.
 type Core struct {
-	cfg   Config
-	phase phase
-	held  []wire.Held
-	wait  int    // answers of the present phase still to come
-	done  []bool // by ps
-	queue []tidemill.Run
-	keep  keeping
-	cur   Batch
-	next  int64 // every ps holds everything below
-	out   []Effect
+	cfg    Config
+	phase  phase
+	held   []wire.Held
+	asked  requests // the fences, and later the pulls of cur
+	pushes requests // of the batch before cur, or of cur if the next one has not begun
+	queue  []tidemill.Run
+	keep   keeping
+	cur    Batch // the newest batch that was begun
+	next   int64 // every ps holds everything below
+	out    []Effect
+}
+
+// requests is one request to every ps.
+type requests struct {
+	kind    EffectKind
+	batch   Batch
+	pending []bool // by ps: it has not yet answered with success
+	wait    int    // the number of pending requests
 }
 
 // Config says what the core works on.
@@ -37,6 +46,9 @@ type Config struct {
 	// Pages: what a pull answers tells what was pushed before (columns that remember), so that a batch which some ps have cannot
 	// be computed for others alone, at any staleness.
 	Pages bool
+	// Overlap sends the pulls of the next batch together with the pushes of the current one, so that a batch takes one round trip.
+	// The runner must then not wait for a pull while a push is unanswered. It has no effect with Pages at a staleness other than 0.
+	Overlap bool
 }
 
 // Batch is one granted batch.
@@ -54,10 +66,9 @@ type phase uint8
 const (
 	phaseNew phase = iota
 	phaseFencing
-	phaseIdle
-	phasePulling
+	phaseIdle    // cur is computed, and may still be pushed
+	phasePulling // cur waits for its pulls, or for the pushes of the batch before
 	phaseComputing
-	phasePushing
 	phaseOver
 )
 
@@ -101,7 +112,7 @@ const (
 	Joined
 	// Compute the current batch from what was pulled.
 	Compute
-	// Acked: every ps has the current batch, everything below Next.
+	// Acked: every ps has the batch that was pushed, and everything below Next.
 	Acked
 	// Torn: the job has to rewind, as when the parameter servers disagree on what was applied; tell the trainer.
 	Torn
@@ -123,7 +134,9 @@ type Effect struct {
 
 // New returns a core that waits for Begin.
 func New(cfg Config) *Core {
-	return &Core{cfg: cfg, held: make([]wire.Held, cfg.PS), done: make([]bool, cfg.PS)}
+	c := &Core{cfg: cfg, held: make([]wire.Held, cfg.PS)}
+	c.asked.pending, c.pushes.pending = make([]bool, cfg.PS), make([]bool, cfg.PS)
+	return c
 }
 
 // Config returns what the core was made of.
@@ -138,47 +151,56 @@ func (c *Core) Step(ev *Event) []Effect {
 	switch ev.Kind {
 	case Begin:
 		if c.phase == phaseNew {
-			c.ask(phaseFencing, SendFence)
+			c.phase = phaseFencing
+			c.ask(&c.asked, SendFence)
 		}
 	case Fenced:
-		if c.answered(phaseFencing, SendFence, ev) {
+		if c.answered(&c.asked, SendFence, ev) {
 			c.held[ev.PS] = ev.Held
-			if c.wait == 0 {
+			if c.asked.wait == 0 {
 				c.join()
 			}
 		}
 	case Granted:
 		c.granted(ev.Run)
 	case Pulled:
-		if c.answered(phasePulling, SendPull, ev) && c.wait == 0 {
-			c.phase = phaseComputing
-			c.emit(Effect{Kind: Compute, Batch: c.cur})
-		}
+		c.answered(&c.asked, SendPull, ev)
 	case Computed:
 		switch {
 		case c.phase != phaseComputing:
 		case ev.Err != nil:
-			c.abort(ev.Err)
+			c.abort(c.cur.Range, ev.Err)
 		default:
-			c.ask(phasePushing, SendPush)
+			c.phase = phaseIdle
+			c.ask(&c.pushes, SendPush)
 		}
 	case Pushed:
-		if c.answered(phasePushing, SendPush, ev) && c.wait == 0 {
-			c.next = c.cur.Range.Next
+		if c.answered(&c.pushes, SendPush, ev) && c.pushes.wait == 0 {
+			c.next = c.pushes.batch.Range.Next
 			c.emit(Effect{Kind: Acked, Next: c.next})
-			c.phase = phaseIdle
 		}
 	}
-	if c.phase == phaseIdle {
+	switch {
+	case c.phase == phaseIdle && (c.pushes.wait == 0 || c.overlaps()):
 		c.start()
+	case c.phase == phasePulling && c.asked.wait == 0 && c.pushes.wait == 0:
+		// Computing overwrites the gradient that a repeated push would send.
+		c.phase = phaseComputing
+		c.emit(Effect{Kind: Compute, Batch: c.cur})
 	}
 	return c.out
+}
+
+// overlaps reports whether a pull may be sent before the preceding push is acknowledged. The ps holds such a pull until it has
+// applied the push. A ps of an earlier release does so only at staleness 0, and pages that lack the last push would be wrong.
+func (c *Core) overlaps() bool {
+	return c.cfg.Overlap && (c.cfg.Staleness == 0 || !c.cfg.Pages)
 }
 
 // Next returns the offset below which every ps holds everything.
 func (c *Core) Next() int64 { return c.next }
 
-// Ahead returns the offsets of the batch that follows the current one, if it is granted.
+// Ahead returns the offsets of the batch that follows the newest begun one, if it is granted.
 func (c *Core) Ahead() (tidemill.Range, bool) {
 	if len(c.queue) == 0 {
 		return tidemill.Range{}, false
@@ -189,31 +211,30 @@ func (c *Core) Ahead() (tidemill.Range, bool) {
 
 func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
 
-// ask sends one request to every ps.
-func (c *Core) ask(p phase, kind EffectKind) {
-	c.phase = p
-	c.wait = c.cfg.PS
-	clear(c.done)
-	for i := range c.cfg.PS {
+// ask sends one request about the current batch to every ps.
+func (c *Core) ask(r *requests, kind EffectKind) {
+	r.kind, r.batch, r.wait = kind, c.cur, c.cfg.PS
+	for i := range r.pending {
+		r.pending[i] = true
 		c.emit(Effect{Kind: kind, PS: i, Batch: c.cur})
 	}
 }
 
-// answered takes an answer of the given phase. It reports whether a ps has newly said yes; an
-// answer that is not yes is dealt with here.
-func (c *Core) answered(p phase, again EffectKind, ev *Event) bool {
-	if c.phase != p || c.done[ev.PS] {
+// answered takes the answer to a request of a kind, and reports whether it is that server's first success. After an error it repeats
+// the request or aborts.
+func (c *Core) answered(r *requests, kind EffectKind, ev *Event) bool {
+	if r.kind != kind || !r.pending[ev.PS] {
 		return false
 	}
 	switch err := ev.Err; {
 	case err == nil:
-		c.done[ev.PS] = true
-		c.wait--
+		r.pending[ev.PS] = false
+		r.wait--
 		return true
 	case Repeats(err):
-		c.emit(Effect{Kind: again, PS: ev.PS, Again: true, Batch: c.cur})
+		c.emit(Effect{Kind: kind, PS: ev.PS, Again: true, Batch: r.batch})
 	default:
-		c.abort(err)
+		c.abort(r.batch.Range, err)
 	}
 	return false
 }
@@ -224,7 +245,7 @@ func Repeats(err error) bool {
 }
 
 // abort ends the core after an error that repeating a request cannot cure. Only an error that is not transient fails the job.
-func (c *Core) abort(err error) {
+func (c *Core) abort(rng tidemill.Range, err error) {
 	c.phase = phaseOver
 	switch {
 	case errors.Is(err, tidemill.ErrFenced):
@@ -233,7 +254,7 @@ func (c *Core) abort(err error) {
 		// After ErrConflict a ps has applied a round that others lack. After any other, the batch is half computed and cannot be read again.
 		c.emit(Effect{Kind: Torn})
 	default:
-		c.emit(Effect{Kind: Fault, Err: fmt.Errorf("partition %d, offsets %v: %w", c.cfg.Partition, c.cur.Range, err)})
+		c.emit(Effect{Kind: Fault, Err: fmt.Errorf("partition %d, offsets %v: %w", c.cfg.Partition, rng, err)})
 	}
 }
 
@@ -275,10 +296,7 @@ func (c *Core) granted(run tidemill.Run) {
 	if !ok || p.Step <= 0 {
 		return
 	}
-	known := c.next
-	if c.phase != phaseIdle {
-		known = c.cur.Range.Next
-	}
+	known := max(c.next, c.cur.Range.Next)
 	for _, q := range c.queue {
 		r, _ := q.Part(c.cfg.Partition)
 		known = r.First + q.Count*r.Step
@@ -328,7 +346,8 @@ func (c *Core) start() {
 		c.queue = slices.Delete(c.queue, 0, 1)
 		c.unqueued()
 	}
-	c.ask(phasePulling, SendPull)
+	c.phase = phasePulling
+	c.ask(&c.asked, SendPull)
 }
 
 func sameMembers(m []int, parts []tidemill.PartRun) bool {
@@ -337,6 +356,9 @@ func sameMembers(m []int, parts []tidemill.PartRun) bool {
 
 // String tells a person where the core stands.
 func (c *Core) String() string {
-	name := [...]string{"new", "fencing", "idle", "pulling", "computing", "pushing", "over"}[c.phase]
+	name := [...]string{"new", "fencing", "idle", "pulling", "computing", "over"}[c.phase]
+	if c.pushes.wait > 0 && c.phase != phaseOver {
+		name = fmt.Sprintf("pushing %v, %s", c.pushes.batch.Range, name)
+	}
 	return fmt.Sprintf("partition %d %s round %d %v next %d queued %d", c.cfg.Partition, name, c.cur.Round, c.cur.Range, c.next, len(c.queue))
 }

@@ -174,3 +174,42 @@ func TestErrorsAtEveryStep(t *testing.T) {
 		}
 	}
 }
+
+// The pulls of a batch go out with the pushes of the one before. The batch is computed when both are answered, in either order.
+func TestOverlap(t *testing.T) {
+	part := func(first int64) tidemill.PartRun { return tidemill.PartRun{First: first, Step: 10} }
+	play(t, New(Config{PS: 2, Overlap: true}), []step{
+		{Event{Kind: Begin}, "fence ps0; fence ps1"},
+		{Event{Kind: Fenced, PS: 0}, ""},
+		{Event{Kind: Fenced, PS: 1}, "joined 0"},
+		{Event{Kind: Granted, Run: run(1, 2, part(0))}, "pull ps0 r1[0,10); pull ps1 r1[0,10)"},
+		{Event{Kind: Pulled, PS: 0}, ""},
+		{Event{Kind: Pulled, PS: 1}, "compute [0,10) of [0]"},
+		{Event{Kind: Computed}, "push ps0 r1[0,10); push ps1 r1[0,10); pull ps0 r2[10,20); pull ps1 r2[10,20)"},
+		{Event{Kind: Pulled, PS: 0, Err: tidemill.ErrUnavailable}, "pull ps0 r2[10,20) again"},
+		{Event{Kind: Pushed, PS: 0, Err: tidemill.ErrUnavailable}, "push ps0 r1[0,10) again"},
+		{Event{Kind: Pushed, PS: 1}, ""},
+		{Event{Kind: Pulled, PS: 0}, ""},
+		{Event{Kind: Pulled, PS: 1}, ""},
+		{Event{Kind: Pushed, PS: 0}, "acked 10; compute [10,20) of [0]"},
+		{Event{Kind: Computed}, "push ps0 r2[10,20); push ps1 r2[10,20)"},
+		{Event{Kind: Granted, Run: run(2, 3, part(10))}, "pull ps0 r3[20,30); pull ps1 r3[20,30)"}, // repeats round 2
+		{Event{Kind: Pushed, PS: 0}, ""},
+		{Event{Kind: Pushed, PS: 1}, "acked 20"},
+		{Event{Kind: Pulled, PS: 0}, ""},
+		{Event{Kind: Pulled, PS: 1}, "compute [20,30) of [0]"},
+	})
+}
+
+// Without rounds, pages are pulled only after the last push is acknowledged.
+func TestOverlapWithPages(t *testing.T) {
+	for staleness, want := range map[int]string{0: "push ps0 r1[0,1); pull ps0 r2[1,2)", 2: "push ps0 r1[0,1)", -1: "push ps0 r1[0,1)"} {
+		play(t, New(Config{PS: 1, Staleness: staleness, Pages: true, Overlap: true}), []step{
+			{Event{Kind: Begin}, "fence ps0"},
+			{Event{Kind: Fenced}, "joined 0"},
+			{Event{Kind: Granted, Run: run(1, 2, tidemill.PartRun{Step: 1})}, "pull ps0 r1[0,1)"},
+			{Event{Kind: Pulled}, "compute [0,1) of [0]"},
+			{Event{Kind: Computed}, want},
+		})
+	}
+}

@@ -20,13 +20,13 @@ var mutants = []mutant{
 	{"acknowledge before apply", []edit{{"ps/core/core.go",
 		`		c.apply(e, ev.Floor, false)
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.finishSnapshot()
+		c.applied()
 `, `		n := len(c.out)
 		c.apply(e, ev.Floor, false)
 		late := slices.Clone(c.out[n:])
 		c.out = c.out[:n]
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
-		c.finishSnapshot()
+		c.applied()
 		c.out = append(c.out, late...)
 `}}, nil, false},
 	{"no epoch check", []edit{{"ps/core/core.go",
@@ -68,9 +68,9 @@ var mutants = []mutant{
 		}
 `}}, nil, false},
 	{"successor without fence", []edit{{"worker/core/core.go",
-		`			if c.wait == 0 {
+		`			if c.asked.wait == 0 {
 				c.join()`,
-		`			if c.wait == c.cfg.PS-1 {
+		`			if c.asked.wait == c.cfg.PS-1 {
 				for i := range c.held {
 					c.held[i] = ev.Held
 				}
@@ -101,13 +101,17 @@ var mutants = []mutant{
 		`m.holds(ev.Range); applied {`, `m.holds(ev.Range); applied && ev.ID == 0 {`}}, nil, false},
 	{"torn round not noticed", []edit{
 		{"worker/core/core.go", `			if h.Applied > least {`, `			if h.Applied > least && c.phase == phaseNew {`},
-		{"ps/core/core.go", `	if ev.Round <= c.round {
-		// Only`, `	if ev.Round <= c.round {
+		{"ps/core/core.go", `	if c.staleness == 0 && ev.Round <= c.round {
+		// Only`, `	if c.staleness == 0 && ev.Round <= c.round {
 		c.emit(Effect{Kind: Serve, ID: ev.ID})
 		return
 		// Only`}}, []string{"-staleness", "0"}, false},
 	{"pull served before its round", []edit{{"ps/core/core.go",
-		`	if c.staleness != 0 || ev.Round == c.round+1 {`, `	if c.staleness != 0 || ev.Round >= c.round+1 {`}}, nil, false},
+		`		return w.round == c.round+1`, `		return w.round >= c.round+1`}}, nil, false},
+	{"pull served before its own push", []edit{{"ps/core/core.go",
+		`	return c.ledger[w.partition].next >= w.after`, `	return true`}}, []string{"-staleness", "2"}, false},
+	{"computed before the last push is acknowledged", []edit{{"worker/core/core.go",
+		`c.asked.wait == 0 && c.pushes.wait == 0:`, `c.asked.wait == 0:`}}, nil, false},
 	{"round applied in order of arrival", []edit{{"ps/core/core.go",
 		`	c.gathered = slices.Insert(c.gathered, at, e)`, `	c.gathered = append(c.gathered, e)`}}, nil, false},
 	{"rewind keeps the schedule", []edit{{"trainer/core/core.go",

@@ -1,0 +1,93 @@
+package core
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file is the part of Core that chooses the owners of partitions and shards.
+
+// servers returns the parameter servers that should own shards, sorted.
+func (c *Core) servers() []string {
+	if !c.cfg.OneNode || len(c.ps) < 2 {
+		return c.ps
+	}
+	candidates := slices.DeleteFunc(slices.Clone(c.ps), func(id string) bool { _, works := c.workers[id]; return !works })
+	if len(candidates) == 0 {
+		candidates = c.ps
+	}
+	return []string{c.favourite(candidates, c.asg.Shards)}
+}
+
+// favourite returns the candidate that has the most of owners. The job's lot decides among equals, so that jobs spread over a cluster.
+func (c *Core) favourite(candidates []string, owners []tidemill.Owner) string {
+	owns := map[string]int{}
+	for _, o := range owners {
+		owns[o.Member]++
+	}
+	lot := func(id string) uint64 { return Lot(c.cfg.Job, id, max(1, c.workers[id])) }
+	return slices.MaxFunc(candidates, func(a, b string) int { return cmp.Or(cmp.Compare(owns[a], owns[b]), cmp.Compare(lot(a), lot(b))) })
+}
+
+// partitionOwners returns the worker that should own each partition.
+func (c *Core) partitionOwners() []string {
+	prev := make([]string, len(c.asg.Partitions))
+	for i, o := range c.asg.Partitions {
+		prev[i] = o.Member
+	}
+	names := slices.Sorted(maps.Keys(c.workers))
+	if c.cfg.OneNode && len(names) > 1 {
+		if server := c.servers(); len(server) == 1 && slices.Contains(names, server[0]) {
+			names = server
+		} else {
+			names = []string{c.favourite(names, c.asg.Partitions)}
+		}
+	}
+	return Place(c.cfg.Job, len(prev), names, c.workers, prev)
+}
+
+// shardOwners returns the parameter server that should own each shard, given the present owners.
+func (c *Core) shardOwners(now []string) []string {
+	owners := Place(c.cfg.Job, len(now), c.servers(), nil, now)
+	if len(c.cfg.Dense) == len(owners) {
+		spreadDense(owners, c.cfg.Dense)
+	}
+	return owners
+}
+
+// worthSwap is the number of dense parameters by which a swap of two shards must relieve a server.
+const worthSwap = 1024
+
+// spreadDense evens out the servers' dense parameters, which every round pulls and pushes. It swaps pairs of shards, so that each
+// server keeps its number of shards, until no swap relieves the more loaded of two servers by worthSwap. dense is by shard.
+func spreadDense(owners []string, dense []int) {
+	load := map[string]int{}
+	var heavy []int
+	for s, id := range owners {
+		if load[id] += dense[s]; dense[s] >= worthSwap {
+			heavy = append(heavy, s)
+		}
+	}
+	for {
+		// The best swap lowers the sum of the squared loads the most.
+		from, to, best := 0, 0, 0
+		for _, a := range heavy {
+			for b := range owners {
+				moved := dense[a] - dense[b]
+				left := load[owners[a]] - load[owners[b]] - moved
+				if min(moved, left) >= worthSwap && moved*left > best {
+					from, to, best = a, b, moved*left
+				}
+			}
+		}
+		if best == 0 {
+			return
+		}
+		load[owners[from]] -= dense[from] - dense[to]
+		load[owners[to]] += dense[from] - dense[to]
+		owners[from], owners[to] = owners[to], owners[from]
+	}
+}

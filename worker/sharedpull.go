@@ -1,0 +1,210 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// sharedPulls combines the pulls that this worker's lanes make of one parameter server in one round. At staleness 0 they all get the
+// same parameters, so the dense blocks and each id need to cross the network only once.
+//
+// The first lane to pull waits for the other lanes of the round that have pulled an earlier round here. Such a lane is certain to pull
+// this round too, or to leave. A lane that has just been taken over is not waited for, since its former owner may have pushed the round.
+type sharedPulls struct {
+	shards int
+
+	mu     sync.Mutex
+	newest map[int]int64        // by lane: the round of its newest pull
+	open   map[int64]*pullGroup // by round: the groups that wait for lanes
+	free   []*pullGroup
+}
+
+// pullGroup is the pulls that go out as one request.
+type pullGroup struct {
+	awaited []int         // lanes
+	users   int           // members that have not yet copied their rows
+	full    chan struct{} // closed when no more lanes can join
+	done    chan struct{} // closed when served is set, and with it look and reply
+	served  bool          // false: each member pulls for itself
+
+	ids     [][]uint64      // by table: the ids of all members, one after another
+	look    []engine.Lookup // by table: the distinct ids, and the position of each of ids among them
+	request wire.PullRequest
+	reply   wire.PullReply
+}
+
+// newSharedPulls returns the shared pulls of a job by ps. They are nil for a server in this process, where combining ids costs as much
+// as it saves.
+func newSharedPulls(a *tidemill.Assignment, member string) []*sharedPulls {
+	servers := a.PSes()
+	pulls := make([]*sharedPulls, len(servers))
+	for i, id := range servers {
+		if a.Spec.Train.Staleness == 0 && id != member {
+			pulls[i] = &sharedPulls{shards: len(a.Shards), newest: map[int]int64{}, open: map[int64]*pullGroup{}}
+		}
+	}
+	return pulls
+}
+
+// pull is ps.Pull for one of the lanes of a round.
+func (s *sharedPulls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wire.PullRequest, into *wire.PullReply) error {
+	g, starts, leads := s.join(lanes, req)
+	if g == nil {
+		return ps.Pull(ctx, req, into)
+	}
+	if leads {
+		s.send(ctx, ps, g)
+	}
+	select {
+	case <-g.done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if !g.served { // the error may concern only the leading lane
+		return ps.Pull(ctx, req, into)
+	}
+	g.copyTo(into, req, starts)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if g.users--; g.users == 0 {
+		s.free = append(s.free, g)
+	}
+	return nil
+}
+
+// join adds a pull to the open group of its round, or opens one, which the caller then leads. starts has the position of the pull's
+// first id in each of the group's tables. The group is nil if there is no lane to wait for.
+func (s *sharedPulls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, starts []int, leads bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newest[req.Partition] = req.Round
+	if g = s.open[req.Round]; g == nil {
+		var awaited []int
+		for _, lane := range lanes {
+			if round, ok := s.newest[lane]; ok && round < req.Round {
+				awaited = append(awaited, lane)
+			}
+		}
+		if len(awaited) == 0 {
+			return nil, nil, false
+		}
+		g, leads = s.newGroup(req, awaited), true
+	}
+	g.users++
+	all := &g.request
+	all.Bare, all.Apart = all.Bare && req.Bare, all.Apart && (req.Apart || req.Bare)
+	if all.Known != req.Known {
+		all.Known = 0
+	}
+	if !req.Bare {
+		starts = make([]int, len(req.IDs))
+		for t, ids := range req.IDs {
+			starts[t], g.ids[t] = len(g.ids[t]), append(g.ids[t], ids...)
+		}
+	}
+	s.stopAwaiting(g, req.Partition)
+	return g, starts, leads
+}
+
+// newGroup opens an empty group for the round of req. mu is held.
+func (s *sharedPulls) newGroup(req *wire.PullRequest, awaited []int) (g *pullGroup) {
+	if n := len(s.free); n > 0 {
+		g, s.free = s.free[n-1], s.free[:n-1]
+	} else {
+		tables := len(req.IDs)
+		g = &pullGroup{ids: make([][]uint64, tables), look: make([]engine.Lookup, tables), request: wire.PullRequest{IDs: make([][]uint64, tables)}}
+	}
+	for t := range g.ids {
+		g.ids[t] = g.ids[t][:0]
+	}
+	g.awaited, g.full, g.done, g.served = awaited, make(chan struct{}), make(chan struct{}), false
+	g.request = wire.PullRequest{Header: req.Header, IDs: g.request.IDs, Bare: true, Apart: true, Known: req.Known}
+	s.open[req.Round] = g
+	return g
+}
+
+// stopAwaiting closes an open group if it waits for no other lane. mu is held.
+func (s *sharedPulls) stopAwaiting(g *pullGroup, lane int) {
+	if i := slices.Index(g.awaited, lane); i >= 0 {
+		g.awaited = slices.Delete(g.awaited, i, i+1)
+	}
+	if len(g.awaited) == 0 {
+		delete(s.open, g.request.Round)
+		close(g.full)
+	}
+}
+
+// leave removes a lane that has stopped, and whose pulls have returned. s may be nil.
+func (s *sharedPulls) leave(lane int) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.newest, lane)
+	for _, g := range s.open {
+		s.stopAwaiting(g, lane)
+	}
+}
+
+// send waits for the lanes of a group and pulls their distinct ids.
+func (s *sharedPulls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
+	defer close(g.done)
+	select {
+	case <-g.full:
+	case <-ctx.Done():
+		return // lanes that still join find the group done
+	}
+	scratch, _ := scratches.Get().(*engine.Scratch)
+	for t, ids := range g.ids {
+		engine.BuildLookup(&g.look[t], scratch, &engine.Inputs{Fields: 1, IDs: ids}, func(int) bool { return true })
+		scratch.Sort(&g.look[t], s.shards)
+		g.request.IDs[t] = g.look[t].Unique
+	}
+	scratches.Put(scratch)
+	g.served = ps.Pull(ctx, &g.request, &g.reply) == nil && (g.request.Bare || len(g.reply.Rows) == len(g.ids))
+}
+
+// copyTo fills in the reply to a member's request.
+func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts []int) {
+	if into.Home = g.reply.Home; req.Bare { // each reply has a Home of its own, which is only read
+		return
+	}
+	into.Rows = resized(into.Rows, len(req.IDs))
+	for t, ids := range req.IDs {
+		rows := g.reply.Rows[t]
+		dim := len(rows) / max(1, len(g.look[t].Unique))
+		into.Rows[t] = engine.Sized(into.Rows[t], len(ids)*dim)
+		pick(into.Rows[t], rows, g.look[t].Index[starts[t]:][:len(ids)], dim)
+	}
+	blocks := g.reply.Blocks
+	if req.Apart {
+		blocks = nil
+	}
+	into.Blocks = resized(into.Blocks, len(blocks))
+	for i, b := range blocks {
+		b.Values = append(into.Blocks[i].Values[:0], b.Values...)
+		into.Blocks[i] = b
+	}
+}
+
+// pick copies the rows of src at the given positions to dst.
+func pick(dst, src []float32, at []int32, dim int) {
+	if dim == 1 {
+		for i, k := range at {
+			dst[i] = src[k]
+		}
+		return
+	}
+	for i, k := range at {
+		copy(dst[i*dim:(i+1)*dim], src[int(k)*dim:])
+	}
+}
+
+// resized returns s with length n, keeping the elements that its memory holds.
+func resized[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }
