@@ -17,7 +17,9 @@ import (
 // delayedJob is a job of architecture auto on shopData, with the card.
 func delayedJob(t *testing.T, model, topic, delay, rest string, change func(*tidemill.Spec)) *spec.Document {
 	t.Helper()
-	return parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: fraud, positive: ['1'], negative: ['0'], delay: %s}\n%s", model, topic, delay, rest), change)
+	doc := parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: fraud, positive: ['1'], negative: ['0'], delay: %s}\n%s", model, topic, delay, rest), change)
+	doc.Spec.Train.Snapshot.Keep = 100 // a rebuild from the first row needs every manifest
+	return doc
 }
 
 const (
