@@ -89,6 +89,8 @@ type Champion struct {
 	Kind    string `json:"kind"`             // gate, promote, rollback, withdraw or fence
 	// Provisional: the version is not proven yet.
 	Provisional bool `json:"provisional,omitempty"`
+	// Frozen, of kind gate: the version serves without live updates, because the labels look stuck.
+	Frozen bool `json:"frozen,omitempty"`
 	// Constant, of kind withdraw, is what is answered in the place of the version, by output: nothing did better.
 	Constant []float32 `json:"constant,omitempty"`
 	By       string    `json:"by"`

@@ -33,10 +33,15 @@ type arrival struct {
 	done         chan error // capacity 1
 }
 
+// takesUpdates reports whether a champion record lets live updates serve on top of its version.
+func takesUpdates(rec *tidemill.Champion) bool {
+	return rec.Kind == registry.ChampionGate && !rec.Frozen
+}
+
 // keepUp begins or ends the following of deltas, whichever rec, the champion record that is in force, asks for.
 func (s *Server) keepUp(ctx context.Context, m *served, rec *tidemill.Champion) {
 	v := m.champion.Load()
-	wanted := s.cfg.Deltas != nil && rec != nil && rec.Kind == registry.ChampionGate && v != nil && v.constant == nil &&
+	wanted := s.cfg.Deltas != nil && rec != nil && takesUpdates(rec) && v != nil && v.constant == nil &&
 		delta.Wanted(&v.model.Spec().Gate) && v.model.TakesDeltas()
 	if wanted == (m.unfollow != nil) {
 		return

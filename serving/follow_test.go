@@ -215,6 +215,11 @@ func TestDeltasExpireWithoutTheirSource(t *testing.T) {
 		w.crown("m", 1)
 		after(time.Minute, 3, "300")
 
+		w.crown("m", 1, func(rec *tidemill.Champion) { rec.Frozen = true })
+		after(time.Second, 1, "")
+		w.crown("m", 1)
+		after(time.Second, 3, "300")
+
 		change(nil) // a short gap changes nothing
 		after(deltasLast/2, 3, "300")
 		offer.Store(deltaTo(t, 1, 3))

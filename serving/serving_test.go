@@ -70,7 +70,7 @@ func (w *world) write(f *snapshot.VersionFiles) {
 }
 
 // crown appends a champion record; version 0 is a fence.
-func (w *world) crown(model string, version int64) {
+func (w *world) crown(model string, version int64, changes ...func(*tidemill.Champion)) {
 	w.t.Helper()
 	c, err := registry.Champions(w.store, model)
 	if err != nil {
@@ -80,6 +80,9 @@ func (w *world) crown(model string, version int64) {
 	rec := tidemill.Champion{Model: model, Seq: w.seq[model], Version: version, Kind: "gate", By: "gate", Why: "test", At: time.Now()}
 	if version == 0 {
 		rec.Kind = registry.ChampionFence
+	}
+	for _, change := range changes {
+		change(&rec)
 	}
 	if err := registry.AppendChampion(context.Background(), c, rec); err != nil {
 		w.t.Fatal(err)

@@ -221,7 +221,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 				return err
 			}
 		}
-		if rec.Kind == registry.ChampionGate && m.beyond(v) {
+		if takesUpdates(rec) && m.beyond(v) {
 			before := m.advance(v)
 			s.log.Info("version is live, with what was learned since", "model", m.name, "version", v.number, "before", before, "took", s.cfg.Now().Sub(start))
 		} else {

@@ -324,7 +324,9 @@ func (l *Line) publish(why string) {
 
 // crown gives the last decision its champion record.
 func (l *Line) crown(kind string, version, anchor int64, why string) {
-	l.out[len(l.out)-1].Champion = &tidemill.Champion{Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why}
+	l.out[len(l.out)-1].Champion = &tidemill.Champion{
+		Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why, Frozen: kind == KindGate && l.s.Label.Stands,
+	}
 	l.last = l.version()
 }
 

@@ -167,21 +167,12 @@ func TestLabelsThatStandStill(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	offered(t, l, 1)
 	rows(t, l, 200, 0.7, 0.4, 0.5)
-	still := func(n int) {
-		for range n {
-			at := l.Counted()[0]
-			e := Answered{Range: tidemill.Range{First: at, Next: at + 1}, By: l.Newest().Version, Live: true, Prior: []float32{0.7}, Newest: []float32{0.001}, Kept: []float32{0.5}, Labels: []float32{0}}
-			if _, err := l.Step(e); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	still(10)
+	sameLabels(t, l, 10)
 	offered(t, l, 2) // has learned some of them
 	if l.Champion().Version != 2 || l.Watch() != "" {
 		t.Fatalf("version %d serves, %q", l.Champion().Version, l.Watch())
 	}
-	still(60)
+	sameLabels(t, l, 60)
 	if l.Champion().Version != 1 || !strings.Contains(l.Watch(), "labels are all 0") {
 		t.Errorf("version %d serves, %q", l.Champion().Version, l.Watch())
 	}
@@ -192,6 +183,47 @@ func TestLabelsThatStandStill(t *testing.T) {
 	rows(t, l, 2, 0.7, 0.4, 0.5)
 	if outs := offered(t, l, 4); l.Champion().Version != 4 || l.Watch() != "" {
 		t.Errorf("version %d serves, %q, after %+v", l.Champion().Version, l.Watch(), outs)
+	}
+}
+
+// sameLabels scores n live rows with the label 0, and returns the champion records that result.
+func sameLabels(t *testing.T, l *Line, n int) (records []tidemill.Champion) {
+	t.Helper()
+	for range n {
+		at := l.Counted()[0]
+		outs, err := l.Step(Answered{
+			Range: tidemill.Range{First: at, Next: at + 1}, By: l.Newest().Version, Live: true,
+			Prior: []float32{0.7}, Newest: []float32{0.001}, Kept: []float32{0.5}, Labels: []float32{0},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, o := range outs {
+			if o.Champion != nil {
+				records = append(records, *o.Champion)
+			}
+		}
+	}
+	return records
+}
+
+// Live updates have learned the stuck labels too, so they are removed whether or not the serving version changes.
+func TestStuckLabelsFreezeTheChampion(t *testing.T) {
+	for _, versionInRun := range []bool{false, true} {
+		l := newTestLine(t, Config{}, nil)
+		offered(t, l, 1)
+		rows(t, l, 200, 0.7, 0.4, 0.5)
+		if sameLabels(t, l, 10); versionInRun {
+			offered(t, l, 2)
+		}
+		if got := sameLabels(t, l, 100); len(got) != 1 || got[0].Version != 1 || !got[0].Frozen {
+			t.Errorf("with a version in the run: %v; records %+v", versionInRun, got)
+		}
+		l.Counted()[0]++ // the next label is a 1
+		rows(t, l, 2, 0.7, 0.4, 0.5)
+		if outs := offered(t, l, 3); len(outs) != 1 || outs[0].Champion == nil || outs[0].Champion.Frozen {
+			t.Errorf("after the run: %+v", outs)
+		}
 	}
 }
 

@@ -36,7 +36,7 @@ func (l *Line) answered(e *Answered) error {
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
 		}
-		if l.stands(e.Labels[i]) {
+		if l.stands(e.Labels[i], e.Live) {
 			continue
 		}
 		if l.report(e, i, weight, prior, unit); unit > 0 {
@@ -224,7 +224,7 @@ func (l *Line) serve(who int) {
 
 // stands reports whether the labels are stuck. When they become so, the line returns to the version from before that, because an outage
 // of labels misleads the learner and the gate alike.
-func (l *Line) stands(label float32) bool {
+func (l *Line) stands(label float32, live bool) bool {
 	s, b := &l.s, &l.s.Label
 	if label != b.Last || b.Changes == 0 {
 		if b.Stands {
@@ -252,7 +252,9 @@ func (l *Line) stands(label float32) bool {
 		l.setAnchor(s.Newest)
 	}
 	s.Lost, s.Stretch, s.Saved, s.Parked, s.High = [answerers]Account{}, [answerers]stretch{}, Account{}, accounts{}, s.Record
-	if now := l.version(); now != was && now != 0 {
+	// A version that goes on serving needs a record too, which removes its live updates.
+	updated := live && s.Serves == byNewest && !s.ByHand && l.open == nil && l.last == was
+	if now := l.version(); now != 0 && (now != was || updated) {
 		l.publish(l.standingStill())
 	}
 	return true

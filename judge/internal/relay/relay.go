@@ -116,6 +116,11 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 			return err
 		}
 		if b.serves = serves; rec != nil {
+			if rec.Frozen && rec.Seq != b.record { // the replicas drop their updates, so no state may answer further rows
+				r.mu.Lock()
+				r.dropStates()
+				r.mu.Unlock()
+			}
 			b.record, version = rec.Seq, rec.Version
 		}
 	}
