@@ -82,20 +82,21 @@ func (l *Line) report(e *Answered, row int, weight, prior, unit float64) {
 	if e.Live || l.cfg.Delay.IsZero() {
 		f.Fresh.add(weight, reported(e.Newest[row], prior, unit), prior, 1)
 	}
-	if e.Kept != nil {
+	// With a delay, clients get no answers from the job's own anchor on the rows right after its cut.
+	if s := &l.s; e.Kept != nil && (Lag(l.cfg.Delay) == 0 || s.Outside || s.Kept <= s.Delayed.By) {
 		f.Kept.add(weight, reported(e.Kept[row], prior, unit), prior, 1)
 	}
 }
 
 // Served returns the model's headline figure, or nil if no row has been scored. It is that of the line while the anchor serves and has
-// too few rows of its own.
+// too few rows of its own: the anchor has taken over because it did well on its first rows.
 func (l *Line) Served() *tidemill.ServedLoss {
 	s := &l.s
 	out := &tidemill.ServedLoss{Version: l.version(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0}
 	m, late, kept := s.Figures.Fresh.means(), s.Figures.Delayed.means(), s.Figures.Kept.means()
 	switch {
-	case s.Serves == byKept && (s.Outside || kept.Rows >= leastTold):
-		m, out.Of, out.AtDelay = kept, tidemill.OfVersion, out.AtDelay || s.Outside || s.Kept <= s.Delayed.By
+	case s.Serves == byKept && (s.Outside || kept.Rows >= max(leastTold, late.Rows/figureShare)):
+		m, out.Of, out.AtDelay = kept, tidemill.OfVersion, true
 	case late.Rows > 0 && late.Rows >= min(leastTold, m.Rows):
 		m, out.AtDelay = late, true
 	}
