@@ -160,7 +160,7 @@ func decodeChampion(m *judgepb.Champion) *tidemill.Champion {
 		return nil
 	}
 	return &tidemill.Champion{
-		Model: m.GetModel(), Seq: m.GetSeq(), Version: m.GetVersion(), Anchor: m.GetAnchor(), Kind: m.GetKind(), Provisional: m.GetProvisional(),
+		Model: m.GetModel(), Seq: m.GetSeq(), Version: m.GetVersion(), Anchor: m.GetAnchor(), Kind: m.GetKind(), Provisional: m.GetProvisional(), Frozen: m.GetFrozen(),
 		Constant: m.GetConstant(), By: m.GetBy(), Why: m.GetWhy(), At: decodeTime(m.GetAt()),
 	}
 }

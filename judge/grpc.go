@@ -197,7 +197,7 @@ func encodeChampion(c *tidemill.Champion) *judgepb.Champion {
 		return nil
 	}
 	return &judgepb.Champion{
-		Model: c.Model, Seq: c.Seq, Version: c.Version, Anchor: c.Anchor, Kind: c.Kind, Provisional: c.Provisional, Constant: c.Constant,
+		Model: c.Model, Seq: c.Seq, Version: c.Version, Anchor: c.Anchor, Kind: c.Kind, Provisional: c.Provisional, Frozen: c.Frozen, Constant: c.Constant,
 		By: c.By, Why: c.Why, At: encodeTime(c.At),
 	}
 }
