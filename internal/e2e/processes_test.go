@@ -28,7 +28,7 @@ func TestSameDigestOnSeveralNodes(t *testing.T) {
 // sameOnSeveralNodes takes a job that is named like its topic.
 func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64) {
 	job := func() *spec.Document {
-		return parse(t, yaml, func(s *tidemill.Spec) { s.Train.Batch, s.Train.Snapshot.Rows = 8, 240 })
+		return parse(t, yaml, func(s *tidemill.Spec) { s.Train.Batch, s.Train.Snapshot.Rows, s.Train.PS = 8, 240, 3 })
 	}
 	alone := start(t, t.TempDir(), node.Config{Slots: 2})
 	alone.produce(name, 4, csv)
