@@ -1,0 +1,104 @@
+package delaynet
+
+import (
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// bufferBytes is the size of a buffer. Successive reads share one, so small messages in flight take little memory.
+	bufferBytes = 1 << 20
+	// minRead is the least free space in a buffer that is still read into.
+	minRead = 64 << 10
+	// maxPieces is the number of reads in flight at which a direction stops reading.
+	maxPieces = 4096
+)
+
+type buffer [bufferBytes]byte
+
+var buffers = sync.Pool{New: func() any { return new(buffer) }}
+
+// piece is the result of one read.
+type piece struct {
+	data []byte
+	err  error // of the read; a piece with an error is the last
+	due  time.Time
+	gate <-chan struct{} // nil if the piece is not held
+	free *buffer         // set in the last piece of a buffer, which returns to the pool after delivery
+}
+
+// carry copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the other
+// direction open. Any other error closes both.
+func (n *Network) carry(to, from *net.TCPConn, count *atomic.Int64) {
+	pieces := make(chan piece, maxPieces)
+	go n.receive(pieces, from, count)
+	clock, err := newSleeper()
+	if err != nil {
+		from.Close()
+		to.Close()
+	} else {
+		defer clock.close()
+		defer n.atClose(clock.close)()
+	}
+	for p := range pieces {
+		if p.gate != nil {
+			select {
+			case <-p.gate:
+			case <-n.done:
+			}
+		}
+		if err == nil { // after an error, the remaining pieces are dropped
+			if err = deliver(to, &p, clock); err != nil {
+				from.Close()
+				to.Close()
+			}
+		}
+		n.moving.Add(-int64(len(p.data)))
+		if p.free != nil {
+			buffers.Put(p.free)
+		}
+	}
+}
+
+// receive reads from a connection until a read fails, and then closes pieces.
+func (n *Network) receive(pieces chan<- piece, from *net.TCPConn, count *atomic.Int64) {
+	defer close(pieces)
+	for {
+		buf := buffers.Get().(*buffer)
+		for rest := buf[:]; len(rest) >= minRead; {
+			size, err := from.Read(rest)
+			count.Add(int64(size))
+			p := piece{data: rest[:size], err: err}
+			p.due, p.gate = n.admit(size)
+			if rest = rest[size:]; len(rest) < minRead || err != nil {
+				p.free = buf
+			}
+			pieces <- p
+			if err != nil {
+				return
+			}
+		}
+	}
+}
+
+// deliver waits until a piece is due and writes it.
+func deliver(to *net.TCPConn, p *piece, clock *sleeper) error {
+	if wait := time.Until(p.due); wait > 0 {
+		if err := clock.sleep(wait); err != nil {
+			return err
+		}
+	}
+	if len(p.data) > 0 {
+		if _, err := to.Write(p.data); err != nil {
+			return err
+		}
+	}
+	if errors.Is(p.err, io.EOF) {
+		return to.CloseWrite()
+	}
+	return p.err
+}
