@@ -27,7 +27,7 @@ type AllConfig struct {
 
 // SuiteNames are the benchmarks that All runs, in its order.
 func SuiteNames() []string {
-	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale", "partitions", "sequencer"}
+	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale", "network", "partitions", "sequencer"}
 }
 
 // All runs the suite.
@@ -114,6 +114,10 @@ func (cfg *AllConfig) run(ctx context.Context, name string) (*report.Report, err
 			c.Rows, c.Workers, c.Batch, c.Hidden = 4000, []int{2}, 1024, []int{64}
 		}
 		return Scale(ctx, c)
+	case "network":
+		return Network(ctx, NetworkConfig{
+			Dir: dir, Binary: cfg.Binary, Seed: cfg.Seed, Runs: cfg.Runs, Events: cfg.Events, Quick: quick, Tables: []string{tableTrips, tableSpeed, tableYoung},
+		})
 	case "partitions":
 		c := PartitionsConfig{Dir: cfg.Dir, Seed: cfg.Seed, Events: cfg.Events}
 		if quick {

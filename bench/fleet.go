@@ -36,6 +36,8 @@ type fleet struct {
 	outside string
 	// processors are how many a worker or a parameter server computes on; 0: all.
 	processors int
+	// slots is the --slots of the workers; 0 means their default.
+	slots int
 }
 
 // seat is a place in the cluster: at most one process at a time sits in it.
@@ -168,6 +170,9 @@ func (f *fleet) launch(s *seat, flags ...string) error {
 	if s.role == node.RoleServing {
 		args = append(args, "--grpc", s.grpc.Inside)
 	}
+	if s.role == node.RoleWorker && f.slots > 0 {
+		args = append(args, "--slots", strconv.Itoa(f.slots))
+	}
 	if to := f.joins(s); len(to) > 0 {
 		args = append(args, "--join", strings.Join(to, ","))
 	}
@@ -287,14 +292,25 @@ func (s *seat) signal(sig syscall.Signal) {
 }
 
 // cpu returns the seconds of processor time that all processes have used so far; 0: not known.
-func (f *fleet) cpu() float64 {
-	sum := 0.0
-	for _, s := range f.seats {
-		if p, _, _ := s.process(); p != nil {
-			sum += cpuSecondsOf(p.PID())
-		}
+func (f *fleet) cpu() float64 { return sumOf(f.pids(), cpuSecondsOf) }
+
+// sumOf adds up a figure of several processes.
+func sumOf[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {
+	for _, pid := range pids {
+		sum += figure(pid)
 	}
 	return sum
+}
+
+// pids returns the ids of the running processes.
+func (f *fleet) pids() []int {
+	var out []int
+	for _, s := range f.seats {
+		if p, _, _ := s.process(); p != nil {
+			out = append(out, p.PID())
+		}
+	}
+	return out
 }
 
 // streamURL is where this process reaches the stream.

@@ -3,7 +3,6 @@ package bench
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,14 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/bench/workload"
-	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/rpc"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/trainer/link"
 )
 
 // ScaleConfig says what Scale measures. Binary and Dir are required.
@@ -134,50 +126,22 @@ func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, pa
 	f.processors = max(1, runtime.GOMAXPROCS(0)/n)
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
-	if err := f.start(ctx, f.seats[0]); err != nil {
-		return nil, "", err
-	}
-	if err := f.startAll(ctx); err != nil {
-		return nil, "", err
-	}
-	if err := cfg.produce(ctx, f.streamURL(), partitions); err != nil {
-		return nil, "", err
-	}
-	conn, err := rpc.Dial(f.server(), rpc.ClientConfig{Protocols: node.DefaultProtocols(), WaitForReady: true})
+	j, err := f.prepareJob(ctx, cfg.Seed, cfg.Rows, partitions)
 	if err != nil {
 		return nil, "", err
 	}
-	defer conn.Close()
-	leader := link.NewCommander(conn)
+	defer j.close()
 	before, known := loopback()
-	spent, begin := f.cpu(), time.Now()
-	if _, err := leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": string(job), "file": "job.yaml", "until_end": "true"}); err != nil {
+	spent := f.cpu()
+	if err := j.submit(ctx, job); err != nil {
 		return nil, "", err
 	}
-	var st jobs.Status
-	var asked time.Time
-	for st.State != tidemill.JobFinished && st.State != tidemill.JobFailed {
-		// Whoever asks takes time from the job, so the questions get closer as the end does.
-		left := time.Duration(float64(time.Since(begin)) * float64(cfg.Rows-st.Examples) / float64(max(1, st.Examples)) / 2)
-		if !retry.Sleep(ctx, min(max(left, 10*time.Millisecond), time.Second)) {
-			return nil, "", over(ctx, "the job did not end")
-		}
-		// The state is read first: what else the answer needs takes longer once the job has ended.
-		asked = time.Now()
-		out, err := leader.Command(ctx, topicName, jobs.VerbJob, nil)
-		if err != nil {
-			return nil, "", err
-		}
-		if err := json.Unmarshal(out, &st); err != nil {
-			return nil, "", fmt.Errorf("the job's state cannot be read: %w: %w", tidemill.ErrCorrupt, err)
-		}
+	st, seconds, err := j.awaitEnd(ctx)
+	if err != nil {
+		return nil, "", err
 	}
-	seconds := asked.Sub(begin).Seconds()
 	spent = f.cpu() - spent
 	after, _ := loopback()
-	if st.State != tidemill.JobFinished || st.Examples != cfg.Rows {
-		return nil, "", fmt.Errorf("the job is %s (%s) with %d rows of %d: %w", st.State, st.Reason, st.Examples, cfg.Rows, tidemill.ErrUnavailable)
-	}
 	metrics = map[string]float64{"ns/op": 1e9 * seconds / float64(cfg.Rows), "rows/s": float64(cfg.Rows) / seconds}
 	if spent > 0 {
 		metrics["cpu-ns/row"] = 1e9 * spent / float64(cfg.Rows)
@@ -186,36 +150,6 @@ func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, pa
 		metrics["loopback-B/row"] = float64(after-before) / float64(cfg.Rows)
 	}
 	return metrics, st.Digest, f.stopAll(ctx)
-}
-
-// produce fills the topic as Train does.
-func (cfg *ScaleConfig) produce(ctx context.Context, url string, partitions int) error {
-	nc, err := broker.Dial(ctx, url, broker.DialConfig{Name: "bench"})
-	if err != nil {
-		return err
-	}
-	defer nc.Close()
-	stream, err := natsource.New(nc, natsource.Config{})
-	if err != nil {
-		return err
-	}
-	defer stream.Close()
-	clicks := &workload.Clicks{Seed: cfg.Seed}
-	topic, err := stream.Create(ctx, topicName, partitions, clicks.Schema())
-	if err != nil {
-		return err
-	}
-	defer topic.Close()
-	chunk := chunkOf(cfg.Rows, partitions)
-	for k, first := 0, int64(0); first < cfg.Rows; k, first = k+1, first+chunk {
-		rec := clicks.Batch(first, int(min(chunk, cfg.Rows-first)))
-		_, err := topic.Append(ctx, k%partitions, rec, fmt.Sprintf("bench/%d", k+1))
-		rec.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // loopback returns how many bytes went over the loopback device so far; known is false where the

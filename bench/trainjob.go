@@ -26,6 +26,10 @@ type ClicksJobConfig struct {
 	Lanes int
 	// Round is the number of rows in every round, from the first on. With 0, rounds begin with one batch and grow.
 	Round int
+	// FromOneRow leaves out train.first_batch, so that rounds grow from one row as in a default job. It needs a Round of 0.
+	FromOneRow bool
+	// PS is train.ps; 0 leaves it out.
+	PS int
 	// Buckets is how many ids each category is hashed to; 0: all 64 bits, so that no two values
 	// share a weight.
 	Buckets int
@@ -148,20 +152,23 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	fmt.Fprintf(&b, "architecture: %s\noptimizer: {sparse: %s, dense: %s}\n", architecture, sparse, dense)
 	// A row counts the same in batches of any size; Adam takes gradients of any size alike.
 	rounds := cfg.rounds()
-	if cfg.Round == 0 {
+	if cfg.Round == 0 && !cfg.FromOneRow {
 		rounds += fmt.Sprintf(", first_batch: %d", cfg.Batch)
 	}
 	fmt.Fprintf(&b, "train: {batch: %d%s, reduction: sum, staleness: %d, snapshot: {every: %s}}\ngate: {mode: off}\n", cfg.Batch, rounds, cfg.Staleness, cfg.Snapshots)
 	return []byte(b.String()), nil
 }
 
-// rounds returns the keys of train that Lanes and Round set, each after a comma.
+// rounds returns the keys of train that Lanes, Round and PS set, each after a comma.
 func (cfg *ClicksJobConfig) rounds() (keys string) {
 	if cfg.Lanes != 0 {
 		keys = fmt.Sprintf(", lanes: %d", cfg.Lanes)
 	}
 	if cfg.Round != 0 {
 		keys += fmt.Sprintf(", round: %d, first_batch: %[1]d", cfg.Round)
+	}
+	if cfg.PS != 0 {
+		keys += fmt.Sprintf(", ps: %d", cfg.PS)
 	}
 	return keys
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"syscall"
+	"time"
 )
 
 // cpuSeconds is what this process has used, in user and system mode.
@@ -38,6 +39,22 @@ func cpuSecondsOf(pid int) float64 {
 	system, _ := strconv.ParseFloat(string(f[12]), 64)
 	return (user + system) / 100
 }
+
+// busy reports whether a thread of the process is running, or is waiting for a processor or a disk.
+func busy(pid int) bool {
+	dir := "/proc/" + strconv.Itoa(pid) + "/task/"
+	threads, _ := os.ReadDir(dir)
+	for _, t := range threads {
+		data, _ := os.ReadFile(dir + t.Name() + "/stat")
+		if f := bytes.Fields(data[bytes.LastIndexByte(data, ')')+1:]); len(f) > 0 && (f[0][0] == 'R' || f[0][0] == 'D') {
+			return true
+		}
+	}
+	return false
+}
+
+// settleTime is how long all processes must be seen idle before they count as waiting for the network.
+const settleTime = 2 * time.Millisecond
 
 // residentBytes is how much memory of the process is resident; 0: not known.
 func residentBytes() int64 { return residentBytesOf(os.Getpid()) }

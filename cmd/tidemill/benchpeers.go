@@ -41,12 +41,8 @@ Use --only to leave it out.`,
 			if cfg.Binary, err = self(); err != nil {
 				return err
 			}
-			if cfg.Venv == "" {
-				cache, err := os.UserCacheDir()
-				if err != nil {
-					return tidemill.Invalid("this user has no cache directory", "give --venv DIR")
-				}
-				cfg.Venv = filepath.Join(cache, "tidemill", "peers")
+			if cfg.Venv, err = peersVenv(cfg.Venv); err != nil {
+				return err
 			}
 			var results []bench.PeerResult
 			var failed error
@@ -92,10 +88,27 @@ Use --only to leave it out.`,
 	fl.IntSliceVar(&cfg.Batches, "batch", []int{bench.DefaultPeerBatch}, "batch sizes for DeepFM")
 	fl.BoolVar(&cfg.BFloat16, "bfloat16", false, "also compare DeepFM with Tidemill's layers in bfloat16")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")
-	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
-	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
-	_ = cmd.MarkFlagDirname("venv")
+	addVenvFlags(cmd, &cfg.Venv, &cfg.Python)
 	return cmd
+}
+
+// addVenvFlags adds the flags that choose the peers' Python environment.
+func addVenvFlags(cmd *cobra.Command, venv, python *string) {
+	cmd.Flags().StringVar(venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
+	cmd.Flags().StringVar(python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
+	_ = cmd.MarkFlagDirname("venv")
+}
+
+// peersVenv returns the directory given by --venv, or its default.
+func peersVenv(given string) (string, error) {
+	if given != "" {
+		return given, nil
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", tidemill.Invalid("this user has no cache directory", "give --venv DIR")
+	}
+	return filepath.Join(cache, "tidemill", "peers"), nil
 }
 
 // printPeers writes a comparison for people.

@@ -485,8 +485,8 @@ func newBenchAll(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "all",
 		Short: "Run the whole suite",
-		Long: `Run every benchmark of the suite except peers, one after the other. --quick uses tiny sizes and ends
-within a minute; it only checks that the benchmarks work.` + suiteOutput,
+		Long: `Run every benchmark of the suite that needs no Python, one after the other. --quick uses tiny sizes
+and ends within a minute; it only checks that the benchmarks work.` + suiteOutput,
 		Example: `  tidemill bench all --html bench.html > new.txt
   benchstat old.txt new.txt
   tidemill bench all --quick --json`,

@@ -1,0 +1,128 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/link"
+)
+
+// fleetJob is one pass of a fleet over a topic of clicks.
+type fleetJob struct {
+	fleet  *fleet
+	rows   int64 // in the topic
+	leader link.Commander
+	close  func() error // closes the connection to the leader
+	begin  time.Time    // of the submission
+}
+
+// prepareJob starts the fleet's processes and fills the topic. The caller closes the job.
+func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partitions int) (*fleetJob, error) {
+	if err := f.start(ctx, f.seats[0]); err != nil {
+		return nil, err
+	}
+	if err := f.startAll(ctx); err != nil {
+		return nil, err
+	}
+	if err := f.produce(ctx, seed, rows, partitions); err != nil {
+		return nil, err
+	}
+	conn, err := rpc.Dial(f.server(), rpc.ClientConfig{Protocols: node.DefaultProtocols(), WaitForReady: true})
+	if err != nil {
+		return nil, err
+	}
+	return &fleetJob{fleet: f, rows: rows, leader: link.NewCommander(conn), close: conn.Close}, nil
+}
+
+// produce fills the topic as Train does.
+func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions int) error {
+	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "bench"})
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	stream, err := natsource.New(nc, natsource.Config{})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	clicks := &workload.Clicks{Seed: seed}
+	topic, err := stream.Create(ctx, topicName, partitions, clicks.Schema())
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	chunk := chunkOf(rows, partitions)
+	for k, first := 0, int64(0); first < rows; k, first = k+1, first+chunk {
+		rec := clicks.Batch(first, int(min(chunk, rows-first)))
+		_, err := topic.Append(ctx, k%partitions, rec, fmt.Sprintf("bench/%d", k+1))
+		rec.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// submit starts a job of ClicksJob that ends with the topic's last row.
+func (j *fleetJob) submit(ctx context.Context, yaml []byte) error {
+	j.begin = time.Now()
+	_, err := j.leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": string(yaml), "file": "job.yaml", "until_end": "true"})
+	return err
+}
+
+// status asks the leader for the job's status. A job that has failed or is paused is an error.
+func (j *fleetJob) status(ctx context.Context) (st jobs.Status, err error) {
+	out, err := j.leader.Command(ctx, topicName, jobs.VerbJob, nil)
+	if err != nil {
+		return st, err
+	}
+	if err := json.Unmarshal(out, &st); err != nil {
+		return st, fmt.Errorf("the job's state cannot be read: %w: %w", tidemill.ErrCorrupt, err)
+	}
+	if st.State == tidemill.JobFailed || st.State == tidemill.JobPaused || st.State == tidemill.JobFinished && st.Examples != j.rows {
+		return st, fmt.Errorf("the job is %s (%s) with %d rows of %d: %w", st.State, st.Reason, st.Examples, j.rows, tidemill.ErrUnavailable)
+	}
+	return st, nil
+}
+
+// awaitEnd waits until the job has finished. It returns the status and the seconds since the submission.
+func (j *fleetJob) awaitEnd(ctx context.Context) (st jobs.Status, seconds float64, err error) {
+	for st.State != tidemill.JobFinished {
+		// Polls take time from the job, so they are rare at first and frequent near the end.
+		left := time.Duration(float64(time.Since(j.begin)) * float64(j.rows-st.Examples) / float64(max(1, st.Examples)) / 2)
+		if !retry.Sleep(ctx, min(max(left, 10*time.Millisecond), time.Second)) {
+			return st, 0, over(ctx, "the job did not end")
+		}
+		// The leader reads the state first. The rest of its answer takes longer once the job has ended.
+		seconds = time.Since(j.begin).Seconds()
+		if st, err = j.status(ctx); err != nil {
+			return st, 0, err
+		}
+	}
+	return st, seconds, nil
+}
+
+// trained returns the rows that the workers have trained. It reads their metrics, which causes no traffic between the nodes.
+func (j *fleetJob) trained(ctx context.Context) (rows int64, err error) {
+	for _, s := range j.fleet.of(node.RoleWorker) {
+		_, info, _ := s.process()
+		m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics")
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", s.name, err)
+		}
+		rows += int64(m.Sum("tidemill_worker_rows_total"))
+	}
+	return rows, nil
+}

@@ -1,0 +1,298 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/report"
+)
+
+// NetworkConfig says what Network measures. Binary and Dir are required, and Venv for the table peers.
+type NetworkConfig struct {
+	Binary string // the program that the nodes run
+	Dir    string
+	Seed   uint64
+	// Tables are some of trips, speed, young and peers; default all.
+	Tables []string
+	// Models, for trips and speed, are some of auto, logistic, deepfm and windows, which is logistic regression with windowed
+	// aggregates. The default is all for trips, and the first three for speed.
+	Models []string
+	// Servers are the numbers of parameter servers, which the jobs state as train.ps. With 0, two servers run and the job does not
+	// state it. The default is 1, 2 and 4 for trips, and 2 for the other tables.
+	Servers []int
+	// Delays are round-trip times. The default is 0, 0.5, 2 and 10 ms for speed, and 2 ms for young and peers.
+	Delays []time.Duration
+	// Staleness has the values of train.staleness for trips and speed; default 0.
+	Staleness []int
+	Lanes     int // train.lanes, and the topic's partitions; default 4
+	Batch     int // rows per lane and round, except for auto; default 512
+	Slots     int // of each worker; default half of the cores
+	// Rounds is the length of a pass of trips (default 40) and of speed (default 300, and 600 for auto).
+	Rounds int64
+	// Rows is the length of a pass of young (default 1,000,000) and of peers (default DefaultPeerRows).
+	Rows int64
+	Runs int // of speed; default 3
+	// Pairs, Venv and Python are as in PeersConfig. Only has some of tensorflow and torch; default both.
+	Pairs        int
+	Venv, Python string
+	Only         []string
+	// Quick makes the defaults so small that a run only shows that the benchmark works. The default tables then exclude peers.
+	Quick  bool
+	Events func(Event)
+	// Compared, if set, gets the results of each comparison of peers as soon as it has ended.
+	Compared func([]PeerResult)
+}
+
+// The tables of Network.
+const (
+	tableTrips = "trips"
+	tableSpeed = "speed"
+	tableYoung = "young"
+	tablePeers = "peers"
+)
+
+const (
+	// windowsModel is logistic regression with windowed aggregates.
+	windowsModel = "windows"
+	// networkWorkers is the number of workers in every cluster of Network.
+	networkWorkers = 2
+	// defaultServers is the number of parameter servers where a table does not vary it.
+	defaultServers = 2
+	// defaultDelay is the round-trip time where a table does not vary it.
+	defaultDelay = 2 * time.Millisecond
+	// autoRound is the size that the rounds of a default job of auto reach.
+	autoRound = 128
+)
+
+// Network measures training by processes on this machine whose calls to each other pass a delay.
+func Network(ctx context.Context, cfg NetworkConfig) (*report.Report, error) {
+	if err := cfg.complete(); err != nil {
+		return nil, err
+	}
+	b := &networkBench{NetworkConfig: cfg, report: report.New("network", fmt.Sprintf(
+		"Training on clicks by %d workers with %d lanes, behind a delay. Every node is a process on this machine.", networkWorkers, cfg.Lanes))}
+	for _, table := range []struct {
+		name string
+		run  func(context.Context) error
+	}{{tableTrips, b.trips}, {tableSpeed, b.speed}, {tableYoung, b.young}, {tablePeers, b.peers}} {
+		if slices.Contains(cfg.Tables, table.name) {
+			if err := table.run(ctx); err != nil {
+				return nil, fmt.Errorf("network: %s: %w", table.name, err)
+			}
+		}
+	}
+	b.report.Note("All calls between nodes pass a proxy that adds half the round-trip time (rtt) in each direction, also at 0. Bandwidth is not limited. The stream and gossip are not delayed. Jobs take no snapshot while they are measured. Bytes are those to and from the parameter servers, except other-B.")
+	return b.report.Done(), nil
+}
+
+func (cfg *NetworkConfig) complete() error {
+	if cfg.Quick {
+		orAll(&cfg.Tables, tableTrips, tableSpeed, tableYoung)
+		orAll(&cfg.Models, tidemill.Logistic)
+		orAll(&cfg.Servers, defaultServers)
+		orAll(&cfg.Delays, defaultDelay)
+		or(&cfg.Batch, 64)
+		or(&cfg.Runs, 1)
+		or(&cfg.Pairs, 1)
+	}
+	tables := []string{tableTrips, tableSpeed, tableYoung, tablePeers}
+	peers := []string{"tensorflow", "torch"}
+	orAll(&cfg.Tables, tables...)
+	orAll(&cfg.Only, peers...)
+	orAll(&cfg.Staleness, 0)
+	or(&cfg.Lanes, 4)
+	or(&cfg.Batch, 512)
+	or(&cfg.Slots, max(1, runtime.GOMAXPROCS(0)/networkWorkers))
+	or(&cfg.Pairs, DefaultPeerPairs)
+	cfg.Runs = orRuns(cfg.Runs)
+	for _, list := range []struct {
+		noun         string
+		given, known []string
+	}{{"table", cfg.Tables, tables}, {"model", cfg.Models, networkModels()}, {"peer", cfg.Only, peers}} {
+		for _, name := range list.given {
+			if !slices.Contains(list.known, name) {
+				return tidemill.Invalid("unknown %s %q", "use "+strings.Join(list.known, ", "), list.noun, name)
+			}
+		}
+	}
+	compares := slices.Contains(cfg.Tables, tablePeers)
+	switch {
+	case cfg.Binary == "" || cfg.Dir == "" || compares && cfg.Venv == "":
+		return tidemill.Invalid("a run without program, directory or environment", "set Binary and Dir, and Venv for the table peers")
+	case slices.ContainsFunc(cfg.Servers, func(n int) bool { return n < 0 || n > 16 }):
+		return tidemill.Invalid("%v parameter servers", "give 0 to 16", cfg.Servers)
+	case slices.ContainsFunc(cfg.Delays, func(d time.Duration) bool { return d < 0 || d > 200*time.Millisecond }):
+		return tidemill.Invalid("round-trip times of %v", "give 0 to 200ms", cfg.Delays)
+	case slices.Min(cfg.Staleness) < -1:
+		return tidemill.Invalid("a staleness of %v", "give -1 or more", cfg.Staleness)
+	case cfg.Lanes < networkWorkers || cfg.Lanes%networkWorkers != 0:
+		return tidemill.Invalid("%d lanes cannot be shared equally by two workers", "give 2, 4, 6 or another even number", cfg.Lanes)
+	case !positive([]int{cfg.Batch, cfg.Slots, cfg.Pairs}) || cfg.Rounds < 0 || cfg.Rows < 0:
+		return tidemill.Invalid("batch, slots, rounds, pairs or rows are negative", "give numbers above 0")
+	}
+	return nil
+}
+
+func networkModels() []string {
+	return []string{tidemill.Auto, tidemill.Logistic, tidemill.DeepFM, windowsModel}
+}
+
+// networkBench is one run of Network.
+type networkBench struct {
+	NetworkConfig
+	report *report.Report
+}
+
+func (b *networkBench) say(format string, args ...any) {
+	if b.Events != nil {
+		b.Events(Event{time.Since(b.report.Began), fmt.Sprintf(format, args...)})
+	}
+}
+
+// fullRounds returns a job whose rounds have their full size from the first row on.
+func (b *networkBench) fullRounds(model string, servers, staleness int) ClicksJobConfig {
+	job := ClicksJobConfig{Model: model, Batch: b.Batch, Lanes: b.Lanes, Round: b.Lanes * b.Batch, PS: servers, Staleness: staleness, Snapshots: "1h"}
+	switch model {
+	case tidemill.Auto:
+		job.Batch, job.Round = 0, autoRound
+	case windowsModel: // such a job has one lane
+		job.Model, job.Remember, job.Lanes, job.Round = tidemill.Logistic, []int{2, 2, 2}, 1, b.Batch
+	}
+	return job
+}
+
+// networkCase is a job and its name in the report.
+type networkCase struct {
+	name string
+	job  ClicksJobConfig
+}
+
+// cases returns a job of full rounds for each model, number of servers and staleness. The arguments are the defaults.
+func (b *networkBench) cases(models []string, servers ...int) []networkCase {
+	var out []networkCase
+	for _, model := range given(b.Models, models...) {
+		for _, n := range given(b.Servers, servers...) {
+			for _, staleness := range b.Staleness {
+				out = append(out, networkCase{fmt.Sprintf("model=%s/ps=%d/staleness=%d", model, n, staleness), b.fullRounds(model, n, staleness)})
+			}
+		}
+	}
+	return out
+}
+
+// given returns list, or def if list is empty.
+func given[T any](list []T, def ...T) []T {
+	orAll(&list, def...)
+	return list
+}
+
+// milliseconds returns a duration in that unit.
+func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// trips counts round trips and bytes per round.
+func (b *networkBench) trips(ctx context.Context) error {
+	var names, labels []string
+	counted := b.size(b.Rounds, 40, 10)
+	for _, c := range b.cases(networkModels(), 1, 2, 4) {
+		var m map[string]float64
+		err := b.withCluster(ctx, c.job, (warmRounds+counted+spareRounds)*int64(c.job.Round), 0, func(ctx context.Context, d *delayedJob) (err error) {
+			m, err = d.countTrips(ctx, int64(c.job.Round), counted)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+		names, labels = append(names, "trips/"+c.name), append(labels, strings.TrimPrefix(c.name, "model="))
+		b.report.Add("trips/"+c.name, counted, m)
+		b.say("trips %s: %.2f round trips and %.0f kB per round, %.0f %% at the busiest server", c.name, m["trips/round"], m["B/round"]/1e3, 100*m["busiest-share"])
+	}
+	b.report.Plots = append(b.report.Plots, report.Plot{
+		Title: "Round trips per round", YLabel: "round trips", Categories: labels, Series: []report.Series{medians(b.report, "", names, nil, "trips/round")},
+	})
+	b.report.Note("trips: the proxy holds all bytes until every process is idle, and then delivers them together. Two such steps are one round trip.")
+	return nil
+}
+
+// speed measures rows per second at each delay.
+func (b *networkBench) speed(ctx context.Context) error {
+	delays := slices.Sorted(slices.Values(given(b.Delays, 0, 500*time.Microsecond, 2*time.Millisecond, 10*time.Millisecond)))
+	plot := report.Plot{Title: "Rows per second behind a delay", XLabel: "round-trip time, ms", YLabel: "rows/s"}
+	for _, c := range b.cases(networkModels()[:3], defaultServers) {
+		rounds := int64(300)
+		if c.job.Model == tidemill.Auto {
+			rounds *= 2 // they are small
+		}
+		rows := b.size(b.Rounds, rounds, 50) * int64(c.job.Round)
+		var names []string
+		var x []float64
+		for _, delay := range delays {
+			names, x = append(names, fmt.Sprintf("speed/%s/rtt=%gms", c.name, milliseconds(delay))), append(x, milliseconds(delay))
+		}
+		for range b.Runs {
+			undelayed := 0.0 // rows/s of this run without delay
+			for i, delay := range delays {
+				var s span
+				err := b.withCluster(ctx, c.job, rows, delay, func(ctx context.Context, d *delayedJob) (err error) {
+					s, err = d.steadySpan(ctx)
+					return err
+				})
+				if err != nil {
+					return fmt.Errorf("%s: %w", names[i], err)
+				}
+				m := s.metrics()
+				m["ms/round"] = 1e3 * float64(c.job.Round) / m["rows/s"]
+				if delay == 0 {
+					undelayed = m["rows/s"]
+				}
+				if undelayed > 0 {
+					m["of-no-delay"] = m["rows/s"] / undelayed
+				}
+				b.report.Add(names[i], s.rows, m)
+				b.say("%s: %.0f rows/s", names[i], m["rows/s"])
+			}
+		}
+		plot.Series = append(plot.Series, medians(b.report, c.name, names, x, "rows/s"))
+	}
+	b.report.Plots = append(b.report.Plots, plot)
+	b.report.Note("speed: rounds have their full size, and the time runs from the first trained round to the last. of-no-delay divides by the rows/s without delay in the same run. cpu-ns/row includes the proxy.")
+	return nil
+}
+
+// young measures the first rows of a DeepFM job whose rounds grow from one row.
+func (b *networkBench) young(ctx context.Context) error {
+	rows := b.size(b.Rows, 1_000_000, 100)
+	for _, servers := range given(b.Servers, defaultServers) {
+		for _, delay := range given(b.Delays, defaultDelay) {
+			name := fmt.Sprintf("young/model=deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay))
+			job := ClicksJobConfig{Model: tidemill.DeepFM, Batch: b.Batch, Lanes: b.Lanes, FromOneRow: true, PS: servers, Snapshots: "1h"}
+			var s span
+			err := b.withCluster(ctx, job, rows, delay, func(ctx context.Context, d *delayedJob) (err error) {
+				s, err = d.spanFrom(ctx, d.submitted)
+				return err
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+			b.report.Add(name, rows, merge(s.metrics(), map[string]float64{"seconds": s.seconds, "MB": float64(s.serverBytes()) / 1e6}))
+			b.say("%s: %d rows in %.1f s, %.0f MB", name, rows, s.seconds, float64(s.serverBytes())/1e6)
+		}
+	}
+	b.report.Note(fmt.Sprintf("young: the first %d rows of a job whose rounds grow from one row, as they do by default. The time runs from the submission.", rows))
+	return nil
+}
+
+// size returns a configured size, or else the default for a normal or a quick run.
+func (b *networkBench) size(configured, normal, quick int64) int64 {
+	switch {
+	case configured > 0:
+		return configured
+	case b.Quick:
+		return quick
+	}
+	return normal
+}

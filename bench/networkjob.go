@@ -1,0 +1,250 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/delaynet"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// delayedJob is a running job in a fleet that has a delay proxy in front of every RPC port.
+type delayedJob struct {
+	*fleetJob
+	net             *delaynet.Network
+	servers, others []*delaynet.Proxy // of the parameter servers, and of the other nodes
+	submitted       sample            // taken just before the submission
+	checked         time.Time         // when the job's status was last read
+}
+
+// withCluster starts a cluster, submits a job over so many rows, calls measure, and kills the cluster. Every measurement gets new
+// processes, because gRPC sizes its windows by a connection's history.
+func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, rows int64, delay time.Duration, measure func(context.Context, *delayedJob) error) error {
+	yaml, err := ClicksJob(job)
+	if err != nil {
+		return err
+	}
+	dir := filepath.Join(b.Dir, "cluster")
+	defer os.RemoveAll(dir)
+	d := &delayedJob{net: delaynet.New(delay)}
+	defer d.net.Close()
+	counts := map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: cmp.Or(job.PS, defaultServers), node.RoleWorker: networkWorkers}
+	f, err := newFleet(b.Binary, dir, b.Seed, counts, false)
+	if err != nil {
+		return err
+	}
+	defer f.close()
+	f.slots = b.Slots
+	for _, s := range f.seats {
+		p, err := d.net.Listen(s.rpc.Inside)
+		if err != nil {
+			return err
+		}
+		s.rpc.Outside = p.Addr()
+		if s.role == node.RolePS {
+			d.servers = append(d.servers, p)
+		} else {
+			d.others = append(d.others, p)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
+	defer cancel()
+	if d.fleetJob, err = f.prepareJob(ctx, b.Seed, rows, b.Lanes); err != nil {
+		return err
+	}
+	defer d.close()
+	if d.submitted, err = d.sample(ctx); err != nil {
+		return err
+	}
+	if err := d.submit(ctx, yaml); err != nil {
+		return err
+	}
+	d.checked = time.Now()
+	return measure(ctx, d)
+}
+
+// sample holds the counters of a cluster at one time.
+type sample struct {
+	at      time.Time
+	rows    int64
+	cpu     float64 // seconds, of all nodes and of this process, which runs the proxies
+	servers []int64 // bytes to and from each parameter server
+	others  int64   // bytes to and from all other nodes
+}
+
+func (d *delayedJob) sample(ctx context.Context) (sample, error) {
+	rows, err := d.trained(ctx)
+	s := sample{at: time.Now(), rows: rows, cpu: d.fleet.cpu() + cpuSeconds(), others: bytesOf(d.others...)}
+	for _, p := range d.servers {
+		s.servers = append(s.servers, bytesOf(p))
+	}
+	return s, err
+}
+
+// bytesOf returns the bytes that have passed the proxies in both directions.
+func bytesOf(proxies ...*delaynet.Proxy) (sum int64) {
+	for _, p := range proxies {
+		up, down := p.Bytes()
+		sum += up + down
+	}
+	return sum
+}
+
+// span is the difference between two samples.
+type span struct {
+	seconds, cpu float64
+	rows, others int64
+	servers      []int64
+}
+
+func (s *sample) since(first *sample) span {
+	d := span{seconds: s.at.Sub(first.at).Seconds(), cpu: s.cpu - first.cpu, rows: s.rows - first.rows, others: s.others - first.others}
+	for i, n := range s.servers {
+		d.servers = append(d.servers, n-first.servers[i])
+	}
+	return d
+}
+
+func (s *span) serverBytes() (sum int64) {
+	for _, n := range s.servers {
+		sum += n
+	}
+	return sum
+}
+
+func (s *span) metrics() map[string]float64 {
+	rows := float64(s.rows)
+	m := map[string]float64{"ns/op": 1e9 * s.seconds / rows, "rows/s": rows / s.seconds, "B/row": float64(s.serverBytes()) / rows, "other-B/row": float64(s.others) / rows}
+	if s.cpu > 0 {
+		m["cpu-ns/row"] = 1e9 * s.cpu / rows
+	}
+	return m
+}
+
+// check returns an error if the job has failed. It asks the leader at most every five seconds, and not if rows were trained.
+func (d *delayedJob) check(ctx context.Context, progress bool) error {
+	if progress {
+		d.checked = time.Now()
+	}
+	if time.Since(d.checked) < 5*time.Second {
+		return nil
+	}
+	d.checked = time.Now()
+	_, err := d.status(ctx)
+	return err
+}
+
+// shortestPoll is the least time between two samples, and so the accuracy of a span's end.
+const shortestPoll = 4 * time.Millisecond
+
+// steadySpan measures from the first trained rows to the last. It leaves out the job's start and its final snapshot.
+func (d *delayedJob) steadySpan(ctx context.Context) (span, error) {
+	for {
+		first, err := d.sample(ctx)
+		switch {
+		case err != nil:
+			return span{}, err
+		case first.rows >= d.rows:
+			return span{}, tidemill.Invalid("the job trained all %d rows before it could be timed", "give more rounds or rows", d.rows)
+		case first.rows > 0:
+			return d.spanFrom(ctx, first)
+		}
+		if err := d.check(ctx, false); err != nil {
+			return span{}, err
+		}
+		if !retry.Sleep(ctx, shortestPoll) {
+			return span{}, over(ctx, "the job did not start")
+		}
+	}
+}
+
+// spanFrom measures from a sample until the job has trained its last row.
+func (d *delayedJob) spanFrom(ctx context.Context, first sample) (span, error) {
+	last, wait := first, shortestPoll
+	for last.rows < d.rows {
+		if !retry.Sleep(ctx, wait) {
+			return span{}, over(ctx, "the job did not end")
+		}
+		next, err := d.sample(ctx)
+		if err == nil {
+			err = d.check(ctx, next.rows > last.rows)
+		}
+		if err != nil {
+			return span{}, err
+		}
+		// Sleep for a quarter of the remaining time at the recent rate, because a job can speed up.
+		elapsed := next.at.Sub(last.at)
+		left := time.Duration(float64(elapsed) * float64(d.rows-next.rows) / float64(max(1, next.rows-last.rows)))
+		last, wait = next, max(shortestPoll, min(left/4, 2*wait, 250*time.Millisecond))
+	}
+	if last.rows > d.rows {
+		return span{}, fmt.Errorf("the workers trained %d rows of %d, so the job was rewound; use a quieter machine: %w", last.rows, d.rows, tidemill.ErrUnavailable)
+	}
+	return last.since(&first), nil
+}
+
+// The rounds before and after those whose round trips are counted. They keep the job's start and end out of the count.
+const (
+	warmRounds  = 8
+	spareRounds = 12
+)
+
+// countTrips runs the job in steps, and returns the round trips and bytes per round, over counted rounds of round rows each.
+func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[string]float64, error) {
+	d.net.Hold()
+	var first, last sample
+	steps, advanced := 0, time.Now()
+	for first.rows == 0 || last.rows < first.rows+counted*round {
+		d.net.Release()
+		if err := d.awaitIdle(ctx); err != nil {
+			return nil, err
+		}
+		next, err := d.sample(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if next.rows > last.rows {
+			advanced = next.at
+		}
+		// The leader cannot be asked why: its answer would wait for the held bytes.
+		if next.at.Sub(advanced) > 30*time.Second || next.rows >= d.rows {
+			return nil, fmt.Errorf("the job stopped at %d rows of %d before its round trips were counted: %w", next.rows, d.rows, tidemill.ErrUnavailable)
+		}
+		if last = next; first.rows > 0 {
+			steps++
+		} else if last.rows >= warmRounds*round && last.at.Equal(advanced) {
+			first = last
+		}
+	}
+	s := last.since(&first)
+	rounds := float64(s.rows) / float64(round)
+	return map[string]float64{
+		"trips/round": float64(steps) / 2 / rounds, "rows/round": float64(round), "B/round": float64(s.serverBytes()) / rounds,
+		"other-B/round": float64(s.others) / rounds, "busiest-share": float64(slices.Max(s.servers)) / float64(s.serverBytes()),
+	}, nil
+}
+
+// awaitIdle returns when bytes are held and the nodes can do nothing more without them: two looks in a row find no thread
+// running and no new bytes.
+func (d *delayedJob) awaitIdle(ctx context.Context) error {
+	pids := d.fleet.pids()
+	slices.Reverse(pids) // the workers first, which are busy most often
+	for quiet, before := 0, int64(0); quiet < 2; {
+		if !retry.Sleep(ctx, settleTime/2) {
+			return over(ctx, "the nodes did not become idle")
+		}
+		held, moving := d.net.InFlight()
+		if quiet++; moving > 0 || held == 0 || held != before || slices.ContainsFunc(pids, busy) {
+			quiet = 0
+		}
+		before = held
+	}
+	return nil
+}

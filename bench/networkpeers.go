@@ -1,0 +1,5 @@
+package bench
+
+import "context"
+
+func (b *networkBench) peers(context.Context) error { return nil }
