@@ -95,7 +95,7 @@ func (cfg *NetworkConfig) complete() error {
 		orAll(&cfg.Tables, tableTrips, tableSpeed, tableYoung)
 		orAll(&cfg.Models, tidemill.Logistic)
 		orAll(&cfg.Servers, defaultServers)
-		orAll(&cfg.Delays, defaultDelay)
+		orAll(&cfg.Delays, 10*time.Millisecond) // so that a short pass lasts long enough to be timed
 		or(&cfg.Batch, 64)
 		or(&cfg.Runs, 1)
 		or(&cfg.Pairs, 1)
@@ -227,7 +227,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 		if c.job.Model == tidemill.Auto {
 			rounds *= 2 // they are small
 		}
-		rows := b.size(b.Rounds, rounds, 50) * int64(c.job.Round)
+		rows := b.size(b.Rounds, rounds, 100) * int64(c.job.Round)
 		var names []string
 		var x []float64
 		for _, delay := range delays {
@@ -265,7 +265,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 
 // young measures the first rows of a DeepFM job whose rounds grow from one row.
 func (b *networkBench) young(ctx context.Context) error {
-	rows := b.size(b.Rows, 1_000_000, 100)
+	rows := b.size(b.Rows, 1_000_000, 30)
 	for _, servers := range given(b.Servers, defaultServers) {
 		for _, delay := range given(b.Delays, defaultDelay) {
 			name := fmt.Sprintf("young/model=deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay))

@@ -62,6 +62,29 @@ func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, row
 	return os.WriteFile(whole, nil, 0o644)
 }
 
+// parquetName is the file, beside those of WritePeerRows, that has the same rows with their raw values.
+const parquetName = "clicks.parquet"
+
+// writeParquet writes the rows of a comparison to a Parquet file.
+func (cfg *PeersConfig) writeParquet(ctx context.Context, path string) (err error) {
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	clicks := &workload.Clicks{Seed: cfg.Seed}
+	w, err := cfg.NewParquet(f, clicks.Schema())
+	if err != nil {
+		return err
+	}
+	for first := int64(0); first < cfg.Rows && err == nil; first += peerChunk {
+		rec := clicks.Batch(first, int(min(peerChunk, cfg.Rows-first)))
+		err = errors.Join(w.Write(rec), ctx.Err())
+		rec.Release()
+	}
+	return errors.Join(err, w.Close())
+}
+
 // peerWriter writes the files of WritePeerRows.
 type peerWriter struct {
 	dir    string

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,12 +15,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/kernel"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/source/file"
 )
 
 // PeersConfig says what Peers compares. Binary, Dir and Venv are required.
@@ -36,6 +40,11 @@ type PeersConfig struct {
 	Batches []int
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
+	// Sources are some of prepared (a filled topic for Tidemill, the peers' own formats for them) and parquet (one file of raw values
+	// for Tidemill, TensorFlow and PyTorch). The default is both, or prepared without NewParquet.
+	Sources []string
+	// NewParquet begins a Parquet file.
+	NewParquet func(io.Writer, *arrow.Schema) (file.Writer, error)
 	// Only are the peers to run, by their names in PeerNames; default all.
 	Only   []string
 	Events func(Event)
@@ -52,6 +61,12 @@ const (
 
 // engineModel is DeepFM on the engine tensorflow.
 const engineModel = "deepfm-tensorflow"
+
+// Values of PeersConfig.Sources. fromParquet is also the name of the lock file with pyarrow.
+const (
+	fromPrepared = "prepared"
+	fromParquet  = "parquet"
+)
 
 // PeerModels are what can be compared.
 func PeerModels() []string {
@@ -95,6 +110,8 @@ type pass struct {
 	Quality float64 `json:"quality"`
 	Threads int     `json:"threads"`
 	Version string  `json:"version"`
+	// Bytes passed the delay proxies, in Network only.
+	Bytes float64 `json:"-"`
 }
 
 // contest is one job of Tidemill's and the peers that do the same.
@@ -102,6 +119,20 @@ type contest struct {
 	name  string
 	job   ClicksJobConfig
 	peers []rival
+	// parquet is set if all systems start from the Parquet file.
+	parquet bool
+}
+
+// fromFile returns the contest from the Parquet file, with the peers that can read it.
+func (c *contest) fromFile() contest {
+	out := contest{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
+	for _, p := range c.peers {
+		if p.script == "tf.py" || p.script == "torch_peer.py" {
+			p.args = slices.Concat(p.args, []string{"--source", fromParquet})
+			out.peers = append(out.peers, p)
+		}
+	}
+	return out
 }
 
 // rival is a peer with its settings.
@@ -124,8 +155,8 @@ func (cfg *PeersConfig) contests() []contest {
 			return rival{fmt.Sprintf("VW %s, from %s", model, source), "vw", "vw.py", []string{"--model", model, "--source", source}}
 		}
 		out = append(out,
-			contest{"logistic/ftrl", ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, []rival{vw("ftrl", "cache"), vw("ftrl", "text")}},
-			contest{"logistic/adagrad", ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, []rival{
+			contest{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []rival{vw("ftrl", "cache"), vw("ftrl", "text")}},
+			contest{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []rival{
 				vw("adaptive", "cache"), vw("adaptive", "text"),
 				{"TensorFlow, batches of 512", "tensorflow", "tf.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
 				{"PyTorch, batches of 512", "torch", "torch_peer.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
@@ -149,7 +180,7 @@ func (cfg *PeersConfig) contests() []contest {
 				if precision != "" {
 					name += "/" + precision
 				}
-				out = append(out, contest{name, ClicksJobConfig{Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b, Precision: precision, Staleness: staleness}, []rival{
+				out = append(out, contest{name: name, job: ClicksJobConfig{Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b, Precision: precision, Staleness: staleness}, peers: []rival{
 					{"TensorFlow, XLA", "tensorflow", "tf.py", args}, {"PyTorch, compiled", "torch", "torch_peer.py", args},
 				}})
 			}
@@ -158,15 +189,22 @@ func (cfg *PeersConfig) contests() []contest {
 	if slices.Contains(cfg.Models, engineModel) {
 		// What the system around it costs: the same library in both.
 		for _, b := range cfg.Batches {
-			out = append(out, contest{fmt.Sprintf("%s/batch=%d", engineModel, b), ClicksJobConfig{Engine: "tensorflow", Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b}, []rival{
+			out = append(out, contest{name: fmt.Sprintf("%s/batch=%d", engineModel, b), job: ClicksJobConfig{Engine: "tensorflow", Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b}, peers: []rival{
 				{"TensorFlow, a bare tf.function loop", "tensorflow", "tf_bare.py", []string{"--batch", fmt.Sprint(b), "--threads", threads}},
 			}})
 		}
 	}
-	for i := range out {
-		out[i].peers = slices.DeleteFunc(out[i].peers, func(p rival) bool { return !slices.Contains(cfg.Only, p.lock) })
+	var chosen []contest
+	for _, c := range out {
+		c.peers = slices.DeleteFunc(c.peers, func(p rival) bool { return !slices.Contains(cfg.Only, p.lock) })
+		if slices.Contains(cfg.Sources, fromPrepared) {
+			chosen = append(chosen, c)
+		}
+		if slices.Contains(cfg.Sources, fromParquet) {
+			chosen = append(chosen, c.fromFile())
+		}
 	}
-	return slices.DeleteFunc(out, func(c contest) bool { return len(c.peers) == 0 })
+	return slices.DeleteFunc(chosen, func(c contest) bool { return len(c.peers) == 0 })
 }
 
 // Peers runs Tidemill and other systems on the same rows, each run a process of its own, in turns,
@@ -191,6 +229,10 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 			}
 		}
 	}
+	parquet := slices.ContainsFunc(contests, func(c contest) bool { return c.parquet })
+	if parquet {
+		locks = append(locks, fromParquet)
+	}
 	gemm := slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")
 	if gemm && !slices.Contains(locks, "vw") {
 		locks = append(locks, "vw") // the smallest that brings numpy, and with it OpenBLAS
@@ -208,6 +250,11 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		if err := WritePeerRows(ctx, rows, &workload.Clicks{Seed: cfg.Seed}, cfg.Rows, nil); err != nil {
 			return nil, nil, err
 		}
+		if parquet {
+			if err := cfg.writeParquet(ctx, filepath.Join(rows, parquetName)); err != nil {
+				return nil, nil, fmt.Errorf("the Parquet file for peers cannot be written: %w", err)
+			}
+		}
 	}
 	var out []PeerResult
 	add := func(results []PeerResult) {
@@ -216,7 +263,11 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 		}
 	}
 	for _, c := range contests {
-		results, err := cfg.contest(ctx, r, env, &c, rows, say)
+		results, err := c.run(ctx, r, env, turns{
+			pairs: cfg.Pairs, rows: cfg.Rows, say: say,
+			own:  func() (*pass, error) { return cfg.tidemill(ctx, &c, rows) },
+			peer: func(p *rival) (*pass, error) { return env.run(ctx, p, rows) },
+		})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -238,6 +289,9 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	}
 	addRatios(r, out)
 	r.Note("A ratio is Tidemill's rows a second by the peer's in the same turn. Tidemill reads a durable stream, transforms, keeps count of every row and writes a snapshot every 10 s; VW reads text or its own cache; TensorFlow and PyTorch have hashed arrays in memory. Peers have 2^22 weights or rows, Tidemill one for each value. Its job is synchronous, but for DeepFM on its own engine in batches of fewer than 1,024, which has staleness 1.")
+	if parquet {
+		r.Note("In the comparisons named parquet, all systems start from one Parquet file of raw values. The peers read and hash it in a thread while they train. Tidemill first appends it to a durable topic and then trains, and both are timed.")
+	}
 	if !slices.ContainsFunc(out, func(p PeerResult) bool { return p.Error == "" }) {
 		return out, r.Done(), fmt.Errorf("no peer could be compared: %s: %w", out[0].Error, tidemill.ErrUnavailable)
 	}
@@ -258,6 +312,16 @@ func (cfg *PeersConfig) complete() error {
 	}
 	if len(cfg.Only) == 0 {
 		cfg.Only = PeerNames()
+	}
+	sources := []string{fromPrepared}
+	if cfg.NewParquet != nil {
+		sources = append(sources, fromParquet)
+	}
+	orAll(&cfg.Sources, sources...)
+	for _, s := range cfg.Sources {
+		if !slices.Contains(sources, s) {
+			return tidemill.Invalid("unknown source %q", "use "+strings.Join(sources, ", "), s)
+		}
 	}
 	for _, m := range cfg.Models {
 		if !slices.Contains(PeerModels(), m) {
@@ -283,15 +347,26 @@ func (cfg *PeersConfig) complete() error {
 	return nil
 }
 
-// contest runs all systems of a contest, each round beginning with the next of them.
-func (cfg *PeersConfig) contest(ctx context.Context, r *report.Report, env *environment, c *contest, rows string, say func(string, ...any)) ([]PeerResult, error) {
+// turns says how the systems of a contest are run.
+type turns struct {
+	pairs int   // passes of each system
+	rows  int64 // of a pass
+	own   func() (*pass, error)
+	peer  func(*rival) (*pass, error)
+	say   func(format string, args ...any)
+}
+
+// run runs all systems of a contest, each round beginning with the next of them.
+func (c *contest) run(ctx context.Context, r *report.Report, env *environment, t turns) ([]PeerResult, error) {
 	n := 1 + len(c.peers)
 	passes := make([][]*pass, n) // by system, Tidemill first; nil where one failed
 	failed := make([]error, n)
 	for i, p := range c.peers {
-		failed[i+1] = env.missing[p.lock]
+		if failed[i+1] = env.missing[p.lock]; c.parquet {
+			failed[i+1] = cmp.Or(failed[i+1], env.missing[fromParquet])
+		}
 	}
-	rounds := cfg.Pairs
+	rounds := t.pairs
 	if _, err := model.Driver(&tidemill.Spec{Engine: c.job.Engine}); err != nil {
 		rounds = 0 // there is nothing to compare the peers with
 		for i := range c.peers {
@@ -312,20 +387,23 @@ func (cfg *PeersConfig) contest(ctx context.Context, r *report.Report, env *envi
 			var p *pass
 			var err error
 			if i == 0 {
-				p, err = cfg.tidemill(ctx, c)
+				p, err = t.own()
 			} else {
-				p, err = env.run(ctx, &c.peers[i-1], rows)
+				p, err = t.peer(&c.peers[i-1])
 			}
 			if err != nil {
 				if i == 0 || ctx.Err() != nil {
 					return nil, fmt.Errorf("%s: %s: %w", c.name, name, err)
 				}
 				failed[i] = err
-				say("%s: %s: %v", c.name, name, err)
+				t.say("%s: %s: %v", c.name, name, err)
 			} else {
-				m := map[string]float64{"rows/s": p.Speed, "AUC": p.Quality, "max-rss-MB": p.RSS / 1e6, "cpu-s/Mrow": p.CPU / float64(cfg.Rows) * 1e6}
-				r.Add(fmt.Sprintf("work=%s/system=%s", strings.ReplaceAll(c.name, "/", "-"), name), cfg.Rows, m)
-				say("%s: %-28s %8.0f rows/s, AUC %.4f, %5.2f s of processor", c.name, name, p.Speed, p.Quality, p.CPU)
+				m := map[string]float64{"rows/s": p.Speed, "AUC": p.Quality, "max-rss-MB": p.RSS / 1e6, "cpu-s/Mrow": p.CPU / float64(t.rows) * 1e6}
+				if p.Bytes > 0 {
+					m["B/row"] = p.Bytes / float64(t.rows)
+				}
+				r.Add(fmt.Sprintf("work=%s/system=%s", strings.ReplaceAll(c.name, "/", "-"), name), t.rows, m)
+				t.say("%s: %-28s %8.0f rows/s, AUC %.4f, %5.2f s of processor", c.name, name, p.Speed, p.Quality, p.CPU)
 			}
 			passes[i] = append(passes[i], p)
 		}
@@ -384,13 +462,17 @@ func some(v float64) *float64 {
 	return &v
 }
 
-// tidemill runs one pass by a process of this program.
-func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest) (*pass, error) {
+// tidemill runs one pass by a process of this program. rows is the folder of the peers' rows.
+func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest, rows string) (*pass, error) {
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
-	out, err := process.Run(ctx, cfg.Binary, "bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
-		"--round", fmt.Sprint(2*c.job.Batch), // two lanes compute from the first row on
-		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream"))
+	args := []string{"bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
+		"--round", fmt.Sprint(2 * c.job.Batch), // two lanes compute from the first row on
+		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream")}
+	if c.parquet {
+		args = append(args, "--data", filepath.Join(rows, parquetName))
+	}
+	out, err := process.Run(ctx, cfg.Binary, args...)
 	if err != nil {
 		return nil, err
 	}
@@ -401,11 +483,17 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest) (*pass, error)
 	return &pass{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
 }
 
-// run runs one pass of a peer.
-func (e *environment) run(ctx context.Context, p *rival, rows string) (*pass, error) {
-	args := append([]string{filepath.Join(e.scripts, p.script), "--rows", rows, "--bits", fmt.Sprint(PeerBits)}, p.args...)
+// command returns the command of a peer's script, with more arguments if any are given.
+func (e *environment) command(ctx context.Context, p *rival, rows string, more ...string) *exec.Cmd {
+	args := slices.Concat([]string{filepath.Join(e.scripts, p.script), "--rows", rows, "--bits", fmt.Sprint(PeerBits)}, p.args, more)
 	cmd := exec.CommandContext(ctx, e.python, args...)
 	cmd.Env = append(os.Environ(), "TF_CPP_MIN_LOG_LEVEL=2")
+	return cmd
+}
+
+// run runs one pass of a peer.
+func (e *environment) run(ctx context.Context, p *rival, rows string) (*pass, error) {
+	cmd := e.command(ctx, p, rows)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

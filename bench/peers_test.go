@@ -18,6 +18,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
 // Ratios are pair by pair, and those of rounds that one side did not finish do not count.
@@ -135,10 +136,11 @@ case "$1 $2" in
 "-m pip") ` + pip + ` ;;
 *onnx_peer.py*) test -s "$3/want.npy" && echo '{"rows_per_second": 1, "quality": 0, "threads": 2, "version": "1"}' ;;
 *vw.py*) echo '{"rows_per_second": 50, "cpu_seconds": 2, "max_rss_bytes": 3, "quality": 0.7, "threads": 2, "version": "9"}' ;;
+*torch_peer.py*) case "$*" in *"--source parquet") test -s "$3/clicks.parquet" && echo '{"rows_per_second": 25}' ;; esac ;;
 *) echo "Traceback" >&2; echo "ValueError: no such thing" >&2; exit 1 ;;
 esac
 `,
-		binary: "#!/bin/sh\necho '{\"rows\": 3000, \"rows_per_second\": 100, \"cpu_seconds\": 1, \"auc_last_tenth\": 0.75, \"peak_rss_bytes\": 5}'\n",
+		binary: "#!/bin/sh\necho \"$*\" >\"$0.args\"\necho '{\"rows\": 3000, \"rows_per_second\": 100, \"cpu_seconds\": 1, \"auc_last_tenth\": 0.75, \"peak_rss_bytes\": 5}'\n",
 	} {
 		if err := os.WriteFile(name, []byte(script), 0o755); err != nil {
 			t.Fatal(err)
@@ -173,6 +175,66 @@ func TestPeers(t *testing.T) {
 	}
 	if len(r.Plots) != 1 || len(r.Plots[0].Categories) != 4 {
 		t.Errorf("%+v", r.Plots)
+	}
+}
+
+// From Parquet, Tidemill and the peer are both given the file, and Train learns from it what it learns from a filled topic.
+func TestPeersFromParquet(t *testing.T) {
+	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
+		t.Skip("peers are pinned for Linux on x86-64")
+	}
+	python, binary := fake(t, "exit 0")
+	cfg := PeersConfig{
+		Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1,
+		Models: []string{tidemill.Logistic}, Only: []string{"vw", "torch"}, Sources: []string{fromParquet}, NewParquet: parquet.NewWriter,
+	}
+	results, _, err := Peers(t.Context(), cfg)
+	if err != nil || len(results) != 1 || results[0].Workload != "logistic/adagrad/parquet" || *results[0].RatioMedian != 4 {
+		t.Fatalf("%+v, %v", results, err)
+	}
+	path := filepath.Join(cfg.Dir, "rows", parquetName)
+	if args, err := os.ReadFile(binary + ".args"); err != nil || !strings.Contains(string(args), "--data "+path) {
+		t.Errorf("Tidemill was run with %q: %v", args, err)
+	}
+	job, err := ClicksJob(ClicksJobConfig{Batch: 100})
+	if err != nil {
+		t.Fatal(err)
+	}
+	train := TrainConfig{Dir: t.TempDir(), Rows: cfg.Rows, Partitions: 2, Job: job}
+	want, err := Train(t.Context(), train)
+	if err != nil {
+		t.Fatal(err)
+	}
+	train.File, train.Parquet = path, parquet.Open
+	got, err := Train(t.Context(), train)
+	if err != nil || got.Digest != want.Digest || got.LoadSeconds <= 0 || got.Seconds <= got.LoadSeconds {
+		t.Errorf("from the file: %+v, %v; from a topic: %+v", got, err, want)
+	}
+}
+
+// A distributed peer is refused if its tasks do not talk through the proxies, and a task's failure ends the others.
+func TestDelayedPeer(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("the tasks are shell scripts")
+	}
+	dir := t.TempDir()
+	for name, script := range map[string]string{
+		"direct": `echo '{"proxy": "127.0.0.1:1"}'; read -r addr; echo 'a warning'; echo '{"rows_per_second": 5}'`,
+		"fails":  `echo "ValueError: no such thing" >&2; exit 1`,
+	} {
+		// The sixth argument is the task's number. Task 0 runs the script, and task 1 waits.
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(`if [ "$6" = 0 ]; then `+script+"; fi; read -r never\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	env := &environment{python: "sh", scripts: dir}
+	if p, err := env.runDelayed(t.Context(), &rival{script: "direct"}, dir, 2, 0, 0); err != nil || p.Speed != 5 {
+		t.Errorf("%+v, %v", p, err)
+	}
+	for script, want := range map[string]string{"direct": "bypassed the delay", "fails": "ValueError"} {
+		if _, err := env.runDelayed(t.Context(), &rival{script: script}, dir, 2, 0, 1); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", script, err)
+		}
 	}
 }
 

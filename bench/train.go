@@ -21,7 +21,9 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/trainer"
 	"github.com/tidemill/tidemill/worker"
@@ -42,6 +44,10 @@ type TrainConfig struct {
 	// Job is the job's YAML. Its model gets another name in each run, and its topic, its end
 	// and its gate are Train's own. ClicksJob makes one.
 	Job []byte
+	// File, if given, has the generated rows of Seed, as Peers writes them. Each run then appends it to an empty topic, as tidemill
+	// produce --no-check does, and that is part of the measured time. Parquet opens it if it is a Parquet file.
+	File    string
+	Parquet file.Opener
 	// Models are the files that the job's score columns read, by their names in the job.
 	Models map[string][]byte
 	// Snapshot is how often one is taken; 0: as the job says.
@@ -69,6 +75,8 @@ type TrainResult struct {
 	Rows          int64   `json:"rows"`    // trained
 	Seconds       float64 `json:"seconds"`
 	RowsPerSecond float64 `json:"rows_per_second"`
+	// LoadSeconds is the part of Seconds in which TrainConfig.File was read and appended.
+	LoadSeconds float64 `json:"load_seconds,omitempty"`
 	// CPUSeconds is of the whole process, in user and system mode; 0 where it is not known.
 	CPUSeconds       float64 `json:"cpu_seconds"`
 	CPUSecondsPerMil float64 `json:"cpu_seconds_per_million_rows"`
@@ -128,7 +136,10 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if chunkOf(cfg.Rows, cfg.Partitions) < appendRows {
 		dir += "-even"
 	}
-	if err := produceClicks(ctx, &cfg, clicks, dir); err != nil {
+	if cfg.File != "" {
+		dir = filepath.Join(cfg.Dir, fmt.Sprintf("file-%d", time.Now().UnixNano()))
+		defer os.RemoveAll(dir)
+	} else if err := produceClicks(ctx, &cfg, clicks, dir); err != nil {
 		return nil, err
 	}
 	s := doc.Spec
@@ -253,7 +264,12 @@ func measure(ctx context.Context, cfg *TrainConfig, n *node.Node, doc *spec.Docu
 	}
 	resetPeak()
 	before := readUsage()
-	run, err := finish(ctx, n, doc, over)
+	var run staleRun
+	loaded, err := loadFile(ctx, cfg, n)
+	if err == nil {
+		run, err = finish(ctx, n, doc, over)
+		run.seconds, res.LoadSeconds = run.seconds+loaded, loaded
+	}
 	after := readUsage()
 	if cfg.Profile != nil {
 		pprof.StopCPUProfile()
@@ -281,6 +297,21 @@ func measure(ctx context.Context, cfg *TrainConfig, n *node.Node, doc *spec.Docu
 	res.AllocsPerBatch = float64(after.mallocs-before.mallocs) / batches
 	res.AllocatedPerRow = float64(after.allocated-before.allocated) / rows
 	return nil
+}
+
+// loadFile appends cfg.File, if there is one, to the topic. It returns the seconds that this took.
+func loadFile(ctx context.Context, cfg *TrainConfig, n *node.Node) (seconds float64, err error) {
+	if cfg.File == "" {
+		return 0, nil
+	}
+	begin := time.Now()
+	res, err := produce.Run(ctx, n.Stream(), produce.Config{
+		Topic: topicName, Files: []string{cfg.File}, Partitions: cfg.Partitions, Read: file.Options{Parquet: cfg.Parquet},
+	})
+	if err == nil && res.Rows != cfg.Rows {
+		err = tidemill.Invalid("the file has %d rows, not %d", "give its number of rows with --rows", res.Rows, cfg.Rows)
+	}
+	return time.Since(begin).Seconds(), err
 }
 
 // produceClicks fills the stream in dir. What is there already is not added again.

@@ -2,7 +2,8 @@
 // files of the versions that they are run with: one for each system, all into one environment.
 //
 // Each script runs one system once, as a process of its own, and prints one line of JSON. What they
-// have in common is in peer.py. lock.py makes the lock files.
+// have in common is in peer.py. The distributed peers run as several processes, which delayed.py describes.
+// lock.py makes the lock files.
 package peers
 
 import (
@@ -12,7 +13,7 @@ import (
 	"path/filepath"
 )
 
-//go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py onnx_peer.py openblas.py quality.py sets.py *.lock
+//go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py delayed.py tf_ps.py torch_ddp.py parquet_rows.py onnx_peer.py openblas.py quality.py sets.py *.lock
 var files embed.FS
 
 // Unpack writes all scripts and lock files to dir, which must exist.

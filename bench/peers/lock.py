@@ -1,6 +1,6 @@
 """Makes the lock files: what pip would install for each supported Python, with the hash of every wheel.
 
-usage: lock.py [--python 3.11 ...]
+usage: lock.py [--python 3.11 ...] [--only NAME ...]
 
 It resolves for the Python that runs it, and then asks pip for the same versions for the others. pip
 downloads nothing but metadata. Run it to move to other versions, after changing WANTED.
@@ -19,6 +19,7 @@ WANTED = {
     "torch": ["numpy==2.4.6", "torch==2.15.0"],
     "tables": ["numpy==2.4.6", "pandas", "river", "scikit-learn"],
     "onnx": ["numpy==2.4.6", "onnx", "onnxruntime"],
+    "parquet": ["numpy==2.4.6", "pyarrow"],
 }
 PYTHONS = ["3.11", "3.12", "3.13"]
 # pip takes each of these for the very name, so every one is named.
@@ -45,9 +46,12 @@ def resolve(wanted, python, constraints):
 def main():
     p = argparse.ArgumentParser(description=__doc__)
     p.add_argument("--python", nargs="+", default=PYTHONS)
-    pythons = p.parse_args().python
+    p.add_argument("--only", nargs="+", choices=WANTED, default=list(WANTED), help="files to make; they must share no unpinned package with the others")
+    a = p.parse_args()
+    pythons = a.python
     chosen = {}  # by all files, which share an environment
-    for name, wanted in WANTED.items():
+    for name in a.only:
+        wanted = WANTED[name]
         versions, hashes, marks = {}, {}, {}
         for python in pythons:
             for package, version, sha in resolve(wanted, python, [f"{k}=={v}" for k, v in chosen.items()]):

@@ -2,6 +2,7 @@
 
 The rows are files that `tidemill bench peers` writes: labels.npy [n] float32 of 0 and 1, numbers.npy
 [n, 13] float32, ids.npy [n, 26] int32, hashed to 2^bits by the same function as Tidemill's own.
+clicks.parquet has the same rows with their raw values.
 """
 
 import argparse
@@ -10,6 +11,8 @@ import os
 import resource
 import sys
 import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
 import numpy as np
 
@@ -29,6 +32,18 @@ def load(folder, in_memory=True):
     """Labels, numbers and ids as arrays in memory."""
     names = ("labels", "numbers", "ids")
     return [np.load(os.path.join(folder, n + ".npy"), mmap_mode=None if in_memory else "r") for n in names]
+
+
+def source(a: argparse.Namespace, arrays: Sequence[Any], rows: int) -> tuple[int, Callable[[], Iterator[Sequence[Any]]]]:
+    """The rows per chunk, a multiple of the batch, and a function that begins to read the first rows from --source."""
+    if a.source == "parquet":
+        import parquet_rows  # needs pyarrow
+
+        size = max(1, parquet_rows.CHUNK_ROWS // a.batch) * a.batch
+        next(parquet_rows.read(a.rows, a.bits, a.batch, a.batch))  # pyarrow loads its modules and starts its threads
+        return size, lambda: parquet_rows.prefetched(a.rows, a.bits, rows, size)
+    size = max(1, 65536 // a.batch) * a.batch
+    return size, lambda: ([t[lo : min(lo + size, rows)] for t in arrays] for lo in range(0, rows, size))
 
 
 def auc(scores, labels):
@@ -78,5 +93,6 @@ def say(rows, clock, quality, **more):
                 "quality_metric": "AUC over the last tenth",
                 **more,
             }
-        )
+        ),
+        flush=True,
     )

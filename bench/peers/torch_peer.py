@@ -1,6 +1,7 @@
 """PyTorch: DeepFM and logistic regression by Adagrad, sparse updates, predict then learn.
 
-The rows are arrays in memory, hashed already. The dense part, forward and backward, is compiled by
+The rows are hashed arrays in memory, or come from a Parquet file (parquet_rows.py).
+The dense part, forward and backward, is compiled by
 torch.compile; the rows that a batch read are updated in place. Compilation is not timed.
 """
 
@@ -91,10 +92,13 @@ class DeepFM:
 
 
 def main():
-    a = peer.arguments(__doc__, "deepfm", "logistic").parse_args()
+    p = peer.arguments(__doc__, "deepfm", "logistic")
+    p.add_argument("--source", choices=["memory", "parquet"], default="memory")
+    a = p.parse_args()
     torch.set_num_threads(a.threads)
-    y, x, ids = (torch.from_numpy(t) for t in peer.load(a.rows))
-    ids = ids.long()  # what scatter_add_ takes
+    y, x, ids = peer.load(a.rows, in_memory=a.source == "memory")
+    if a.source == "memory":
+        ids = ids.astype(np.int64)  # what scatter_add_ takes
     n = len(y) // a.batch * a.batch  # one shape, so that it is compiled once
     if n == 0:
         raise SystemExit(f"{len(y)} rows are less than a batch of {a.batch}")
@@ -102,22 +106,26 @@ def main():
     def make():
         return Logistic(a.bits) if a.model == "logistic" else DeepFM(a.bits)
 
-    def train(model, lo, hi):
+    def train(model, chunks):
         out = []
-        for i in range(lo, hi, a.batch):
-            out.append(model.step(y[i : i + a.batch], x[i : i + a.batch], ids[i : i + a.batch]))
+        for chunk in chunks:
+            y, x, ids = (torch.from_numpy(t) for t in chunk)
+            ids = ids.long()
+            for i in range(0, len(y), a.batch):
+                out.append(model.step(y[i : i + a.batch], x[i : i + a.batch], ids[i : i + a.batch]))
         return torch.cat(out).numpy()
 
     if a.model == "deepfm":
-        train(make(), 0, min(n, 2 * a.batch))  # compiles
+        train(make(), [[np.array(t[: min(n, 2 * a.batch)]) for t in (y, x, ids)]])  # compiles
     else:
         torch.set_grad_enabled(False)
     model = make()
+    _, chunks = peer.source(a, (y, x, ids), n)
     clock = peer.Clock()
-    scores = train(model, 0, n)
+    scores = train(model, chunks())
     took = clock.read()
     tail = peer.last_tenth(n)
-    peer.say(n, took, peer.auc(np.asarray(scores)[tail:], y.numpy()[tail:n]), threads=a.threads, version=torch.__version__)
+    peer.say(n, took, peer.auc(np.asarray(scores)[tail:], y[tail:n]), threads=a.threads, version=torch.__version__)
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
 func newBenchPeers(a *app) *cobra.Command {
@@ -26,6 +27,10 @@ func newBenchPeers(a *app) *cobra.Command {
 rows for all of them. Tidemill and each peer then run alternately, each run in its own process. A
 run is one pass that predicts each row before training on it.
 
+With the source "prepared", Tidemill reads a topic that is already filled, and TensorFlow and PyTorch
+get hashed arrays in memory. With "parquet", all three start from one Parquet file of raw values. The
+time then includes reading and hashing it, and for Tidemill appending it to a durable topic.
+
 The output has the speed ratios of the pairs of runs (minimum, median, maximum) and each side's
 quality, memory and CPU time, printed as each comparison ends; with --json it is a list of objects.
 A peer that cannot be installed, or fails, is listed with the reason.
@@ -34,6 +39,7 @@ pip uses its configured package index. PyTorch is large: about 2.5 GB to downloa
 Use --only to leave it out.`,
 		Example: `  tidemill bench peers
   tidemill bench peers --models logistic --only vw --pairs 9 --json
+  tidemill bench peers --models logistic,deepfm --sources parquet
   tidemill bench peers --models deepfm --batch 512,2048,8192 --html peers.html
   tidemill bench peers --models deepfm-tensorflow --batch 2048 # the engine tensorflow beside TensorFlow alone`,
 		Args: args(0, 0),
@@ -54,7 +60,7 @@ Use --only to leave it out.`,
 			plain := *a
 			plain.json, plain.out = false, io.Discard // results are printed in a form of their own
 			err = plain.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.seed, a.event
+				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.seed, a.event, parquet.NewWriter
 				var r *report.Report
 				results, r, failed = bench.Peers(cmd.Context(), cfg)
 				if r == nil {
@@ -87,6 +93,7 @@ Use --only to leave it out.`,
 	fl.IntVar(&cfg.Pairs, "pairs", bench.DefaultPeerPairs, "pairs of runs per comparison")
 	fl.IntSliceVar(&cfg.Batches, "batch", []int{bench.DefaultPeerBatch}, "batch sizes for DeepFM")
 	fl.BoolVar(&cfg.BFloat16, "bfloat16", false, "also compare DeepFM with Tidemill's layers in bfloat16")
+	fl.StringSliceVar(&cfg.Sources, "sources", nil, "where the rows come from: prepared, parquet (default both)")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")
 	addVenvFlags(cmd, &cfg.Venv, &cfg.Python)
 	return cmd

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/upload"
 )
@@ -72,6 +73,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 					*w = f
 				}
 			}
+			cfg.Parquet = parquet.Open
 			cfg.MemoryLimit = int64(max(0, limit)) << 20
 			b := newBar(a.err)
 			cfg.Producing = func(rows int64) {
@@ -109,6 +111,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 	f.IntVar(&job.Buckets, "buckets", 0, "hash buckets per categorical column (default the full 64 bits)")
 	f.IntSliceVar(&job.Remember, "remember", nil, "add windowed aggregates: KEYS,WINDOWS,COLUMNS gives the number of keys, windows per key and columns per window; at most 5,4,5")
 	f.StringVar(&file, "job", "", "train the job in this YAML file on the topic instead")
+	f.StringVar(&cfg.File, "data", "", "file with the generated rows, as bench peers writes it; each pass first appends it to an empty topic, and that is timed too")
 	f.Int64Var(&cfg.Rows, "rows", 1_000_000, "rows of the stream")
 	f.Uint64Var(&cfg.Seed, "seed", 1, "seed of the stream")
 	f.Float64Var(&cfg.Drift, "drift", 0, "share of the feature effects that drift over time, 0 to 1")
@@ -121,6 +124,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 	f.StringVar(&profile, "cpu-profile", "", "write a CPU profile of the training to this file")
 	f.StringVar(&memory, "memory-profile", "", "write a profile of allocations to this file")
 	_ = cmd.MarkFlagDirname("dir")
+	_ = cmd.MarkFlagFilename("data")
 	_ = cmd.MarkFlagFilename("job", "yaml", "yml")
 	return cmd
 }
@@ -138,6 +142,9 @@ func printTrain(w io.Writer, r *bench.TrainResult) {
 		fmt.Fprintf(w, "  FAILED   on the GPU: %d batches, which were computed elsewhere\n", r.DeviceFailures)
 	}
 	fmt.Fprintf(w, "  speed    %s rows/s: %s rows in %.2f s\n", count(int64(r.RowsPerSecond)), count(r.Rows), r.Seconds)
+	if r.LoadSeconds > 0 {
+		fmt.Fprintf(w, "  file     %.2f s of that time to read and append it\n", r.LoadSeconds)
+	}
 	fmt.Fprintf(w, "  CPU      %.2f s per million rows, %.1f %% of it collecting garbage\n", r.CPUSecondsPerMil, 100*r.GCCPUShare)
 	fmt.Fprintf(w, "  quality  AUC %.4f over the last tenth (best possible %.4f), loss %.4f\n", r.AUC, r.BestAUC, r.Loss)
 	fmt.Fprintf(w, "  memory   %.0f MB at most, %.0f allocations a batch, %.0f bytes a row\n", float64(r.PeakBytes)/1e6, r.AllocsPerBatch, r.AllocatedPerRow)

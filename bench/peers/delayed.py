@@ -1,0 +1,63 @@
+"""Code that the distributed peers of `tidemill bench network` share.
+
+The benchmark starts each task of a peer as a process. A task writes one JSON object per line to standard output:
+
+    {"proxy": "IP:PORT"}   asks for a delay proxy in front of that address; the answer on standard input is the proxy's address
+    {"clock": "start"}     task 0 begins its timed pass; "stop" ends it; the answer is an empty line
+
+Task 0 ends with the result (peer.say). The benchmark then kills the other tasks.
+"""
+
+import argparse
+import json
+import sys
+import time
+from pathlib import Path
+
+import peer
+
+WORKERS = 2
+# Adagrad's rate and initial accumulator for the table, and Adam's rate for the dense part. They gave the best AUC of six settings
+# over 500,000 rows in batches of 2,048.
+SPARSE_RATE, SPARSE_INITIAL, DENSE_RATE = 0.04, 10.0, 0.001
+
+
+def arguments(about: str | None) -> argparse.ArgumentParser:
+    """The command line of a task. --batch is the rows of one optimizer step, and --threads is for each process."""
+    p: argparse.ArgumentParser = peer.arguments(about, "deepfm")
+    p.add_argument("--task", type=int, required=True, help="number of this task, from 0")
+    p.add_argument("--shared", type=Path, required=True, help="empty folder that all tasks share")
+    return p
+
+
+def ask(**request: str) -> str:
+    """Sends a request to the benchmark and returns its answer."""
+    print(json.dumps(request), flush=True)
+    answer = sys.stdin.readline()
+    if not answer:
+        raise SystemExit("standard input is closed; run this script with `tidemill bench network`")
+    return answer.strip()
+
+
+def proxy_port(host: str, port: int) -> int:
+    """The port, on the same host, of a new delay proxy in front of host:port."""
+    return int(ask(proxy=f"{host}:{port}").rpartition(":")[2])
+
+
+def publish(path: Path, data: bytes) -> None:
+    """Writes a file for another task, which never sees a part of it."""
+    part = path.with_name(path.name + ".part")
+    part.write_bytes(data)
+    part.rename(path)
+
+
+def receive(path: Path) -> bytes:
+    """Waits for a file that another task publishes."""
+    while not path.exists():
+        time.sleep(0.05)
+    return path.read_bytes()
+
+
+def idle() -> None:
+    """Keeps this task alive until the benchmark ends it."""
+    sys.stdin.read()
