@@ -55,6 +55,18 @@ func ping(t testing.TB, c net.Conn) time.Duration {
 	return time.Since(begin)
 }
 
+// await polls until a condition holds.
+func await(t *testing.T, holds func() bool) {
+	t.Helper()
+	for timeout := time.After(time.Minute); !holds(); {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-timeout:
+			t.Fatal("the condition did not hold within a minute")
+		}
+	}
+}
+
 func TestRoundTripTime(t *testing.T) {
 	n, _, c := echo(t, 0)
 	for _, want := range []time.Duration{2 * time.Millisecond, 500 * time.Microsecond, 0} {
@@ -102,9 +114,7 @@ func TestHoldAndRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	for step := range int64(2) {
-		for held, moving := n.InFlight(); held != 3 || moving != 0; held, moving = n.InFlight() {
-			time.Sleep(time.Millisecond)
-		}
+		await(t, func() bool { held, moving := n.InFlight(); return held == 3 && moving == 0 })
 		if up, down := p.Bytes(); up != 3 || down != 3*step {
 			t.Fatalf("step %d: %d bytes up and %d down", step, up, down)
 		}
@@ -124,9 +134,7 @@ func TestCloseDropsBytesInFlight(t *testing.T) {
 		if _, err := c.Write([]byte{1}); err != nil {
 			t.Fatal(err)
 		}
-		for up, _ := p.Bytes(); up == 0; up, _ = p.Bytes() {
-			time.Sleep(time.Millisecond)
-		}
+		await(t, func() bool { up, _ := p.Bytes(); return up > 0 })
 		n.Close()
 		if size, err := c.Read(make([]byte, 1)); err == nil {
 			t.Errorf("read %d bytes from a closed network", size)
