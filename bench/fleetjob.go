@@ -23,8 +23,8 @@ type fleetJob struct {
 	fleet  *fleet
 	rows   int64 // in the topic
 	leader link.Commander
-	close  func() error // closes the connection to the leader
-	begin  time.Time    // of the submission
+	close  func()    // closes the connection to the leader
+	begin  time.Time // of the submission
 }
 
 // prepareJob starts the fleet's processes and fills the topic. The caller closes the job.
@@ -42,7 +42,7 @@ func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partiti
 	if err != nil {
 		return nil, err
 	}
-	return &fleetJob{fleet: f, rows: rows, leader: link.NewCommander(conn), close: conn.Close}, nil
+	return &fleetJob{fleet: f, rows: rows, leader: link.NewCommander(conn), close: func() { _ = conn.Close() }}, nil
 }
 
 // produce fills the topic as Train does.

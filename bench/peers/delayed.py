@@ -17,9 +17,9 @@ from pathlib import Path
 import peer
 
 WORKERS = 2
-# Adagrad's rate and initial accumulator for the table, and Adam's rate for the dense part. They gave the best AUC of six settings
-# over 500,000 rows in batches of 2,048.
-SPARSE_RATE, SPARSE_INITIAL, DENSE_RATE = 0.04, 10.0, 0.001
+# Adagrad's rate and initial accumulator for the table, and Adam's rate for the dense part. Over 500,000 rows in batches of
+# 2,048, they gave both peers an AUC within 0.0002 of the best setting that was tried.
+SPARSE_RATE, SPARSE_INITIAL, DENSE_RATE = 0.02, 1.0, 0.00025
 
 
 def arguments(about: str | None) -> argparse.ArgumentParser:

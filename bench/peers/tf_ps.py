@@ -21,17 +21,17 @@ import tensorflow as tf
 import delayed
 import peer
 import tf as single
-from delayed import DENSE_RATE, SPARSE_INITIAL, SPARSE_RATE
+from delayed import DENSE_RATE, SPARSE_INITIAL, SPARSE_RATE, WORKERS
 from tf import DIM, FIELDS
 
-STEPS_PER_EXECUTION = 10
+STEPS_PER_EXECUTION = 25
 HOST = "127.0.0.1"
 
 
 def cluster_of(shared: Path, servers: int) -> tf.train.ClusterSpec:
     """The cluster, in which every task has the address of its delay proxy."""
-    addresses = [delayed.receive(shared / f"task{i + 1}").decode() for i in range(delayed.WORKERS + servers)]
-    return tf.train.ClusterSpec({"worker": addresses[: delayed.WORKERS], "ps": addresses[delayed.WORKERS :]})
+    addresses = [delayed.receive(shared / f"task{i + 1}").decode() for i in range(WORKERS + servers)]
+    return tf.train.ClusterSpec({"worker": addresses[: WORKERS], "ps": addresses[WORKERS :]})
 
 
 def restrict_to_loopback() -> None:
@@ -53,7 +53,7 @@ def serve(task: int, shared: Path, servers: int, threads: int) -> None:
         port = s.getsockname()[1]
         delayed.publish(shared / f"task{task}", f"{HOST}:{delayed.proxy_port(HOST, port)}".encode())
         cluster = cluster_of(shared, servers)
-    job, index = ("worker", task - 1) if task <= delayed.WORKERS else ("ps", task - 1 - delayed.WORKERS)
+    job, index = ("worker", task - 1) if task <= WORKERS else ("ps", task - 1 - WORKERS)
     # With one inter-op thread the first execution hangs.
     config = tf.compat.v1.ConfigProto(intra_op_parallelism_threads=threads, inter_op_parallelism_threads=2 * threads)
     definition = tf.train.ServerDef(
@@ -146,7 +146,7 @@ def read_batches(array: np.memmap, batch: int, first: tf.Tensor, count: tf.Tenso
 
 
 def coordinate(folder: str, shared: Path, servers: int, bits: int, batch: int, threads: int) -> None:
-    for task in range(delayed.WORKERS + servers):
+    for task in range(WORKERS + servers):
         delayed.receive(shared / f"ready{task + 1}")
     resolver = tf.distribute.cluster_resolver.SimpleClusterResolver(cluster_of(shared, servers), rpc_layer="grpc")
     strategy = tf.distribute.experimental.ParameterServerStrategy(resolver)
@@ -158,30 +158,37 @@ def coordinate(folder: str, shared: Path, servers: int, bits: int, batch: int, t
 
     @tf.function
     def execution(first: tf.Tensor, count: tf.Tensor, weight: tf.Tensor) -> tf.Tensor:
-        y, x, ids = (read_batches(array, batch, first, count) for array in arrays)
+        """Trains on count batches from first on, leaving out those of the other worker."""
+        y, x, ids = (read_batches(array, batch, first, (count - 1) * WORKERS + 1) for array in arrays)
         out = tf.TensorArray(tf.float32, tf.cast(count, tf.int32))
-        for i in tf.range(count):
-            out = out.write(tf.cast(i, tf.int32), model.step(y[i], x[i], ids[i], first + i, weight))
-        return out.concat()
+        for k in tf.range(count):
+            i = k * WORKERS
+            out = out.write(tf.cast(k, tf.int32), model.step(y[i], x[i], ids[i], first + i, weight))
+        return out.stack()
 
-    def train(firsts: list[int], weight: float) -> list[tf.distribute.coordinator.RemoteValue]:
+    def train(plan: list[range], weight: float) -> list[tf.distribute.coordinator.RemoteValue]:
         results = []
-        for first in firsts:
-            count = min(STEPS_PER_EXECUTION, steps - first)
-            args = tf.constant(first, tf.int64), tf.constant(count, tf.int64), tf.constant(weight)
+        for batches in plan:
+            args = tf.constant(batches.start, tf.int64), tf.constant(len(batches), tf.int64), tf.constant(weight)
             results.append(coordinator.schedule(execution, args=args))
         coordinator.join()
         return results
 
-    train([0] * 3 * delayed.WORKERS, 0.0)  # every worker compiles
+    # Executions that run at the same time take batches in turn, so the rows are trained nearly in their order.
+    stride = STEPS_PER_EXECUTION * WORKERS
+    plan = [range(lo + w, min(lo + stride, steps), WORKERS) for lo in range(0, steps, stride) for w in range(WORKERS)]
+    plan = [batches for batches in plan if batches]
+    train([range(0, 3 * WORKERS, WORKERS)] * 3 * WORKERS, 0.0)  # every worker compiles
     delayed.ask(clock="start")
     clock = peer.Clock()
-    results = train(list(range(0, steps, STEPS_PER_EXECUTION)), 1.0)
+    results = train(plan, 1.0)
     took = clock.read()
     delayed.ask(clock="stop")
-    scores, n = np.concatenate([r.fetch() for r in results]), steps * batch
+    scores, n = np.empty((steps, batch), np.float32), steps * batch
+    for batches, result in zip(plan, results, strict=True):
+        scores[batches] = result.fetch()
     tail = peer.last_tenth(n)
-    peer.say(n, took, peer.auc(scores[tail:], arrays[0][tail:n]), threads=threads, version=tf.__version__)
+    peer.say(n, took, peer.auc(scores.reshape(-1)[tail:], arrays[0][tail:n]), threads=threads, version=tf.__version__)
 
 
 def main() -> None:

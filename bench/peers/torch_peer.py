@@ -95,6 +95,8 @@ def main():
     p = peer.arguments(__doc__, "deepfm", "logistic")
     p.add_argument("--source", choices=["memory", "parquet"], default="memory")
     a = p.parse_args()
+    if a.source == "parquet" and a.model == "logistic":
+        a.threads = max(1, a.threads - 1)  # its steps are so small that a further thread only spins, and takes the reader's core
     torch.set_num_threads(a.threads)
     y, x, ids = peer.load(a.rows, in_memory=a.source == "memory")
     if a.source == "memory":
