@@ -227,7 +227,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 		if c.job.Model == tidemill.Auto {
 			rounds *= 2 // they are small
 		}
-		rows := b.size(b.Rounds, rounds, 100) * int64(c.job.Round)
+		rows := b.size(b.Rounds, rounds, 60) * int64(c.job.Round)
 		var names []string
 		var x []float64
 		for _, delay := range delays {
