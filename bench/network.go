@@ -65,8 +65,8 @@ const (
 	defaultServers = 2
 	// defaultDelay is the round-trip time where a table does not vary it.
 	defaultDelay = 2 * time.Millisecond
-	// autoRound is the size that the rounds of a default job of auto reach.
-	autoRound = 128
+	// autoRound is the size of the rounds of a default job of auto, from row 1,000 to row 65,000.
+	autoRound = 32
 )
 
 // Network measures training by processes on this machine whose calls to each other pass a delay.
@@ -158,8 +158,8 @@ func (b *networkBench) say(format string, args ...any) {
 func (b *networkBench) fullRounds(model string, servers, staleness int) ClicksJobConfig {
 	job := ClicksJobConfig{Model: model, Batch: b.Batch, Lanes: b.Lanes, Round: b.Lanes * b.Batch, PS: servers, Staleness: staleness, Snapshots: "1h"}
 	switch model {
-	case tidemill.Auto:
-		job.Batch, job.Round = 0, autoRound
+	case tidemill.Auto: // it has one lane by default
+		job.Batch, job.Lanes, job.Round = 0, 1, autoRound
 	case windowsModel: // such a job has one lane
 		job.Model, job.Remember, job.Lanes, job.Round = tidemill.Logistic, []int{2, 2, 2}, 1, b.Batch
 	}

@@ -63,7 +63,7 @@ missing.` + suiteOutput,
 	fl.DurationSliceVar(&cfg.Delays, "rtt", nil, "round-trip times (default 0,0.5ms,2ms,10ms for speed, 2ms for young and peers)")
 	fl.IntSliceVar(&cfg.Staleness, "staleness", nil, "trips and speed: values of train.staleness (default 0)")
 	fl.IntVar(&cfg.Lanes, "lanes", 0, "value of train.lanes, an even number (default 4)")
-	fl.IntVar(&cfg.Batch, "batch", 0, "rows per lane and round; a round of auto always has 128 rows (default 512)")
+	fl.IntVar(&cfg.Batch, "batch", 0, "rows per lane and round; a round of auto always has 32 rows (default 512)")
 	fl.IntVar(&cfg.Slots, "slots", 0, "batches that each worker computes at the same time (default half of the cores)")
 	fl.Int64Var(&cfg.Rounds, "rounds", 0, "rounds per pass (default 40 for trips; for speed 300, and 600 of auto)")
 	fl.Int64Var(&cfg.Rows, "rows", 0, "rows per pass (default 1,000,000 for young, 500,000 for peers)")
