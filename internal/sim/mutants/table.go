@@ -75,13 +75,15 @@ var mutants = []mutant{
 					c.held[i] = ev.Held
 				}
 				c.join()`}}, []string{"-closer", "w"}, false},
+	// It needs a commit that is delayed past a rewind, which only about one schedule in a hundred has.
 	{"rewind without fence record", []edit{
 		{"internal/snapshot/manifest.go", `	return c.Append(ctx, m.Number, data)`,
 			`	if m.Fence != nil {
 		return nil
 	}
 	return c.Append(ctx, m.Number, data)`},
-		{"trainer/core/core.go", `	c.number, c.base = ev.Number, r.Snapshot`, `	c.number, c.base = ev.Number-1, r.Snapshot`}}, nil, false},
+		{"trainer/core/core.go", `	c.number, c.base = ev.Number, r.Snapshot`, `	c.number, c.base = ev.Number-1, r.Snapshot`}},
+		[]string{"-n", "400"}, false},
 	{"floor advanced too early", []edit{{"ps/core/core.go",
 		`	m.next = e.rng.Next
 `, `	m.next = e.rng.Next
