@@ -24,7 +24,7 @@ type fleetJob struct {
 	rows   int64 // in the topic
 	leader link.Commander
 	close  func()    // closes the connection to the leader
-	begin  time.Time // of the submission
+	begin  time.Time // when the job was submitted
 }
 
 // prepareJob starts the fleet's processes and fills the topic. The caller closes the job.

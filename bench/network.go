@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 )
 
-// NetworkConfig says what Network measures. Binary and Dir are required, and Venv for the table peers.
+// NetworkConfig configures Network. Binary and Dir are required. The table "peers" also requires Venv.
 type NetworkConfig struct {
 	Binary string // the program that the nodes run
 	Dir    string
@@ -31,12 +31,12 @@ type NetworkConfig struct {
 	Staleness []int
 	Lanes     int // train.lanes, and the topic's partitions; default 4
 	Batch     int // rows per lane and round, except for auto; default 512
-	Slots     int // of each worker; default half of the cores
+	Slots     int // slots per worker; default half of the cores
 	// Rounds is the length of a pass of trips (default 40) and of speed (default 300, and 600 for auto).
 	Rounds int64
 	// Rows is the length of a pass of young (default 1,000,000) and of peers (default DefaultPeerRows).
 	Rows int64
-	Runs int // of speed; default 3
+	Runs int // repetitions of each measurement in the table "speed"; default 3
 	// Pairs, Venv and Python are as in PeersConfig. Only has some of tensorflow and torch; default both.
 	Pairs        int
 	Venv, Python string

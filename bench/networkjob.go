@@ -19,7 +19,7 @@ import (
 type delayedJob struct {
 	*fleetJob
 	net             *delaynet.Network
-	servers, others []*delaynet.Proxy // of the parameter servers, and of the other nodes
+	servers, others []*delaynet.Proxy // the proxies in front of the parameter servers, and of all other nodes
 	submitted       sample            // taken just before the submission
 	checked         time.Time         // when the job's status was last read
 }

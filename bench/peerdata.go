@@ -62,7 +62,7 @@ func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, row
 	return os.WriteFile(whole, nil, 0o644)
 }
 
-// parquetName is the file, beside those of WritePeerRows, that has the same rows with their raw values.
+// parquetName names the Parquet file with the raw values of the rows. It is in the folder that WritePeerRows fills.
 const parquetName = "clicks.parquet"
 
 // writeParquet writes the rows of a comparison to a Parquet file.

@@ -347,10 +347,10 @@ func (cfg *PeersConfig) complete() error {
 	return nil
 }
 
-// turns says how the systems of a contest are run.
+// turns holds the size of a contest and the functions that run one pass of each system.
 type turns struct {
 	pairs int   // passes of each system
-	rows  int64 // of a pass
+	rows  int64 // rows per pass
 	own   func() (*pass, error)
 	peer  func(*rival) (*pass, error)
 	say   func(format string, args ...any)

@@ -214,7 +214,7 @@ type learning struct {
 	}
 }
 
-// startLearn has a file learned. An error says why it was not. Each label is known at once, as it is for the other online learners.
+// startLearn runs learn on a file. Each label is known at once, as it is for the other online learners.
 func startLearn(ctx context.Context, cfg *QualityConfig, name, label string) (_ *learning, err error) {
 	l := &learning{binary: cfg.Binary}
 	if l.dir, err = os.MkdirTemp(cfg.Dir, "node"); err != nil {

@@ -28,7 +28,7 @@ type Call struct {
 	background *background // for contributions; nil if a constant answers
 	made       []Made
 	sampled    bool
-	features   []string // of a sampled one: each row as a JSON object
+	features   []string // for a sampled request, each row as a JSON object
 }
 
 // Sampled is an answered request, so that what came of it can be joined to it later.

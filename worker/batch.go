@@ -33,7 +33,7 @@ type batcher struct {
 
 	cur       core.Batch
 	*prepared           // of the current batch
-	spare     *prepared // of the batch before
+	spare     *prepared // the previous batch, whose ids a push may still use
 	state     *feature.State
 	hasState  bool          // a learned state has been pulled
 	guessed   [][]uint64    // by table: memory for checkGuess

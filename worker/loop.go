@@ -17,7 +17,7 @@ import (
 )
 
 // loop trains one partition in one generation, under one map of the shards: it carries out the
-// effects of its Core. All of it belongs to one goroutine but for the fields that say otherwise.
+// effects of its Core (effects.go). All of it belongs to one goroutine but for the fields that say otherwise.
 type loop struct {
 	w          *Worker
 	job        string

@@ -11,7 +11,7 @@ import (
 
 // This file makes a batch's columns that remember. Their pages are rows of tables behind the engine's, and pushed with the gradient.
 // Where features make more than numbers of the columns, that decides which other rows are needed, and pages are pulled before those;
-// else together with them. Only a partition's owner writes its pages, and it pulls them once every ps has all that it pushed before, so
+// else together with them. Only a partition's owner writes its pages, and a ps answers its pull only after applying its earlier pushes, so
 // it finds what its own log says, at any staleness.
 
 // paged is what prepared has for that.

@@ -136,7 +136,7 @@ type job struct {
 	spec  string // hash of the spec that model was compiled from
 	link  *link
 	log   *mergedLog     // nil without lanes
-	pulls []*sharedPulls // of the loops, which all have the same generation and map of the shards
+	pulls []*sharedPulls // by ps; shared by the loops, which all have the same generation and map of the shards
 	loops map[int]*running
 	said  time.Time // that it waits for a graph file
 }

@@ -39,7 +39,7 @@ type explained struct {
 	Classes []string `json:"classes,omitempty"`
 	// Background is "recent", or "probes" if the serving node could not read the topic.
 	Background string           `json:"background,omitempty"`
-	Words      []oipclient.Word `json:"words,omitempty"` // of each text, the largest contribution first
+	Words      []oipclient.Word `json:"words,omitempty"` // the words of each text, largest contribution first
 }
 
 // explainedRows is how many rows a request for contributions has: each takes as long as thousands of predictions.

@@ -244,7 +244,7 @@ func isObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row)
 // question is a serving node, a version of a model, and the way to ask it about rows.
 type question struct {
 	client  *oipclient.Client
-	conn    io.Closer // of client
+	conn    io.Closer // the client's connection
 	model   string
 	version string
 	addr    string

@@ -19,7 +19,7 @@ const (
 	WordsScored = 2 * maxWords
 	maxWords    = 1024
 	wordOrders  = 8        // pairs of orders
-	wordBytes   = 32 << 20 // of all texts that are scored
+	wordBytes   = 32 << 20 // total size of the scored texts
 	textsAtOnce = 64
 )
 

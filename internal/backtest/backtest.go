@@ -40,7 +40,7 @@ type replay struct {
 	cfg     Config
 	history *history
 	join    *Join    // nil without a label join
-	labels  *history // of the join
+	labels  *history // the rows of the label topic, for a label join
 	schema  *arrow.Schema
 	delay   tidemill.Delay
 	// The ranks from from up to until are scored. The labels of those below backlog have arrived when the first of them is predicted.

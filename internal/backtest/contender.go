@@ -76,7 +76,7 @@ func sumOf(data []byte) string {
 type entry struct {
 	name  string
 	spec  *tidemill.Spec
-	file  *snapshot.VersionFiles // of a model file; nil for a job
+	file  *snapshot.VersionFiles // the imported model file; nil for a job
 	notes []string
 	// follows says that the job's replicas read the events from another topic than the labelled rows.
 	follows bool

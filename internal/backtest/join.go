@@ -44,7 +44,7 @@ type joiner struct {
 	newest      int64        // the time of the last label that was read
 	key, rowKey int          // columns
 	labels      core.Labels
-	schema      *arrow.Schema // of the result
+	schema      *arrow.Schema // the schema of the joined rows
 	kept        []int         // the columns of the rows that the result has, before its label
 	keys        feature.Reader
 }

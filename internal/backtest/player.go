@@ -26,7 +26,7 @@ type player struct {
 	windows *windowed.Plan // nil if the job has none
 	pages   *windowed.Pages
 	learner *learner       // nil for a model file
-	fixed   *predict.Model // of a model file
+	fixed   *predict.Model // the model of a contender that is a model file
 	updates bool           // replicas get live updates
 	q       queue
 	judge   judge
@@ -37,7 +37,7 @@ type player struct {
 	copied    int64 // the rows that the last copy of the model was trained on
 	learned   int64 // rows that the gate and the trainer have seen
 	predicted int64 // the first row that was predicted
-	tenths    int64 // of the backlog, that have a version
+	tenths    int64 // the number of tenths of the backlog that have a version
 	// now is the time of the row that is predicted next, and its rank. The others are the times of the last update and the last version.
 	now, rank, updatedAt, versionAt int64
 

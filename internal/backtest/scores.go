@@ -21,7 +21,7 @@ type scores struct {
 	baselines *baselines
 	period    tidemill.Delay
 	all, open *tally
-	number    int64 // of the open period
+	number    int64 // the number of the open period
 	periods   []Score
 	losses    []float64 // of one row, by predictor
 	answers   []answer  // of one row, by contender

@@ -34,7 +34,7 @@ type spool struct {
 	limit    int // sortBytes, unless a test lowers it
 	unsorted []arrow.RecordBatch
 	keys     []sortKey
-	bytes    int // of unsorted
+	bytes    int // the size of the unsorted rows
 	buffer   []byte
 }
 

@@ -15,7 +15,7 @@ type Point struct {
 	Precision         float64 `json:"precision"`
 	Recall            float64 `json:"recall"` // the true positive rate
 	FalsePositiveRate float64 `json:"false_positive_rate"`
-	Share             float64 `json:"share"` // of all rows that are flagged
+	Share             float64 `json:"share"` // flagged rows as a share of all rows
 }
 
 // A Curve has one Point for each distinct probability, from the highest to the lowest.

@@ -33,8 +33,8 @@ type loop struct {
 	first      int64 // offset at which the part begins
 	end        int64 // of a bounded job; −1 otherwise
 
-	rows    []uint64 // of the batch that is pulled
-	pushed  []uint64 // of the batch that was computed last
+	rows    []uint64 // the rows of the batch that is being pulled
+	pushed  []uint64 // the rows of the batch that was computed last
 	have    tidemill.Range
 	waiting []workercore.Effect // requests that wait for the rows
 	pulled  uint64

@@ -32,7 +32,7 @@ func (Delayed) event() {}
 // delayed is the part of a LineState that only a job with a label delay has.
 type delayed struct {
 	Marks    []Mark `json:"marks,omitempty"`
-	Examples int64  `json:"examples,omitempty"` // of the newest version
+	Examples int64  `json:"examples,omitempty"` // rows that the newest version was trained on
 	By       int64  `json:"by,omitempty"`       // the marked version that has scored the last rows
 	// Veto is true while the evidence is against the marked versions. No version of the line serves then.
 	Veto bool `json:"veto,omitempty"`

@@ -19,9 +19,9 @@ const (
 
 // figures has the losses from which a Line takes the headline figure.
 type figures struct {
-	Fresh   newestRows `json:"fresh,omitzero"`   // of the newest versions, each on the rows that followed it
-	Delayed newestRows `json:"delayed,omitzero"` // of the marked versions
-	Kept    newestRows `json:"kept,omitzero"`    // of the anchor
+	Fresh   newestRows `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
+	Delayed newestRows `json:"delayed,omitzero"` // losses of the marked versions
+	Kept    newestRows `json:"kept,omitzero"`    // losses of the anchor
 }
 
 // newestRows has the mean losses of a predictor and the baseline on the newest rows.

@@ -19,7 +19,7 @@ type Core struct {
 	phase  phase
 	held   []wire.Held
 	asked  requests // the fences, and later the pulls of cur
-	pushes requests // of the batch before cur, or of cur if the next one has not begun
+	pushes requests // the pushes of the batch that was computed last
 	queue  []tidemill.Run
 	keep   keeping
 	cur    Batch // the newest batch that was begun

@@ -53,7 +53,7 @@ type plan struct {
 	// plain leaves out what keeps few or odd rows from turning the weights too far, which the program that tests compare with
 	// does not have.
 	plain bool
-	delay tidemill.Delay // of the labels
+	delay tidemill.Delay // the job's label.delay
 }
 
 // embargo reports whether table rows hold back their newest labels (embargo.go).
