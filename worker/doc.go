@@ -3,8 +3,8 @@
 // gradient and pushes it.
 //
 // A Worker runs one loop for each partition that assignments give to it. What a loop may do
-// and when is decided by a Core (package core), a step function that the simulator runs too; loop.go carries
+// and when is decided by a Core (package core), a step function that the simulator runs too; effects.go carries
 // out its effects. A batch is read ahead (ahead.go), turned into inputs (batch.go, inputs.go) without the rows that cannot be used
-// (putaside.go, notfinite.go), and goes to and from the parameter servers (exchange.go). A worker keeps nothing that would be missed: whoever
+// (putaside.go, notfinite.go), and goes to and from the parameter servers (exchange.go, sharedpull.go). A worker keeps nothing that would be missed: whoever
 // takes over a partition finds everything at the parameter servers and the trainer.
 package worker
