@@ -203,10 +203,18 @@ func (c *client) list(ctx context.Context, topic string, partitions []int, at in
 		if err == nil {
 			return out, nil
 		}
-		if !passing(err) || time.Now().After(deadline) || !wait.Wait(ctx) {
+		again := passing(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.exists(ctx, topic, partitions)
+		if !again || time.Now().After(deadline) || !wait.Wait(ctx) {
 			return nil, wrap(err, "ask for the offsets of topic %q", topic)
 		}
 	}
+}
+
+// exists reports whether the cluster's metadata lists the partitions. A new partition can be listed before its leader hosts it, and
+// before the client library has dropped its cached metadata. Both then report it as unknown.
+func (c *client) exists(ctx context.Context, topic string, partitions []int) bool {
+	m, err := c.one(ctx, topic)
+	return err == nil && !slices.ContainsFunc(partitions, func(p int) bool { return p >= len(m.leaders) })
 }
 
 func (c *client) tryList(ctx context.Context, req *kmsg.ListOffsetsRequest, partitions []int, out []int64) error {

@@ -96,3 +96,32 @@ func TestOldestPlain(t *testing.T) {
 		t.Errorf("read %+v", got)
 	}
 }
+
+// A broker may deny that it hosts a partition which the metadata lists already. The topic is created all the same.
+func TestNewPartitionNotYetHosted(t *testing.T) {
+	c := cluster(t)
+	denials := 8
+	c.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		if denials--; denials < 0 {
+			return nil, nil, false
+		}
+		req := r.(*kmsg.ListOffsetsRequest)
+		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+		for _, topic := range req.Topics {
+			rt := kmsg.NewListOffsetsResponseTopic()
+			rt.Topic = topic.Topic
+			for _, p := range topic.Partitions {
+				rp := kmsg.NewListOffsetsResponseTopicPartition()
+				rp.Partition, rp.ErrorCode = p.Partition, kerr.UnknownTopicOrPartition.Code
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
+		}
+		return resp, nil, true
+	})
+	s := stream(t, kafka.Config{Spec: arrowSpec(c.ListenAddrs())})
+	if _, err := s.Create(within(t), "t", 1, idSchema); err != nil {
+		t.Fatal(err)
+	}
+}
