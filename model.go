@@ -448,6 +448,9 @@ type Interval struct {
 // answer can still be checked against the version that it names; DefaultKeep does not bound it.
 const KeepVersions = 100
 
+// DefaultSnapshotTime is the interval between snapshots unless the spec says otherwise.
+const DefaultSnapshotTime = 10 * time.Second
+
 // DefaultKeep is how many snapshots a job keeps unless its spec says otherwise.
 const DefaultKeep = 10
 

@@ -27,7 +27,7 @@ type AllConfig struct {
 
 // SuiteNames are the benchmarks that All runs, in its order.
 func SuiteNames() []string {
-	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale", "network", "partitions", "sequencer"}
+	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale", "network", "large", "partitions", "sequencer"}
 }
 
 // All runs the suite.
@@ -118,6 +118,12 @@ func (cfg *AllConfig) run(ctx context.Context, name string) (*report.Report, err
 		return Network(ctx, NetworkConfig{
 			Dir: dir, Binary: cfg.Binary, Seed: cfg.Seed, Runs: cfg.Runs, Events: cfg.Events, Quick: quick, Tables: []string{tableTrips, tableSpeed, tableYoung},
 		})
+	case "large":
+		c := LargeConfig{Dir: dir, Binary: cfg.Binary, Seed: cfg.Seed, Events: cfg.Events, Quick: quick}
+		if !quick {
+			c.Rows = []int64{2_000_000} // larger tables need more memory than the rest of the suite
+		}
+		return Large(ctx, c)
 	case "partitions":
 		c := PartitionsConfig{Dir: cfg.Dir, Seed: cfg.Seed, Events: cfg.Events}
 		if quick {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/broker"
@@ -13,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/link"
@@ -45,24 +48,40 @@ func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partiti
 	return &fleetJob{fleet: f, rows: rows, leader: link.NewCommander(conn), close: func() { _ = conn.Close() }}, nil
 }
 
-// produce fills the topic as Train does.
-func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions int) error {
+// openTopic creates the fleet's topic unless it exists. The caller calls the function that is returned to close it.
+func (f *fleet) openTopic(ctx context.Context, schema *arrow.Schema, partitions int) (source.Topic, func(), error) {
 	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "bench"})
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	defer nc.Close()
 	stream, err := natsource.New(nc, natsource.Config{})
 	if err != nil {
-		return err
+		nc.Close()
+		return nil, nil, err
 	}
-	defer stream.Close()
+	hangUp := func() {
+		_ = stream.Close() // every append was acknowledged
+		nc.Close()
+	}
+	topic, err := stream.Create(ctx, topicName, partitions, schema)
+	if err != nil {
+		hangUp()
+		return nil, nil, err
+	}
+	return topic, func() {
+		_ = topic.Close()
+		hangUp()
+	}, nil
+}
+
+// produce fills the topic as Train does.
+func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions int) error {
 	clicks := &workload.Clicks{Seed: seed}
-	topic, err := stream.Create(ctx, topicName, partitions, clicks.Schema())
+	topic, closeTopic, err := f.openTopic(ctx, clicks.Schema(), partitions)
 	if err != nil {
 		return err
 	}
-	defer topic.Close()
+	defer closeTopic()
 	chunk := chunkOf(rows, partitions)
 	for k, first := 0, int64(0); first < rows; k, first = k+1, first+chunk {
 		rec := clicks.Batch(first, int(min(chunk, rows-first)))

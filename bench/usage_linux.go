@@ -71,11 +71,17 @@ func residentBytesOf(pid int) int64 {
 
 // resetPeak makes peakRSS begin anew. Where the system does not let it, the peak is of the
 // process's whole life.
-func resetPeak() { _ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) }
+func resetPeak() { resetPeakOf(os.Getpid()) }
+
+// resetPeakOf is resetPeak for the process with that PID.
+func resetPeakOf(pid int) { _ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0) }
 
 // peakRSS is the most memory that was resident, in bytes; 0: not known.
-func peakRSS() int64 {
-	b, err := os.ReadFile("/proc/self/status")
+func peakRSS() int64 { return peakRSSOf(os.Getpid()) }
+
+// peakRSSOf is peakRSS of the process with that PID.
+func peakRSSOf(pid int) int64 {
+	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	if err != nil {
 		return 0
 	}

@@ -30,3 +30,7 @@ func resetPeak() {}
 
 // peakRSS is not known here.
 func peakRSS() int64 { return 0 }
+
+func resetPeakOf(int) {}
+
+func peakRSSOf(int) int64 { return 0 }

@@ -15,7 +15,14 @@ func (j *Judge) relay(model string) *relay.Relay {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.relays[model] == nil {
-		j.relays[model] = relay.New(j.cfg.Bucket, model, j.cfg.Isolator, j.log.With("model", model))
+		j.relays[model] = relay.New(relay.Config{
+			Bucket: j.cfg.Bucket, Model: model, Tables: j.cfg.Tables, Isolator: j.cfg.Isolator, Logger: j.log.With("model", model),
+			GapBegan: func() {
+				if f := j.cfg.Events.Gap; f != nil {
+					f(model)
+				}
+			},
+		})
 	}
 	return j.relays[model]
 }
@@ -25,6 +32,9 @@ func (j *Judge) Followed(ctx context.Context, model string) error { return j.rel
 
 // Delta takes a delta from the trainer that leads the model's job, checks it, and passes it on.
 func (j *Judge) Delta(ctx context.Context, model string, d *delta.Delta) { j.relay(model).Add(ctx, d) }
+
+// Gap returns why the replicas of a model get no live updates although they may, or "".
+func (j *Judge) Gap(model string) string { return j.relay(model).Gap() }
 
 // Follow calls f with the deltas of a model, for as long as a job trains it. The first delta starts at or before the serving version,
 // and each further one follows the last. Follow returns the error of f or of ctx, tidemill.ErrNotFound if no job trains the model, or

@@ -154,11 +154,19 @@ func (r *run) admit(ctx context.Context, version int64, by string) (tidemill.Cut
 	if err := registry.HoldVersion(ctx, b, r.model, version, by, time.Now()); err != nil {
 		return nil, gate.Mechanics{}, err
 	}
-	files, err := snapshot.ReadVersion(ctx, b, r.model, version)
+	files, err := r.j.readVerified(ctx, r.model, version)
 	if err != nil {
 		return nil, gate.Mechanics{}, err
 	}
 	return r.rows.CutOf(&files.Version, &files.Spec), r.models.Admit(files), nil
+}
+
+// readVerified reads a version, and verifies all its files, including those whose tables are in memory already.
+func (j *Judge) readVerified(ctx context.Context, model string, version int64) (*snapshot.VersionFiles, error) {
+	if err := snapshot.CheckVersion(ctx, j.cfg.Bucket, model, version); err != nil {
+		return nil, err
+	}
+	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
 }
 
 // predecessor returns the newest champion before the one that serves whose files are intact.
@@ -187,7 +195,7 @@ func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 			now = c.Version
 			continue
 		}
-		if _, err = snapshot.ReadVersion(ctx, j.cfg.Bucket, model, c.Version); err == nil {
+		if err = snapshot.CheckVersion(ctx, j.cfg.Bucket, model, c.Version); err == nil {
 			return c.Version, nil
 		}
 		if !retry.Lost(err) {

@@ -36,6 +36,8 @@ type Config struct {
 	Events Events
 	// Isolator computes for engines that may end their process; nil computes all in this one.
 	Isolator engine.Isolator
+	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
+	Tables *snapshot.Cache
 	// ScoreBatch is how many rows are scored at a time; default 256.
 	ScoreBatch int
 
@@ -48,6 +50,8 @@ type Events struct {
 	Champion func(c tidemill.Champion)
 	// Labelled is called after a label of the model was set or removed.
 	Labelled func(model string)
+	// Gap is called when the live updates of a model no longer reach back to its serving version.
+	Gap func(model string)
 }
 
 // Judge judges the models whose leases it holds.
@@ -122,6 +126,9 @@ const (
 
 // New returns a judge that has not begun.
 func New(cfg Config) *Judge {
+	if cfg.Tables == nil {
+		cfg.Tables = new(snapshot.Cache)
+	}
 	if cfg.ScoreBatch <= 0 {
 		cfg.ScoreBatch = 256
 	}

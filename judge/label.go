@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/models"
 )
@@ -43,7 +42,7 @@ func (j *Judge) Label(ctx context.Context, l Label) (map[string]int64, error) {
 
 // checkServable returns an error if a version fails the checks that need no rows.
 func (j *Judge) checkServable(ctx context.Context, model string, version int64) error {
-	files, err := snapshot.ReadVersion(ctx, j.cfg.Bucket, model, version)
+	files, err := j.readVerified(ctx, model, version)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (j *Judge) mattersTo(ctx context.Context, v *snapshot.VersionManifest) (*hi
 	if info.Next.Rows()-from.Rows() < enoughRows {
 		return nil, errFewRows
 	}
-	files, err := snapshot.ReadVersion(ctx, j.cfg.Bucket, v.Version.Model, v.Version.Number)
+	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -99,7 +99,7 @@ func newRun(j *Judge, model string) *run {
 	r := &run{
 		j: j, log: log, model: model, kick: make(chan struct{}, 1), news: true,
 		rows:   rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch}),
-		models: models.New(cfg.Bucket, model, cfg.Isolator, log),
+		models: models.New(cfg.Bucket, cfg.Tables, model, cfg.Isolator, log),
 		report: report{log: log, logged: map[int64]int64{}},
 	}
 	r.records = &record.Log{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.crowned}

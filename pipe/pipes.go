@@ -1,6 +1,7 @@
 package pipe
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -35,6 +37,8 @@ type Config struct {
 	Events Events
 	// Isolator computes for engines that may end their process; nil computes all in this one.
 	Isolator engine.Isolator
+	// Tables shares large tables with the other roles of the process; nil shares them only among the pipes.
+	Tables *snapshot.Cache
 	// Note writes down what happened to a pipe, where people look for it; nil: nowhere.
 	Note func(ctx context.Context, pipe, kind, what string) error
 }
@@ -73,7 +77,7 @@ type known struct {
 // New returns Pipes that run nothing yet.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &champions{store: cfg.Bucket, isolator: cfg.Isolator, log: cfg.Logger, seats: map[string]*seat{}},
+		cfg: cfg, log: cfg.Logger, score: &champions{store: cfg.Bucket, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, seats: map[string]*seat{}},
 		pipes: map[string]*known{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }

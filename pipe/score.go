@@ -39,6 +39,7 @@ const lookEvery = time.Second
 // champions are the versions that serve, for all pipes of a process.
 type champions struct {
 	store    *blob.Bucket
+	tables   *snapshot.Cache
 	isolator engine.Isolator
 	log      *slog.Logger
 
@@ -121,7 +122,7 @@ func (c *champions) look(ctx context.Context, model string, s *seat) error {
 	if s.now != nil && s.seq == rec.Seq {
 		return nil
 	}
-	files, err := snapshot.ReadVersion(ctx, c.store, model, rec.Version)
+	files, err := c.tables.Read(ctx, c.store, model, rec.Version)
 	if err != nil {
 		return err
 	}

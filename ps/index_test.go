@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/sparse"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -259,7 +260,7 @@ func TestTableTwin(t *testing.T) {
 			pulls += int64(len(in))
 			for i, id := range in {
 				if _, ok := ref.rows[id]; !ok && most > 0 && int64(len(ref.rows)) >= most {
-					id = fallbackID(0)
+					id = sparse.FallbackID(0)
 				}
 				if row, ok := ref.rows[id]; ok {
 					copy(want, row)

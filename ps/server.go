@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -114,15 +116,20 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	j.assigned = a
 	j.fetch = func(e core.Effect) { s.fetch(ctx, j, &a, e) }
 	j.restore = func(generation uint64) {
-		if !slices.Contains(mine, true) { // it had some, and they are others' now
-			j.shards, j.owned = nil, nil
-			return
-		}
-		s.background.Add(1)
-		go func() {
-			defer s.background.Done()
-			s.restore(ctx, j, a)
-		}()
+		// Nothing is answered from the old shards. Their memory is freed first, so that the server need not hold two states.
+		large := j.tableBytes() >= largeTables
+		j.shards, j.owned = nil, nil
+		s.background.Go(func() {
+			switch loads := slices.Contains(mine, true); {
+			case loads && large:
+				runtime.GC()
+				fallthrough
+			case loads:
+				s.restore(ctx, j, a)
+			case large:
+				debug.FreeOSMemory()
+			}
+		})
 	}
 	had := len(j.owned)
 	j.step(&core.Event{
@@ -374,4 +381,31 @@ func (s *Server) Jobs() []string {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// largeTables is the size in bytes from which a job's dropped tables are worth a garbage collection.
+const largeTables = 32 << 20
+
+// TableBytes returns the memory of the table rows that each job has here, without their indexes.
+func (s *Server) TableBytes() map[string]int64 {
+	s.mu.Lock()
+	jobs := maps.Clone(s.jobs)
+	s.mu.Unlock()
+	bytes := make(map[string]int64, len(jobs))
+	for name, j := range jobs {
+		j.mu.Lock()
+		bytes[name] = j.tableBytes()
+		j.mu.Unlock()
+	}
+	return bytes
+}
+
+// tableBytes returns the memory of the job's table rows. mu is held.
+func (j *job) tableBytes() (bytes int64) {
+	for _, s := range j.owned {
+		for _, t := range s.tables {
+			bytes += int64(t.n) * int64(t.Bytes)
+		}
+	}
+	return bytes
 }

@@ -1,12 +1,12 @@
 package ps
 
 import (
-	"math"
 	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/sparse"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -26,7 +26,7 @@ type table struct {
 	admission *admission
 
 	// overflow counts look-ups for training that found the table full; they share the row
-	// fallbackID, which lies outside the bound.
+	// sparse.FallbackID, which lies outside the bound.
 	overflow int64
 	fallback uint64 // id of the fallback row
 	fresh    []float32
@@ -37,10 +37,6 @@ type table struct {
 	news     *changes // what changed since the last delta; nil: nobody asks
 }
 
-// fallbackID is the id that ids without a row of their own share when a shard's table is full.
-// Each shard has its own, so that a version that joins all shards keeps them apart.
-func fallbackID(shard int) uint64 { return math.MaxUint64 - uint64(shard) }
-
 // newTable returns the empty table of one of v shards.
 func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed uint64, shard, v int) *table {
 	format, ok := quant.Parse(layout.Values)
@@ -50,7 +46,7 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 	t := &table{
 		cells: newCells(layout.Width(), layout.Dim, format), index: newIndex(),
 		layout: layout, decay: decay, rule: rule, seed: seed, name: tidemill.Hash(layout.Name),
-		fresh: make([]float32, layout.Width()), fallback: fallbackID(shard),
+		fresh: make([]float32, layout.Width()), fallback: sparse.FallbackID(shard),
 	}
 	t.rounding = tidemill.Mix(seed^0xa54ff53a5f1d36f1) ^ t.name
 	t.admission = newAdmission(layout.Admit, seed, t.name, v)

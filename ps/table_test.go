@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/sparse"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -49,7 +50,7 @@ type naive struct {
 func (m *naive) apply(seed, id uint64, grad []float32, before, k int64) {
 	if _, ok := m.rows[id]; !ok && m.layout.MaxRows > 0 && int64(len(m.rows)) >= m.layout.MaxRows {
 		m.skipped++
-		id = fallbackID(0)
+		id = sparse.FallbackID(0)
 	}
 	r := slices.Clone(m.rows[id])
 	if r == nil {
@@ -183,7 +184,7 @@ func TestTableAndItsImages(t *testing.T) {
 					tab.weights(got, id)
 					at := id
 					if _, ok := ref.rows[id]; !ok && most > 0 && int64(len(ref.rows)) >= most {
-						at = fallbackID(0)
+						at = sparse.FallbackID(0)
 					}
 					if row, ok := ref.rows[at]; ok {
 						copy(want, row)

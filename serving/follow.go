@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 )
 
@@ -145,7 +146,11 @@ func (s *Server) apply(ctx context.Context, m *served, d *delta.Delta) error {
 		return errGap
 	}
 	start := s.cfg.Now()
-	next, err := over.model.With(d)
+	var stored *predict.Model
+	if m.under != nil {
+		stored = m.under.model
+	}
+	next, err := over.model.With(d, stored)
 	if err != nil {
 		return err
 	}

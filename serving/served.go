@@ -48,8 +48,9 @@ type served struct {
 
 	following sync.WaitGroup // memories
 
-	memory snapshot.Memory // of versions that went, for those that come
-	loaded time.Time       // when a version was last loaded; of the goroutine that follows the model
+	memory    snapshot.Memory // of versions that went, for those that come
+	footprint footprint
+	loaded    time.Time // when a version was last loaded; of the goroutine that follows the model
 
 	traffic     traffic
 	backgrounds backgrounds

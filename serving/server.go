@@ -55,6 +55,8 @@ type Config struct {
 	QueueTimeout time.Duration
 	// Isolator computes for engines that may end their process; nil computes all in this one.
 	Isolator engine.Isolator
+	// Tables shares the tables of thin versions with the other roles of the process; nil shares them only within the server.
+	Tables *snapshot.Cache
 	// Version is the build's, for server metadata.
 	Version string
 	// May decides whether the sender of a request, whom ctx tells of, may do something with a model; "" is the server itself. nil:
@@ -120,6 +122,9 @@ type Server struct {
 
 // New returns a Server that Run brings to life, or ErrInvalid.
 func New(cfg Config) (*Server, error) {
+	if cfg.Tables == nil {
+		cfg.Tables = new(snapshot.Cache)
+	}
 	if cfg.Store == nil {
 		return nil, tidemill.Invalid("serving without a store", "give one")
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"sync"
 	"time"
@@ -14,8 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/ram"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -305,118 +302,4 @@ func (s *Server) tellFresh(m *served, v *version) {
 	if tell != nil && v.constant == nil {
 		tell(m.name, v.number, v.cut(), s.cfg.Now())
 	}
-}
-
-// load reads a version and proves it: whole, finite, answering, and as the trainer did. What serves already goes before: it is loaded
-// beside requests then.
-func (s *Server) load(ctx context.Context, m *served, number int64) (v *version, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			v, err = nil, fmt.Errorf("version %d of model %s panics when it is loaded: %v", number, m.name, p)
-		}
-		if err != nil {
-			s.metrics.loads.WithLabelValues(m.name, "failed").Inc()
-			return
-		}
-		s.metrics.loads.WithLabelValues(m.name, "loaded").Inc()
-		s.metrics.bytes.WithLabelValues(m.name).Add(float64(v.model.Bytes()))
-	}()
-	var pause func()
-	if m.champion.Load() != nil {
-		pause = pauses(ctx)
-	}
-	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
-	m.loaded = time.Now()
-	manifest, err := snapshot.ReadVersionManifest(ctx, s.cfg.Store, m.name, number)
-	if err != nil {
-		return nil, err
-	}
-	loaded, err := s.loadOver(ctx, m, manifest, beside())
-	if loaded == nil && ctx.Err() == nil {
-		if err != nil {
-			s.log.Warn("what differs from an earlier version cannot be loaded; the version is loaded whole", "model", m.name, "version", number, "error", err)
-		}
-		if err := s.fits(m, manifest); err != nil {
-			return nil, err
-		}
-		var files *snapshot.VersionFiles
-		if files, err = snapshot.ReadVersionBeside(ctx, s.cfg.Store, manifest, beside()); err == nil {
-			loaded, err = predict.LoadIn(files, s.cfg.Isolator)
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if v == nil {
-			loaded.Close()
-		}
-	}()
-	if err = prove(loaded); err != nil {
-		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
-	}
-	f, err := s.remember(ctx, m, loaded)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if v == nil {
-			m.forget(f)
-		}
-	}()
-	return newVersion(loaded, f, func() {
-		loaded.Close()
-		m.forget(f)
-		s.metrics.bytes.WithLabelValues(m.name).Sub(float64(loaded.Bytes()))
-		if s.cfg.OnRetired != nil {
-			s.cfg.OnRetired(m.name, number)
-		}
-	})
-}
-
-// fits refuses a version whose weights alone are more than there is memory: loading it would end what serves.
-func (s *Server) fits(m *served, manifest *snapshot.VersionManifest) error {
-	need := manifest.Weights()
-	if free, enough := ram.Enough(need-m.memory.Kept(), s.cfg.free); !enough {
-		return fmt.Errorf("version %d of model %s has %d MiB of weights, and %d MiB of memory are free (give the process more, or train a smaller model): %w", manifest.Version.Number, m.name, need>>20, free>>20, tidemill.ErrFull)
-	}
-	return nil
-}
-
-// loadOver loads a version as what differs from one that is in memory; nil where there is no such one.
-func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
-	if manifest.Delta == nil {
-		return nil, nil
-	}
-	base := m.hold(manifest.Delta.Base)
-	if base == nil {
-		return nil, nil
-	}
-	defer base.release()
-	if !base.model.Bears() {
-		return nil, nil
-	}
-	files, err := snapshot.ReadDelta(ctx, s.cfg.Store, manifest, beside)
-	if err != nil {
-		return nil, err
-	}
-	return predict.LoadOver(files, base.model, s.cfg.Isolator)
-}
-
-// prove warms m up and checks what can be checked without labels.
-func prove(m *predict.Model) error {
-	if err := m.Finite(); err != nil {
-		return fmt.Errorf("%w: %v", tidemill.ErrCorrupt, err)
-	}
-	if err := m.Warm(); err != nil {
-		return err
-	}
-	rows, diff, err := m.Parity()
-	if err != nil {
-		return err
-	}
-	if rows > 0 && !(diff <= predict.Tolerance(m.Spec())) || math.IsNaN(diff) {
-		return fmt.Errorf("%w: its answers to %d probe rows differ from the trainer's by %.2g", tidemill.ErrCorrupt, rows, diff)
-	}
-	return nil
 }

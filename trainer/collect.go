@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -29,7 +31,11 @@ type keeper struct {
 	// offering holds the snapshots of which versions may be made.
 	offering map[int64]bool
 
+	large  atomic.Bool  // the job has had a version of at least snapshot.LargeTables bytes
+	shared atomic.Int64 // the version whose layers the next one will share, or 0
+
 	// Of the goroutine of run.
+	files     *registry.Files
 	collector *snapshot.Collector
 	trouble   string          // of its last run
 	parents   map[int64]int64 // of snapshots
@@ -40,7 +46,7 @@ func newKeeper(r *run) (*keeper, error) {
 	c, err := snapshot.NewCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
 	return &keeper{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
-		collector: c, parents: map[int64]int64{}, of: map[int64]int64{},
+		collector: c, files: registry.NewFiles(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, of: map[int64]int64{},
 	}, err
 }
 
@@ -204,23 +210,35 @@ func (k *keeper) tested(ctx context.Context) ([]int64, error) {
 // After that it cannot be trained again from the topic; its files stay.
 const mostRecords = 1000
 
-// retire removes the files of versions that nobody goes back to. Where the store's disk has little room those go that are kept only to
-// look things up.
-func (k *keeper) retire(ctx context.Context, keep int) error {
+// retire removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
+func (k *keeper) retire(ctx context.Context, keep int) (err error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
-	most := max(keep, tidemill.KeepVersions)
-	if diskspace.IsCrowded(b) {
+	most, crowded := max(keep, tidemill.KeepVersions), diskspace.IsCrowded(b)
+	if crowded {
 		most = keep
+	}
+	// Smaller versions cannot reach the bound on bytes, and have no layers.
+	large := k.r.spec.Rules >= tidemill.RulesLanes && k.large.Load()
+	if large {
+		if most, err = k.files.Fitting(ctx, most); err != nil {
+			return err
+		}
 	}
 	gone, err := registry.Retirable(ctx, b, model, most, max(2, k.r.spec.Serve.Keep))
 	if err != nil {
 		return err
 	}
-	if len(gone) > 0 && most < tidemill.KeepVersions {
+	gone = slices.DeleteFunc(gone, func(n int64) bool { return n == k.shared.Load() })
+	if len(gone) > 0 && crowded && most < tidemill.KeepVersions {
 		k.log.Warn("the store's disk has little room: the files of old versions go", "model", model, "versions", len(gone), "newest_that_stay", most)
 	}
 	for _, n := range gone {
 		if err := registry.RetireVersion(ctx, b, model, n, k.r.t.cfg.Member.ID, time.Now()); err != nil {
+			return err
+		}
+	}
+	if large || len(gone) > 0 { // an earlier job may have left layers
+		if err := k.files.CollectLayers(ctx); err != nil {
 			return err
 		}
 	}

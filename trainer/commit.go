@@ -129,8 +129,9 @@ func (r *run) setParent(m *snapshot.Manifest) {
 		number, summary = m.Number, wire.Summarize(m)
 	}
 	r.parent.Store(number)
+	size := sizeOf(m)
 	r.t.mu.Lock()
-	r.summary = summary
+	r.summary, r.size = summary, size
 	r.t.mu.Unlock()
 }
 

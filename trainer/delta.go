@@ -47,7 +47,8 @@ func (r *run) followDeltas(ctx context.Context) {
 		return
 	}
 	retry.Sleep(ctx, r.spec.Serve.Every)
-	var works []time.Duration // of the last deltas
+	works := make([]time.Duration, deltaSeen) // the cost of the last deltas; the first one may load a whole version, and delays nothing
+	made, failing := time.Now(), false        // when a delta last succeeded or first failed, and whether the last one failed
 	for ctx.Err() == nil && desk.Followed(ctx, r.spec.Model) == nil {
 		began := time.Now()
 		r.post(ctx.Done(), core.Event{Kind: core.DeltaDue})
@@ -61,6 +62,16 @@ func (r *run) followDeltas(ctx context.Context) {
 			r.log.Info("only whole versions are served", "why", took.err)
 			return
 		}
+		trouble := ""
+		if took.err == nil || !failing {
+			made = time.Now()
+		} else if time.Since(made) > deltaLimit {
+			trouble = "live updates have stopped, because the parameter servers do not deliver their changes: " + took.err.Error()
+		}
+		failing = took.err != nil
+		r.t.mu.Lock()
+		r.deltaTrouble = trouble
+		r.t.mu.Unlock()
 		works = append(works[max(0, len(works)-deltaSeen+1):], took.work)
 		wait := max(deltaLeast, deltaShare*slices.Min(works)/time.Duration(runtime.GOMAXPROCS(0)), r.spec.Serve.Every-time.Since(began))
 		if took.err != nil && !errors.Is(took.err, tidemill.ErrConflict) {
@@ -68,6 +79,20 @@ func (r *run) followDeltas(ctx context.Context) {
 		}
 		retry.Sleep(ctx, wait)
 	}
+}
+
+// gapNotices returns a notice if the job's live updates do not reach its replicas. The trainer's mu must not be held.
+func (r *run) gapNotices() []wire.Notice {
+	r.t.mu.Lock()
+	what := r.deltaTrouble
+	r.t.mu.Unlock()
+	if judge, ok := r.t.cfg.Deltas.(interface{ Gap(model string) string }); ok && what == "" {
+		what = judge.Gap(r.spec.Model)
+	}
+	if what == "" {
+		return nil
+	}
+	return []wire.Notice{{Kind: wire.NoticeGap, What: what}}
 }
 
 // deltaTook is how one delta went.

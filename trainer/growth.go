@@ -63,7 +63,7 @@ func availableMemory() int64 {
 	return limit
 }
 
-// noticeGrowth adds to a new sample the notice of g, if there is one, and reports it to the log and the metrics.
+// noticeGrowth adds to a new sample the notice of g, if there is one, and logs it.
 func (r *run) noticeGrowth(g *growth, s *sample) {
 	what := g.step(r.model.Layout.Tables, s.shards, availableMemory(), time.Now())
 	if what != "" {
@@ -73,11 +73,4 @@ func (r *run) noticeGrowth(g *growth, s *sample) {
 		}
 	}
 	g.told = what != ""
-	r.countGrowth(len(s.notices))
-}
-
-func (r *run) countGrowth(notices int) {
-	if f := r.t.cfg.Events.Noticed; f != nil {
-		f(r.job, wire.NoticeMemory, notices)
-	}
 }

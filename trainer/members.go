@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -20,17 +21,18 @@ type members struct {
 	// speaks are the protocols of this process: who speaks none of them gets no work. Zero: everybody does.
 	speaks tidemill.Protocols
 
-	mu    sync.Mutex
-	all   map[string]wire.Session // guarded by mu; by id
-	rules map[string]int          // guarded by mu; by id: the newest edition that the member knows
-	pools map[need]*pool          // guarded by mu; made from all, and dropped when that changes
+	mu     sync.Mutex
+	all    map[string]wire.Session // guarded by mu; by id
+	rules  map[string]int          // guarded by mu; by id: the newest edition that the member knows
+	leases map[string]wire.Lease   // guarded by mu; by id: the newest lease, whose memory changes without news
+	pools  map[need]*pool          // guarded by mu; made from all, and dropped when that changes
 }
 
 // clear forgets them all.
 func (m *members) clear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all, m.rules, m.pools = map[string]wire.Session{}, nil, nil
+	m.all, m.rules, m.leases, m.pools = map[string]wire.Session{}, nil, nil, nil
 }
 
 // set takes the news of a member's lease, and reports whether there is any: mostly it was renewed.
@@ -43,6 +45,7 @@ func (m *members) set(e lease.Entry) bool {
 		if known {
 			delete(m.all, id)
 			delete(m.rules, id)
+			delete(m.leases, id)
 			m.pools = nil
 		}
 		return known
@@ -50,7 +53,11 @@ func (m *members) set(e lease.Entry) bool {
 	var l wire.Lease
 	err := json.Unmarshal(e.Value, &l)
 	s := l.Session
-	if err != nil || s.ID != id || known && reflect.DeepEqual(s, was) {
+	if err != nil || s.ID != id {
+		return false
+	}
+	if known && reflect.DeepEqual(s, was) {
+		m.leases[id] = l
 		return false
 	}
 	if m.speaks.Known() && s.Protocols.Known() {
@@ -60,9 +67,9 @@ func (m *members) set(e lease.Entry) bool {
 		}
 	}
 	if m.rules == nil {
-		m.rules = map[string]int{}
+		m.rules, m.leases = map[string]int{}, map[string]wire.Lease{}
 	}
-	m.all[id], m.rules[id], m.pools = s, l.Knows(), nil
+	m.all[id], m.rules[id], m.leases[id], m.pools = s, l.Knows(), l, nil
 	return true
 }
 
@@ -72,6 +79,29 @@ func (m *members) get(id string) (tidemill.Member, bool) {
 	defer m.mu.Unlock()
 	s, ok := m.all[id]
 	return s.Member, ok
+}
+
+// readThin reports whether every member that loads versions can read thin ones.
+func (m *members) readThin() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, l := range m.leases {
+		if l.VersionFormat < snapshot.ThinFormat && (slices.Contains(l.Roles, "serving") || slices.Contains(l.Roles, "trainer")) {
+			return false
+		}
+	}
+	return true
+}
+
+// room returns the memory that a parameter server has for a job's tables, and whether it reports its memory.
+func (m *members) room(id, job string) (int64, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.leases[id].Room
+	if r == nil {
+		return 0, false
+	}
+	return r.Free + r.Tables[job], true
 }
 
 // pool is the members that may own the partitions and shards of the jobs with one need. It is shared by these jobs, and nobody changes it.

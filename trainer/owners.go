@@ -13,19 +13,30 @@ import (
 
 // told is the state of a job when its core was last told about the members.
 type told struct {
-	pool   *pool
-	events int64 // count of the job's activity
+	pool      *pool
+	events    int64  // count of the job's activity
+	lacksRoom string // the result of lacksRoom
 }
 
 // tellMembers tells the core who may own what of the job, unless neither the members nor the job have changed since the last time.
 func (r *run) tellMembers(ctx context.Context) {
-	now := told{r.t.members.pool(r.t.cfg.Member.ID, needOf(&r.spec)), r.activity.count()}
+	now := told{pool: r.t.members.pool(r.t.cfg.Member.ID, needOf(&r.spec)), events: r.activity.count()}
 	if now == r.told {
 		return
 	}
+	ev := r.members(now.pool)
+	r.t.mu.Lock()
+	size := r.size
+	r.t.mu.Unlock()
+	room := func(id string) (int64, bool) { return r.t.members.room(id, r.job) }
+	if now.lacksRoom = lacksRoom(size, r.core.Assignment().Shards, ev.PS, room); now.lacksRoom != "" {
+		if ev.PS = nil; r.told.lacksRoom == "" {
+			r.log.Warn("the job waits", "for", now.lacksRoom)
+		}
+	}
 	r.told = now
-	r.noteLacks(now.pool)
-	r.step(ctx, r.members(now.pool))
+	r.noteLacks(now.pool, now.lacksRoom)
+	r.step(ctx, ev)
 }
 
 // members is the event that says who of a pool may own what of the job.

@@ -3,8 +3,8 @@ package trainer
 import "slices"
 
 // noteLacks notes, for the job's status and the log, which kind of node its pool lacks and which nodes cannot work together.
-func (r *run) noteLacks(p *pool) {
-	waits := ""
+// waits is the reason to wait if it lacks no kind.
+func (r *run) noteLacks(p *pool, waits string) {
 	switch {
 	case len(p.workers) == 0:
 		waits = "a node with role worker that can train it"

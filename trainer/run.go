@@ -87,17 +87,19 @@ type run struct {
 
 	// For those who ask; guarded by the trainer's mu.
 
-	asg         tidemill.Assignment // as last written
-	asgRevision uint64              // of the record that asg was written as; 0: this run has written none
-	load        *sample             // as last measured; nil: not yet
-	behind      []wire.Lag
-	offsets     func(tidemill.Cut) tidemill.Cut // core.Core.Offsets after the last grant, of generation offsetsOf; nil: no lanes
-	offsetsOf   uint64
-	summary     *wire.SnapshotSummary // of the last snapshot that this run committed or went back to; nil: none
-	notices     []wire.Notice         // of the newest rows
-	links       []core.Link           // nodes of the job that do not reach each other
-	waits       string                // which kind of node is missing; "": none
-	overdue     string                // what the job has been waiting for; "": nothing
+	asg          tidemill.Assignment // as last written
+	asgRevision  uint64              // of the record that asg was written as; 0: this run has written none
+	load         *sample             // as last measured; nil: not yet
+	behind       []wire.Lag
+	offsets      func(tidemill.Cut) tidemill.Cut // core.Core.Offsets after the last grant, of generation offsetsOf; nil: no lanes
+	offsetsOf    uint64
+	summary      *wire.SnapshotSummary // of the last snapshot that this run committed or went back to; nil: none
+	size         stateSize             // the size of that snapshot
+	deltaTrouble string                // why no deltas are being made; "": they are
+	notices      []wire.Notice         // of the newest rows
+	links        []core.Link           // nodes of the job that do not reach each other
+	waits        string                // which kind of node is missing; "": none
+	overdue      string                // what the job has been waiting for; "": nothing
 }
 
 func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
@@ -273,10 +275,19 @@ func (r *run) lead(ctx context.Context) bool {
 			r.advise(ctx, advice)
 		case ev := <-r.replies:
 			r.alien = r.alien || ev.Reason == leftAlone
+			if ev.Kind == core.Recovered { // only now is the size of the state to restore known
+				r.told.pool = nil
+				r.tellMembers(ctx)
+			}
 			r.step(ctx, ev)
 		case <-due:
-			r.step(ctx, &core.Event{Kind: core.Due})
+			if !r.putsOffSnapshot() {
+				r.step(ctx, &core.Event{Kind: core.Due})
+			}
 		case now := <-looks.C:
+			if r.told.lacksRoom != "" { // memory may have become free
+				r.tellMembers(ctx)
+			}
 			r.stalled(stall.look(r.core.Awaits(), now))
 		}
 		if r.core.Rested() {

@@ -18,7 +18,7 @@ const loadEvery = 2 * time.Second
 type sample struct {
 	generation, routes uint64
 	shards             []measured    // by shard; with owner "": unknown
-	notices            []wire.Notice // of tables that grow without a limit
+	notices            []wire.Notice // about tables that grow without a limit, and gaps in live updates
 }
 
 type measured struct {
@@ -30,8 +30,8 @@ type measured struct {
 // tells the core.
 func (r *run) measure(ctx context.Context) {
 	var tables growth
-	r.countGrowth(0) // the series exists from the start
-	defer r.countGrowth(0)
+	r.countNotices(nil) // the series exist from the start
+	defer r.countNotices(nil)
 	for ctx.Err() == nil {
 		seen, idle := r.activity.count(), loadEvery
 		r.t.mu.Lock()
@@ -41,6 +41,8 @@ func (r *run) measure(ctx context.Context) {
 			now := r.look(ctx, &a)
 			known := now.rates(last)
 			r.noticeGrowth(&tables, now)
+			now.notices = append(now.notices, r.gapNotices()...)
+			r.countNotices(now.notices)
 			if now.still() {
 				idle = idleEvery
 			}
@@ -56,6 +58,19 @@ func (r *run) measure(ctx context.Context) {
 			}
 		}
 		r.activity.pause(ctx, seen, loadEvery, idle)
+	}
+}
+
+// countNotices reports the notices of a sample to the metrics.
+func (r *run) countNotices(notices []wire.Notice) {
+	for _, kind := range []string{wire.NoticeMemory, wire.NoticeGap} {
+		n := 0
+		if slices.ContainsFunc(notices, func(n wire.Notice) bool { return n.Kind == kind }) {
+			n = 1
+		}
+		if f := r.t.cfg.Events.Noticed; f != nil {
+			f(r.job, kind, n)
+		}
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -48,6 +49,8 @@ type Config struct {
 	// Isolator computes for engines that may end their process, when versions note their answers; nil
 	// computes all in this one.
 	Isolator engine.Isolator
+	// Tables shares the tables of thin versions with the other roles of the process; it may be nil.
+	Tables *snapshot.Cache
 	// Sequenced gets the rows that sequencers read, for a worker in this process; nil: there is none.
 	Sequenced *merged.Caches
 	// Record, when given, is called with every event of a job's Core and what followed from

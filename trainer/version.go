@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// offerer makes versions of a job's committed snapshots, in their order and at the pace of gate.every. A version that is in the
+// offerer makes versions of a job's committed snapshots, in their order and at the pace that due sets. A version that is in the
 // store is all that a judge needs; what becomes of it is none of the trainer's business. Its state belongs to the goroutine of run.
 type offerer struct {
 	r     *run
@@ -31,9 +31,15 @@ type offerer struct {
 
 	next    int64              // number of the next version
 	offered int64              // the newest snapshot that a version was made of
-	made    time.Time          // when the newest version of this job was, or the job began; zero: some time ago
+	made    time.Time          // when the newest version of this job was made; zero: it has none
 	passed  *snapshot.Manifest // a later snapshot, which is no candidate yet (due)
 	probes  []byte
+	proofs  []int64     // the cuts that the job takes so that their versions can be tested
+	cost    versionCost // the size of the newest version
+
+	last       *snapshot.VersionFiles // the newest version if it is thin, and otherwise nil
+	layerFiles []snapshot.Blob        // the files of its layers
+	scrubber   scrubber
 
 	champion int64 // number of the last champion record that was read
 
@@ -60,11 +66,7 @@ const (
 )
 
 func newOfferer(r *run) *offerer {
-	o := &offerer{r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1)}
-	if r.asg.Generation == 0 {
-		o.made = time.Now()
-	}
-	return o
+	return &offerer{r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1), proofs: proofs(&r.asg)}
 }
 
 // committed hands over a committed snapshot, which is kept until it is dealt with.
@@ -118,7 +120,7 @@ func (o *offerer) main(ctx context.Context) error {
 		final := o.final
 		o.mu.Unlock()
 		queued := m != nil
-		if !queued && o.passed != nil && (final || !time.Now().Before(o.due())) {
+		if !queued && o.passed != nil && (final || !time.Now().Before(o.due(o.passed))) {
 			m = o.passed // nothing has come after it that could be a candidate instead
 		}
 		if m != nil {
@@ -148,7 +150,7 @@ func (o *offerer) main(ctx context.Context) error {
 		}
 		var due <-chan time.Time
 		if o.passed != nil {
-			due = time.After(time.Until(o.due()))
+			due = time.After(time.Until(o.due(o.passed)))
 		}
 		retain.Reset(max(0, o.retainIn()))
 		select {
@@ -174,6 +176,7 @@ func (o *offerer) recover(ctx context.Context) error {
 		return err
 	}
 	o.next, o.unseen = 1, nil
+	o.keepLast(nil)
 	if rec != nil { // of which there may be nothing left
 		o.next = rec.Version + 1
 	}
@@ -204,12 +207,16 @@ func (o *offerer) recover(ctx context.Context) error {
 			continue
 		}
 		// Of a snapshot whose version is damaged another one is made.
-		files, err := snapshot.ReadVersion(ctx, b, o.model, n)
+		var files *snapshot.VersionFiles
+		if err = snapshot.CheckVersion(ctx, b, o.model, n); err == nil {
+			files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, n)
+		}
 		if err != nil && !retry.Lost(err) {
 			return err
 		}
 		if intact = err == nil; intact {
 			o.offered = max(o.offered, v.Snapshot)
+			o.stored(ctx, files, false)
 			if v.Created.After(o.made) {
 				o.made = v.Created
 			}
@@ -237,22 +244,18 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 		o.r.t.offers(o.model, cut, true)
 		o.retain(ctx)
 	}()
-	if m.Number <= o.offered || !trained(m) || o.behind() {
+	if m.Number <= o.offered || !trained(m) || o.behind(m) {
 		return nil // there is a version of it or a later one will be, or nothing that this job has trained
 	}
 	if err := o.choose(ctx, cut); err != nil {
 		return err
 	}
-	if !late && at.Before(o.due()) {
+	if !late && at.Before(o.due(m)) {
 		o.passed = m
 		return nil
 	}
 	b := o.r.t.cfg.Bucket
-	var files *snapshot.VersionFiles
-	err := retry.Read(ctx, o.log, "read a snapshot", func() (err error) {
-		files, err = snapshot.Export(ctx, b, m)
-		return err
-	})
+	files, err := o.export(ctx, m)
 	if err != nil {
 		o.damaged(ctx, m, err)
 		return fmt.Errorf("snapshot %d cannot be made a version: %w", m.Number, err)
@@ -284,11 +287,16 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 		if rerr != nil || was.Lineage != files.Version.Lineage || was.Snapshot != m.Number || was.Digest != files.Version.Digest {
 			return fmt.Errorf("version %d of model %s is somebody else's: %w", files.Version.Number, o.model, tidemill.ErrFenced)
 		}
-		err = nil
+		if !files.Thin {
+			err = nil
+		} else if files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, was.Number); err != nil { // to learn the names of its layers
+			return fmt.Errorf("version %d of model %s cannot be read back: %w: %w", was.Number, o.model, tidemill.ErrFenced, err)
+		}
 	}
 	if err != nil {
 		return err
 	}
+	o.stored(ctx, files, true)
 	o.next++
 	o.offered = m.Number
 	o.made = at // a moment before the version was, or every second snapshot would come too early
@@ -298,16 +306,6 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	}
 	o.r.t.offered(o.model)
 	return nil
-}
-
-// mostQueued is how many snapshots may wait to be versions. The judge of a line needs its newest version soon more than each of them.
-const mostQueued = 3
-
-// behind reports whether so many snapshots have come after the next one that it is left out.
-func (o *offerer) behind() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.r.spec.Gate.Lined() && len(o.queue) > mostQueued
 }
 
 // serves returns the version that serves, or 0.
@@ -322,14 +320,6 @@ func (o *offerer) serves(ctx context.Context) (version int64, err error) {
 		return err
 	})
 	return version, err
-}
-
-// due returns when the newest snapshot becomes a candidate, unless one does before because the job has ended.
-func (o *offerer) due() time.Time {
-	if o.r.spec.Gate.Every == 0 {
-		return time.Time{}
-	}
-	return o.made.Add(o.r.spec.Gate.Every)
 }
 
 // damaged has the next snapshot written whole if err says that m is damaged: the state is still

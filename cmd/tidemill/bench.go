@@ -31,7 +31,7 @@ func newBench(a *app) *cobra.Command {
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchNetwork(a), newBenchPeers(a), newBenchQuality(a))
+	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchNetwork(a), newBenchLarge(a), newBenchPeers(a), newBenchQuality(a))
 	cmd.AddCommand(newBenchChaos(a), newBenchDisk(a), newBenchRecovery(a), newBenchStaleness(a), newBenchTrain(a), newBenchGate(a), newBenchIdle(a))
 	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a), newBenchPartitions(a), newBenchSequencer(a))
 	return cmd

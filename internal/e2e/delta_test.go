@@ -113,7 +113,7 @@ func (s *system) follow(ctx context.Context, model string, rows arrow.RecordBatc
 						return tidemill.ErrConflict
 					}
 				}
-				next, err := now.With(d)
+				next, err := now.With(d, nil)
 				if err != nil {
 					s.t.Error(err)
 					return err

@@ -66,11 +66,7 @@ func (n *Node) workerEvents() worker.Events {
 // watchDevices says in the session of member m what it offers, until ctx ends.
 func (n *Node) watchDevices(ctx context.Context, s *lease.Session, m tidemill.Member) {
 	tell := func() {
-		value, err := n.sessionValue(m, false)
-		if err == nil {
-			err = s.SetValue(value)
-		}
-		if err != nil {
+		if err := n.renewLease(s, m, false); err != nil {
 			n.log.Warn("others do not know what this node computes on", "err", err)
 		}
 	}

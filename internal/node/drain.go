@@ -55,11 +55,7 @@ func (n *Node) handOver(ctx context.Context, s *lease.Session, m tidemill.Member
 			return
 		}
 		if !said {
-			value, err := n.sessionValue(m, true)
-			if err == nil {
-				err = s.SetValue(value)
-			}
-			if err != nil {
+			if err := n.renewLease(s, m, true); err != nil {
 				n.log.Warn("cannot say that this node leaves", "err", err)
 				return
 			}

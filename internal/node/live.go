@@ -148,6 +148,10 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 			defer servers.Done()
 			_ = p.Run(pctx, in)
 		}()
+		g.Go(func() error {
+			n.watchRoom(gctx, s, m, p)
+			return nil
+		})
 	}
 	var sequenced *merged.Caches
 	if n.cfg.has(RoleWorker) {
@@ -155,17 +159,18 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 	}
 	if n.cfg.has(RoleTrainer) {
 		events := n.metrics.judgeEvents(n.cfg.Judge, n.hintServing)
+		events.Gap = func(model string) { n.metrics.gaps.WithLabelValues(model).Inc() }
 		events.Labelled = func(model string) { n.hintServing(tidemill.Champion{Model: model}) }
 		j := judge.New(judge.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOf,
-			Logger: n.log, Events: events, Isolator: n.isolators.trainer,
+			Logger: n.log, Events: events, Isolator: n.isolators.trainer, Tables: &n.tables,
 		})
 		n.local.judge.Store(j)
 		defer n.local.judge.Store(nil)
 		g.Go(func() error { return j.Run(gctx) })
 		pipes := pipe.New(pipe.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Parts: n.topics.Parts, Logger: n.log, Events: n.metrics.pipeEvents(),
-			Isolator: n.isolators.trainer, Note: func(ctx context.Context, name, kind, what string) error {
+			Isolator: n.isolators.trainer, Tables: &n.tables, Note: func(ctx context.Context, name, kind, what string) error {
 				return jobrecord.Note(ctx, n.bucket, name, kind, what)
 			},
 		})
@@ -173,7 +178,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf,
 			Logger: n.log, Events: n.metrics.trainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
-			LeaseTTL: n.leaseTime.own, Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Sequenced: sequenced,
+			LeaseTTL: n.leaseTime.own, Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Tables: &n.tables, Sequenced: sequenced,
 		})
 		n.local.jobs.Store(jobs.New(jobs.Config{
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf, Leader: t,

@@ -34,6 +34,7 @@ type metrics struct {
 	stallSeconds           *prometheus.HistogramVec
 	decisions, switches    *prometheus.CounterVec
 	letters, replayed      *prometheus.CounterVec
+	gaps                   *prometheus.CounterVec
 	notices                *prometheus.GaugeVec
 	scorerRestarts         *prometheus.CounterVec
 	deviceFailures         *prometheus.CounterVec
@@ -49,7 +50,7 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 		badRows:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_bad_rows_total", Help: "Rows put aside, by cause; those of a batch that was computed again count again."}, []string{"job", "cause"}),
 		keptRows:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_kept_rows_total", Help: "Rows that batches took from copies which the worker keeps, instead of pulling them (train.hot_rows)."}, job),
 		letters:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_dead_letters_total", Help: "Rows added to the dead-letter topic."}, job),
-		notices:         prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_notices", Help: "Notices of a job by kind: columns that stopped coming, event times far from arrival, a model that does not learn, tables that grow without a limit."}, []string{"job", "kind"}),
+		notices:         prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_notices", Help: "Notices of a job by kind: columns that stopped coming, event times far from arrival, a model that does not learn, tables that grow without a limit, a gap in live updates."}, []string{"job", "kind"}),
 		replayed:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_replayed_rows_total", Help: "Rows of the dead-letter topic that were given to training again."}, job),
 		scorerRestarts:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_scorer_restarts_total", Help: "Scoring processes that ended and should not have."}, []string{"model", "role"}),
 		deviceFailures:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_device_failures_total", Help: "Batches that a GPU failed to compute; they were computed elsewhere."}, job),
@@ -71,7 +72,8 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	m.snapshotAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_snapshot_timestamp_seconds", Help: "When the newest snapshot was committed."}, job)
 	m.championAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_judge_champion_timestamp_seconds", Help: "When the version that serves was published."}, []string{"model"})
 	m.switches = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_switches_total", Help: "Changes by the gate between the newest versions, the anchor, a challenger and the constant baseline."}, []string{"model"})
-	reg.MustRegister(m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, roomCollector{n}, standingCollector{n})
+	m.gaps = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_gaps_total", Help: "Times that live updates did not reach back to the serving version."}, []string{"model"})
+	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, roomCollector{n}, standingCollector{n})
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

@@ -90,7 +90,11 @@ type Node struct {
 	devices   devices
 	reach     reach
 	isolators isolators
-	telling   sync.Mutex // held while what gossip says of this node changes
+	tables    snapshot.Cache            // the large tables that the roles share
+	room      atomic.Pointer[wire.Room] // the memory of the parameter server, as its lease reports it
+	renewing  sync.Mutex                // held while the session lease gets a new value; guards leaver
+	leaver    string                    // the member id under which this process has said that it leaves
+	telling   sync.Mutex                // held while what gossip says of this node changes
 
 	mu    sync.Mutex
 	conns map[peerKey]*grpc.ClientConn // nil: the node has hung up
@@ -411,7 +415,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Store: n.bucket, Source: n.source, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving,
+			Store: n.bucket, Source: n.source, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
 			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.mayUse(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
@@ -465,10 +469,24 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 	return nil
 }
 
+// renewLease writes the present state of this process to its session lease. Once leaves has been true, the lease keeps saying so.
+func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) error {
+	n.renewing.Lock()
+	defer n.renewing.Unlock()
+	if leaves {
+		n.leaver = m.ID
+	}
+	value, err := n.sessionValue(m, n.leaver == m.ID)
+	if err != nil {
+		return err
+	}
+	return s.SetValue(value)
+}
+
 // sessionValue is what the session lease says of this process.
 func (n *Node) sessionValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreached()
-	return json.Marshal(wire.Lease{Rules: tidemill.RulesNow, Session: wire.Session{
+	return json.Marshal(wire.Lease{Rules: tidemill.RulesNow, VersionFormat: snapshot.ThinFormat, Room: n.room.Load(), Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.profiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version,
 	}})

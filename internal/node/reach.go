@@ -209,11 +209,7 @@ func (n *Node) tellReach(s *lease.Session, m tidemill.Member) {
 	} else {
 		n.log.Info("reaches all nodes that it works with again")
 	}
-	value, err := n.sessionValue(m, false)
-	if err == nil {
-		err = s.SetValue(value)
-	}
-	if err != nil {
+	if err := n.renewLease(s, m, false); err != nil {
 		n.log.Warn("others do not know whom this node cannot reach", "err", err)
 	}
 }

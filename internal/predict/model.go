@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
@@ -16,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/sparse"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -28,12 +30,15 @@ type Model struct {
 	tables   []*table
 	dense    [][]float32
 	probes   snapshot.Probes
-	bytes    int64
+	bytes    int64           // without the layers in shared
 	stream   map[string]bool // the columns of the topic
-	beside   *snapshot.Beside
-	over     bool             // the tables lie over those of another version
-	under    *snapshot.Beside // that one's; nil: it has no memory that is used again
-	part     int              // rows that are computed together; see partWork
+	shared   []*sparse.Table // the layers that came from a snapshot.Cache
+	updates  []update        // the live updates, oldest first; each is one of the top layers of every table
+	rootCut  tidemill.Cut    // the cut of the layers below the updates
+
+	beside   *snapshot.Beside   // the memory of this version
+	borrowed []*snapshot.Beside // the memory of other versions that the tables refer to; the first holds the lowest layer
+	part     int                // rows that are computed together; see partWork
 }
 
 // partWork is how many products of a row's value and a dense weight are computed before others have their turn: some milliseconds.
@@ -66,14 +71,32 @@ func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (
 	return m, nil
 }
 
+// The rows on top of a table's lowest layer are merged into it once they exceed both one in thick of its rows, and few.
+const (
+	thick = 4
+	few   = 1 << 10
+)
+
 // bears reports whether more rows can lie on top of all tables.
 func (m *Model) bears(more []snapshot.Frozen) bool {
-	for i, t := range m.tables {
-		if i < len(more) && !t.bears(len(more[i].IDs)) {
+	for i, t := range m.tables[:min(len(m.tables), len(more))] {
+		rows, layers := len(more[i].IDs), t.rows.Layers()
+		for _, l := range layers[1:] {
+			rows += len(l.Top().IDs)
+		}
+		if rows > max(len(layers[0].Top().IDs)/thick, few) {
 			return false
 		}
 	}
 	return true
+}
+
+// borrow keeps the memory of other versions from being reused until m is closed.
+func (m *Model) borrow(memory ...*snapshot.Beside) {
+	for _, b := range memory {
+		b.Share()
+	}
+	m.borrowed = append(m.borrowed, memory...)
 }
 
 // load returns the Model also with an error, once there is something to close.
@@ -93,21 +116,59 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Mod
 	if base != nil && base.version.SpecHash != f.Version.SpecHash {
 		return m, fmt.Errorf("%w: it lies over version %d, which has another spec", tidemill.ErrCorrupt, base.version.Number)
 	}
-	return m, m.fill(f, base)
+	if err := m.fill(f); err != nil {
+		return m, err
+	}
+	return m, m.fillTables(f, base)
 }
 
-// fill gives a compiled model the state in f, over that of base unless it is nil.
-func (m *Model) fill(f *snapshot.VersionFiles, base *Model) (err error) {
-	m.version, m.probes, m.beside = f.Version, f.Probes, f.Beside
-	spec := m.compiled.Spec
-	if base != nil {
-		if m.over = base.bears(f.Tables); m.over {
-			if m.under = base.beside; base.over {
-				m.under = base.under
+// shards returns the number of the job's shards.
+func (m *Model) shards() int {
+	if n := m.compiled.Spec.Shards; n > 0 {
+		return n
+	}
+	return tidemill.DefaultShards
+}
+
+// fillTables gives the model the tables in f, on top of those of base unless it is nil.
+func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
+	m.rootCut = f.Version.Cut
+	over := base != nil && base.bears(f.Tables)
+	if over {
+		m.borrow(append(slices.Clone(base.borrowed), base.beside)[0])
+	}
+	for i := range f.Tables {
+		var below *sparse.Table
+		if base != nil {
+			below = base.tables[i].rows
+		}
+		t, err := newTable(&f.Tables[i], below, m.compiled.Spec.Seed, f.Beside)
+		if err != nil {
+			return err
+		}
+		merge := len(below.Layers()) + 1
+		if over {
+			merge--
+		}
+		if merge > 1 {
+			if t.rows, err = t.rows.Collapse(merge, f.Beside); err != nil {
+				return err
 			}
-			m.under.Share()
+		}
+		t.markFull(m.shards(), nil, f.Beside)
+		m.tables = append(m.tables, t)
+		if f.Tables[i].Stack != nil {
+			m.shared = append(m.shared, t.rows.Layers()...)
+		} else {
+			m.bytes += t.rows.TopBytes()
 		}
 	}
+	return nil
+}
+
+// fill gives a compiled model the state in f, except for the rows of its tables.
+func (m *Model) fill(f *snapshot.VersionFiles) (err error) {
+	m.version, m.probes, m.beside = f.Version, f.Probes, f.Beside
 	plan := m.compiled.Plan
 	if _, ok := m.compiled.Engine.(engine.Learner); ok {
 		m.learned = f.Transforms
@@ -124,30 +185,11 @@ func (m *Model) fill(f *snapshot.VersionFiles, base *Model) (err error) {
 		return fmt.Errorf("%w: %d tables and %d tensors, its spec has %d and %d",
 			tidemill.ErrCorrupt, len(f.Tables), len(f.Tensors), len(want.Tables()), len(want.Tensors()))
 	}
-	shards := spec.Shards
-	if shards <= 0 {
-		shards = tidemill.DefaultShards
-	}
 	for i, s := range want.Tables() {
 		t := &f.Tables[i]
 		if t.Name != s.Name || t.Dim != s.Dim || t.Init != s.Init {
 			return fmt.Errorf("%w: table %d is %q of dimension %d, its spec has %q of dimension %d", tidemill.ErrCorrupt, i, t.Name, t.Dim, s.Name, s.Dim)
 		}
-		var table *table
-		var err error
-		switch {
-		case m.over:
-			table, err = base.tables[i].with(t, f.Beside)
-		case base != nil:
-			table, err = base.tables[i].merged(t, shards, f.Beside)
-		default:
-			table, err = newTable(t, spec.Seed, shards, f.Beside)
-		}
-		if err != nil {
-			return err
-		}
-		m.tables = append(m.tables, table)
-		m.bytes += table.bytes()
 	}
 	for i, s := range want.Tensors() {
 		t := &f.Tensors[i]
@@ -176,8 +218,10 @@ func (m *Model) fill(f *snapshot.VersionFiles, base *Model) (err error) {
 func (m *Model) Close() {
 	m.compiled.Close()
 	m.beside.Free()
-	m.under.Free()
-	m.beside, m.under = nil, nil
+	for _, b := range m.borrowed {
+		b.Free()
+	}
+	m.beside, m.borrowed = nil, nil
 }
 
 // Version says which version this is.
@@ -201,17 +245,34 @@ func (m *Model) InStream(column string) bool { return m.stream[column] }
 // Outputs is the number of predictions per row: 1, or the number of classes.
 func (m *Model) Outputs() int { return m.compiled.Engine.Outputs() }
 
-// Bytes is about how much memory the model holds.
-func (m *Model) Bytes() int64 { return m.bytes }
-
-// Finite returns nil, or what is not finite among the model's values.
-func (m *Model) Finite() error {
-	for i, t := range m.tables {
-		if t.top != nil { // the others were looked at
-			t = t.top
+// Bytes estimates the memory that the model needs beside an earlier version of its job.
+func (m *Model) Bytes() int64 {
+	n := m.bytes
+	for _, t := range m.tables {
+		if slices.Contains(m.shared, t.rows) {
+			n += t.rows.TopBytes()
 		}
-		if at := m.firstNonFinite(t.weights); at >= 0 {
-			return fmt.Errorf("table %s: the weights of id %d are not finite", m.compiled.Engine.Tables()[i].Name, t.ids[at/t.dim])
+	}
+	return n
+}
+
+// Footprint returns the memory that the model has to itself, in bytes, and the layers that it may share with other versions.
+func (m *Model) Footprint() (own int64, shared []*sparse.Table) { return m.bytes, m.shared }
+
+// Tables returns the rows of the model's tables.
+func (m *Model) Tables() []*sparse.Table {
+	all := make([]*sparse.Table, len(m.tables))
+	for i, t := range m.tables {
+		all[i] = t.rows
+	}
+	return all
+}
+
+// Finite returns an error that names a value of the model that is not finite, or nil.
+func (m *Model) Finite() error {
+	for _, t := range m.tables {
+		if id, found := t.rows.NonFinite(m.beside); found {
+			return fmt.Errorf("table %s: the weights of id %d are not finite", t.spec.Name, id)
 		}
 	}
 	for i, v := range m.dense {
@@ -223,6 +284,7 @@ func (m *Model) Finite() error {
 }
 
 func (m *Model) firstNonFinite(v []float32) int {
+	const somewhat = 1 << 16 // values between two rests
 	for from := 0; from < len(v); from += somewhat {
 		for i, x := range v[from:min(from+somewhat, len(v))] {
 			if x-x != 0 { // NaN or Inf

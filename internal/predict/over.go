@@ -3,12 +3,14 @@ package predict
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // TakesDeltas reports whether deltas can be laid over m: not where its engine computes in another process.
@@ -21,9 +23,22 @@ func (m *Model) TakesDeltas() bool {
 	return m.Bears() && !elsewhere
 }
 
-// With returns m as it is after d, which must follow the cut of m. It shares m's memory unless much differs by now; m may be closed before it.
-// Its version is the number of m's at the cut of d.
-func (m *Model) With(d *delta.Delta) (next *Model, err error) {
+// update describes one or more merged deltas.
+type update struct {
+	cut  tidemill.Cut
+	rows int // in all tables
+}
+
+// mergeRatio is how many times as many rows an update has as the next newer one, at least. It bounds both the number of layers that a
+// lookup visits and the number of times that a row is copied.
+const mergeRatio = 4
+
+// With returns m as it is after d, which must follow the cut of m. It shares the memory of m, which may be closed before it. Its
+// version is the number of m's at the cut of d.
+//
+// stored is the newest stored version that is in memory, or nil. If m has reached its cut, the result lies on top of it, and drops the
+// updates that it includes. Otherwise a model that is updated for a long time would keep an old version alive, and grow.
+func (m *Model) With(d *delta.Delta, stored *Model) (next *Model, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("lay a delta at %v over version %d of model %s: %w", d.Cut, m.version.Number, m.version.Model, err)
@@ -58,9 +73,62 @@ func (m *Model) With(d *delta.Delta) (next *Model, err error) {
 		return nil, fmt.Errorf("%w: %d values of its tensors are missing", tidemill.ErrCorrupt, left)
 	}
 	next = &Model{compiled: m.compiled, stream: m.stream}
-	if err := next.fill(f, m); err != nil {
+	if err = next.fill(f); err == nil {
+		err = next.fillUpdated(f, m, stored)
+	}
+	if err != nil {
 		next.Close()
 		return nil, err
 	}
 	return next, nil
+}
+
+// overtakenBy reports whether stored can replace the layers below the updates of m.
+func (m *Model) overtakenBy(stored *Model) bool {
+	return stored != nil && len(stored.updates) == 0 && len(stored.tables) == len(m.tables) &&
+		stored.version.Lineage == m.version.Lineage && stored.version.SpecHash == m.version.SpecHash &&
+		!slices.Equal(m.rootCut, stored.version.Cut) && delta.Between(m.rootCut, stored.version.Cut, m.version.Cut)
+}
+
+// fillUpdated gives m the tables of prev with the rows in f as a further update.
+func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error {
+	root, kept := prev, prev.updates
+	if prev.overtakenBy(stored) {
+		root = stored
+		for len(kept) > 0 && delta.Between(nil, kept[0].cut, stored.version.Cut) {
+			kept = kept[1:]
+		}
+	}
+	m.rootCut = root.rootCut
+	if m.borrow(root.borrowed...); root.beside != nil {
+		m.borrow(root.beside)
+	}
+	newest := update{cut: f.Version.Cut}
+	for _, t := range f.Tables {
+		newest.rows += len(t.IDs) + len(t.Gone)
+	}
+	apart := len(kept)
+	for ; apart > 0 && kept[apart-1].rows <= max(few, mergeRatio*newest.rows); apart-- {
+		newest.rows += kept[apart-1].rows
+	}
+	newest.rows = 0
+	for i := range f.Tables {
+		below := prev.tables[i].rows
+		if root != prev {
+			below = below.Onto(len(kept), root.tables[i].rows)
+		}
+		t, err := newTable(&f.Tables[i], below, m.compiled.Spec.Seed, sparse.Heap{})
+		if err == nil && apart < len(kept) {
+			t.rows, err = t.rows.Collapse(len(kept)-apart+1, sparse.Heap{})
+		}
+		if err != nil {
+			return err
+		}
+		t.markFull(m.shards(), f.Tables[i].Held, sparse.Heap{})
+		m.tables = append(m.tables, t)
+		m.bytes += t.rows.TopBytes()
+		newest.rows += len(t.rows.Top().IDs) + len(t.rows.Top().Gone)
+	}
+	m.updates = append(slices.Clone(kept[:apart]), newest)
+	return nil
 }

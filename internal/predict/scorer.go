@@ -144,7 +144,7 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 	}
 	for t, table := range s.m.tables {
 		ids := s.look[t].Unique
-		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*table.dim)
+		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*table.spec.Dim)
 		table.gather(s.params.Rows[t], ids)
 	}
 	return nil

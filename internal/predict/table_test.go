@@ -2,12 +2,15 @@ package predict
 
 import (
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // frozen returns a table of n rows whose weights tell the row.
@@ -28,13 +31,10 @@ func TestGather(t *testing.T) {
 	const n, dim, shards = 1000, 3, 4
 	for _, maxRows := range []int64{0, n / 2, 100 * n} {
 		f := frozen(n, dim, maxRows)
-		f.IDs[n-1] = fallbackID(1)
-		table, err := newTable(f, 5, shards, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		f.IDs[n-1] = sparse.FallbackID(1)
+		table := tableOf(t, f, shards)
 		r := rand.New(rand.NewPCG(1, uint64(maxRows)))
-		ids := make([]uint64, 3*together+1)
+		ids := make([]uint64, 3*sparse.Batch+1)
 		for i := range ids {
 			ids[i] = uint64(r.IntN(2*n)) << 20
 		}
@@ -44,7 +44,7 @@ func TestGather(t *testing.T) {
 			want := make([]float32, dim)
 			row := slices.Index(f.IDs, id)
 			if s := tidemill.ShardOf(id, shards); row < 0 && maxRows == n/2 {
-				if id = fallbackID(s); s == 1 {
+				if id = sparse.FallbackID(s); s == 1 {
 					row = n - 1
 				}
 			}
@@ -60,95 +60,103 @@ func TestGather(t *testing.T) {
 	}
 }
 
-// Rows are found whatever ids look like and in whatever order they came; an id twice is refused.
-func TestFind(t *testing.T) {
-	for name, id := range map[string]func(i int) uint64{
-		"hashes": func(i int) uint64 { return tidemill.Mix(uint64(i)) },
-		"counts": func(i int) uint64 { return uint64(i) },
-		"close":  func(i int) uint64 { return 1<<62 + uint64(i) },
-		"apart":  func(i int) uint64 { return uint64(1) << (i % 40) * uint64(1+i/40*2) },
-		"high":   func(i int) uint64 { return ^uint64(i) },
-	} {
-		for _, n := range []int{0, 1, 2, 3, 9, 1000} {
-			f := frozen(n, 1, 0)
-			for i := range f.IDs {
-				f.IDs[i] = id(i)
-			}
-			table, err := newTable(f, 1, 1, nil)
-			if err != nil {
-				t.Fatalf("%s, %d rows: %v", name, n, err)
-			}
-			for i := range n + 100 {
-				row := table.find(id(i))
-				if i < n && (row < 0 || table.weights[row] != float32(i)) || i >= n && row >= 0 {
-					t.Fatalf("%s: id %d of %d is found in row %d", name, i, n, row)
-				}
-			}
-			if n > 1 {
-				f.IDs[n-1] = f.IDs[0]
-				if _, err := newTable(f, 1, 1, nil); !errors.Is(err, tidemill.ErrInvalid) {
-					t.Errorf("%s, %d rows, an id twice: %v", name, n, err)
-				}
-			}
-		}
+func tableOf(t testing.TB, f *snapshot.Frozen, shards int) *table {
+	t.Helper()
+	table, err := newTable(f, nil, 5, sparse.Heap{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	table.markFull(shards, nil, sparse.Heap{})
+	return table
+}
+
+// Rows may come in any order, but an id must not come twice.
+func TestUnsortedRows(t *testing.T) {
+	f := frozen(100, 1, 0)
+	slices.Reverse(f.IDs)
+	got := make([]float32, 100)
+	if tableOf(t, f, 1).gather(got, f.IDs); !slices.Equal(got, f.Weights) {
+		t.Errorf("the rows are %v", got)
+	}
+	f.IDs[99] = f.IDs[0]
+	if _, err := newTable(f, nil, 1, sparse.Heap{}); !errors.Is(err, tidemill.ErrInvalid) {
+		t.Errorf("an id twice: %v", err)
 	}
 }
 
-// Rows over those of another version give what a table with all of them gives, over and over.
+// A model answers as a whole table with the same rows does, whether they came as stored differences or as live updates, and whichever
+// stored version the updates lie on.
 func TestRowsOverRows(t *testing.T) {
-	const dim, shards = 2, 4
-	for _, maxRows := range []int64{0, 600, 100_000} {
+	const dim, shards, ids = 2, 4, 8000
+	for _, maxRows := range []int64{0, 4800, 100_000} {
 		r := rand.New(rand.NewPCG(3, uint64(maxRows)))
-		all := map[uint64][]float32{}
-		some := func(n int) *snapshot.Frozen {
+		compiled := &model.Model{Spec: &tidemill.Spec{Seed: 5, Shards: shards}}
+		all, cut := map[uint64][]float32{}, int64(0)
+		files := func(rows map[uint64][]float32) *snapshot.VersionFiles {
 			f := frozen(0, dim, maxRows)
-			ids := map[uint64]bool{}
+			for _, id := range slices.Sorted(maps.Keys(rows)) {
+				if rows[id] == nil {
+					f.Gone = append(f.Gone, id)
+				} else {
+					f.IDs, f.Weights = append(f.IDs, id), append(f.Weights, rows[id]...)
+				}
+			}
+			return &snapshot.VersionFiles{Version: tidemill.Version{Cut: tidemill.Cut{cut}}, Tables: []snapshot.Frozen{*f}}
+		}
+		train := func(n int, expires bool) *snapshot.VersionFiles {
+			changed := map[uint64][]float32{sparse.FallbackID(1): {r.Float32(), 1}}
 			for range n {
-				ids[tidemill.Mix(r.Uint64N(800))] = true
+				id := tidemill.Mix(r.Uint64N(ids))
+				if changed[id] = []float32{r.Float32(), r.Float32()}; expires && r.IntN(4) == 0 {
+					changed[id] = nil
+				}
 			}
-			if r.IntN(2) == 0 {
-				ids[fallbackID(1)] = true
-			}
-			for id := range ids {
-				all[id] = []float32{r.Float32(), r.Float32()}
-				f.IDs = append(f.IDs, id)
-			}
-			slices.Sort(f.IDs)
-			for _, id := range f.IDs {
-				f.Weights = append(f.Weights, all[id]...)
-			}
-			return f
+			maps.Copy(all, changed)
+			maps.DeleteFunc(all, func(_ uint64, w []float32) bool { return w == nil })
+			cut++
+			return files(changed)
 		}
-		layered, err := newTable(some(500), 5, shards, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for n := range 6 {
-			if n%3 == 2 { // as where much lies on top
-				layered, err = layered.merged(some(50), shards, nil)
-			} else {
-				layered, err = layered.with(some(50), nil)
-			}
-			if err != nil {
+		load := func(f *snapshot.VersionFiles, base *Model) *Model {
+			m := &Model{compiled: compiled, version: f.Version}
+			if err := m.fillTables(f, base); err != nil {
 				t.Fatal(err)
 			}
-			whole := frozen(0, dim, maxRows)
-			for id, w := range all {
-				whole.IDs, whole.Weights = append(whole.IDs, id), append(whole.Weights, w...)
+			return m
+		}
+		compare := func(m *Model) {
+			t.Helper()
+			asked := make([]uint64, ids+100)
+			for i := range asked {
+				asked[i] = tidemill.Mix(uint64(i))
 			}
-			table, err := newTable(whole, 5, shards, nil)
-			if err != nil {
+			whole := load(files(all), nil).tables[0]
+			got, want := make([]float32, dim*len(asked)), make([]float32, dim*len(asked))
+			m.tables[0].gather(got, asked)
+			if whole.gather(want, asked); !slices.Equal(got, want) || !slices.Equal(m.tables[0].full, whole.full) {
+				t.Fatalf("with at most %d rows, the table differs at cut %d; full shards: %v, want %v", maxRows, cut, m.tables[0].full, whole.full)
+			}
+		}
+		m := load(train(6000, false), nil)
+		for range 8 {
+			m = load(train(400, false), m)
+			compare(m)
+		}
+		var stored, made *Model // a version arrives some updates after it was made
+		for step := range 60 {
+			f := train([]int{20, 300, 3000}[r.IntN(3)], true)
+			next := &Model{compiled: compiled, version: f.Version}
+			if err := next.fillUpdated(f, m, stored); err != nil {
 				t.Fatal(err)
 			}
-			var ids []uint64
-			for i := range uint64(1000) {
-				ids = append(ids, tidemill.Mix(i))
+			m = next
+			compare(m)
+			if layers := m.tables[0].rows.Layers(); stored != nil && layers[0] != stored.tables[0].rows || len(layers) > 5 {
+				t.Fatalf("at cut %d there are %d layers, or they lie on an old version", cut, len(layers))
 			}
-			got, want := make([]float32, dim*len(ids)), make([]float32, dim*len(ids))
-			layered.gather(got, ids)
-			table.gather(want, ids)
-			if !slices.Equal(got, want) || !slices.Equal(layered.full, table.full) {
-				t.Fatalf("with at most %d rows, rows over rows give others, or fill other shards: %v, %v", maxRows, layered.full, table.full)
+			if step%7 == 2 {
+				made = load(files(all), nil)
+			} else if step%7 == 5 {
+				stored = made
 			}
 		}
 	}
@@ -166,23 +174,17 @@ func TestSharedRowsFillNoShard(t *testing.T) {
 			rows[s]++
 		}
 	}
-	f.IDs, f.Weights = append(f.IDs, fallbackID(1)), append(f.Weights, 2)
-	table, err := newTable(f, 5, shards, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	f.IDs, f.Weights = append(f.IDs, sparse.FallbackID(1)), append(f.Weights, 2)
+	table := tableOf(t, f, shards)
 	if want := []bool{false, true, false, false}; !slices.Equal(table.full, want) {
-		t.Errorf("full shards: %v, want %v; the shared row's id is of shard %d", table.full, want, tidemill.ShardOf(fallbackID(1), shards))
+		t.Errorf("full shards: %v, want %v; the shared row's id is of shard %d", table.full, want, tidemill.ShardOf(sparse.FallbackID(1), shards))
 	}
 }
 
 // BenchmarkGather looks up the ids of 20 rows with 26 categories in a table that is in no cache.
 func BenchmarkGather(b *testing.B) {
 	const n, dim = 4_000_000, 17
-	table, err := newTable(frozen(n, dim, 0), 1, 1, nil)
-	if err != nil {
-		b.Fatal(err)
-	}
+	table := tableOf(b, frozen(n, dim, 0), 1)
 	ids := make([]uint64, 20*26)
 	dst := make([]float32, len(ids)*dim)
 	r := rand.New(rand.NewPCG(1, 1))

@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"runtime/debug"
+	"runtime/metrics"
 	"strconv"
 	"strings"
 )
@@ -86,4 +88,16 @@ func Enough(need int64, free func() (int64, bool)) (left int64, enough bool) {
 		left, known = free()
 	}
 	return left, !known || need <= left
+}
+
+// ForHeap returns by how many bytes the live heap of this process can grow, or false if nothing tells. It respects GOMEMLIMIT.
+func ForHeap() (int64, bool) {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(samples)
+	live, idle, limit := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64()), int64(samples[2].Value.Uint64())
+	room := max(0, limit-live)
+	if free, known := Free(); known {
+		return min(room, free+idle), true
+	}
+	return room, limit < math.MaxInt64
 }

@@ -454,7 +454,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	if err := snapshot.WriteVersion(ctx, cfg.Scratch, files); err != nil {
 		return err
 	}
-	want, err := snapshot.VersionBlobs(ctx, cfg.Store, v.Model, v.Number)
+	want, err := wholeBlobs(ctx, cfg, stored)
 	if err != nil {
 		return err
 	}
@@ -491,6 +491,24 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 		}
 	}
 	return nil
+}
+
+// wholeBlobs returns the files of a stored version. For a thin one it returns those that it would have if it were whole, because its
+// layers depend on the versions before it.
+func wholeBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles) ([]snapshot.Blob, error) {
+	m, err := snapshot.ReadVersionManifest(ctx, cfg.Store, stored.Version.Model, stored.Version.Number)
+	if err != nil {
+		return nil, err
+	}
+	if m.Format != snapshot.ThinFormat {
+		return m.Blobs, nil
+	}
+	whole := *stored
+	whole.Version.Number++ // the rebuilt version has its number
+	if err := snapshot.WriteVersion(ctx, cfg.Scratch, &whole); err != nil {
+		return nil, err
+	}
+	return snapshot.VersionBlobs(ctx, cfg.Scratch, whole.Version.Model, whole.Version.Number)
 }
 
 func near(a, b []float32, tolerance float64) bool {

@@ -2,18 +2,15 @@ package snapshot
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/zeebo/xxh3"
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
@@ -23,7 +20,7 @@ import (
 // Beside is how a version is read beside other work: into memory that an earlier one has left, and with rests. It is of one version,
 // and one goroutine at a time uses it; whoever uses the version keeps it reachable. nil means as fast as possible, into new memory of Go's.
 type Beside struct {
-	// Memory is where the version goes. Required.
+	// Memory is where the version goes; nil means Go's heap.
 	Memory *Memory
 	// Pause is called after about every tenth of a millisecond of work, and may sleep. nil: as fast as possible.
 	Pause func()
@@ -48,7 +45,7 @@ func (b *Beside) Rest() {
 
 // Words returns memory for n words, with any content, until Free.
 func (b *Beside) Words(n int) []uint64 {
-	if b == nil || n < fewWords {
+	if b == nil || b.Memory == nil || n < fewWords {
 		return make([]uint64, n)
 	}
 	s := b.Memory.take(n)
@@ -169,15 +166,11 @@ const pieceBytes = 256 << 10
 // the blob is of a kind that is kept as it is.
 func (b *Beside) with(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
 	into := func(n int64) []byte { return make([]byte, n) }
-	switch info.Kind {
-	case KindTable, KindDense, KindExpected: // they are copied out of the file
+	reused := b.Memory != nil && (info.Kind == KindTable || info.Kind == KindDense || info.Kind == KindExpected) // these are copied out of the file
+	if reused {
 		into = b.Memory.room
 	}
-	var h hash.Hash = xxh3.New128()
-	want := info.XXH3
-	if want == "" {
-		h, want = sha256.New(), info.SHA256
-	}
+	h, want := quickHash(info)
 	data, err := readPieces(ctx, bucket, info.Name, info.Bytes, into, func(piece []byte) {
 		h.Write(piece)
 		b.Rest()
@@ -193,8 +186,7 @@ func (b *Beside) with(ctx context.Context, bucket *blob.Bucket, info Blob, use f
 		return Corrupt(info.Name, "its checksum is another one")
 	}
 	err = use(data)
-	switch info.Kind {
-	case KindTable, KindDense, KindExpected:
+	if reused {
 		b.Memory.back(data)
 	}
 	return err

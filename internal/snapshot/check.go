@@ -2,9 +2,18 @@ package snapshot
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
 	"strings"
 
+	"github.com/zeebo/xxh3"
 	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
 )
 
 // CheckBlob reads a blob that a manifest names and compares it with all that this says of it. Other bytes, or
@@ -37,4 +46,50 @@ func CheckFile(ctx context.Context, b *blob.Bucket, name string) (known bool, er
 		return true, Corrupt(name, "%v", err)
 	}
 	return true, nil
+}
+
+// CheckBlobs verifies blobs by their quicker checksum, one at a time. Its errors are those of CheckBlob.
+func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
+	for _, info := range blobs {
+		h, want := quickHash(info)
+		r, err := b.NewReader(ctx, info.Name, nil)
+		if err = StoreError("read", info.Name, err); errors.Is(err, tidemill.ErrNotFound) {
+			return fmt.Errorf("%w: %w: blob %s is missing", err, tidemill.ErrCorrupt, info.Name)
+		} else if err != nil {
+			return err
+		}
+		n, err := io.CopyBuffer(h, io.LimitReader(r, info.Bytes+1), make([]byte, min(info.Bytes+1, pieceBytes)))
+		_ = r.Close() // nothing was written
+		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return StoreError("read", info.Name, err)
+		}
+		if n != info.Bytes || hex.EncodeToString(h.Sum(nil)) != want {
+			return Corrupt(info.Name, "its size or its checksum differs from the manifest")
+		}
+	}
+	return nil
+}
+
+// quickHash returns the quicker hash that a blob has a checksum of, and that checksum.
+func quickHash(info Blob) (h hash.Hash, want string) {
+	if info.XXH3 == "" {
+		return sha256.New(), info.SHA256
+	}
+	return xxh3.New128(), info.XXH3
+}
+
+// CheckVersion verifies every file of a version without loading it. Its errors are those of ReadVersion.
+func CheckVersion(ctx context.Context, b *blob.Bucket, model string, version int64) error {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return err
+	}
+	if m.TableBytes() < LargeTables { // decoding costs little, and finds more
+		_, err = ReadVersionBeside(ctx, b, m, nil)
+		return err
+	}
+	if err = CheckBlobs(ctx, b, m.Files()); err == nil {
+		err = (&VersionFiles{Spec: m.Spec}).readGraph(ctx, b)
+	}
+	return retiredOr(ctx, b, m, err)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quant"
 )
 
 // Format is the highest number of a manifest's format that this package writes: 6 for a job with lanes, 5 or WholeSumsFormat where there
@@ -159,9 +160,28 @@ func auxSchema() *arrow.Schema {
 		field("bytes", arrow.BinaryTypes.Binary))
 }
 
-// frozenTableSchema is that of a table in a version.
-func frozenTableSchema(t tidemill.TableSpec) *arrow.Schema {
-	return schema(KindTable, t.Name, field("id", arrow.PrimitiveTypes.Uint64), field("weight", vectorType(t.Dim)))
+// frozenTableSchema is that of a table in a version, with its weights in format f.
+func frozenTableSchema(t tidemill.TableSpec, f quant.Format) *arrow.Schema {
+	values := field("weight", vectorType(t.Dim))
+	if f != quant.Float32 {
+		values = field("packed", packedType(f.Words(t.Dim)))
+	}
+	return schema(KindTable, t.Name, field("id", arrow.PrimitiveTypes.Uint64), values)
+}
+
+func packedType(words int) arrow.DataType {
+	return arrow.FixedSizeListOfNonNullable(int32(words), arrow.PrimitiveTypes.Uint32)
+}
+
+// packedVectors is vectors for packed weights, which a file holds as integers.
+func packedVectors(words int, v []float32) arrow.Array {
+	values := uint32s(arrow.Uint32Traits.CastFromBytes(arrow.Float32Traits.CastToBytes(v)))
+	return array.MakeFromData(array.NewData(packedType(words), len(v)/words, []*memory.Buffer{nil}, []arrow.ArrayData{values.Data()}, 0, 0))
+}
+
+// goneSchema is that of the ids that a layer of a version deletes.
+func goneSchema(table string) *arrow.Schema {
+	return schema(KindRemoved, table, field("id", arrow.PrimitiveTypes.Uint64))
 }
 
 // frozenTensorSchema is that of dense tensors in a version.
@@ -264,7 +284,12 @@ func notPanic(err *error) {
 // vectorValues returns the values of a fixed-size list column, len × dim of them.
 func vectorValues(a arrow.Array, dim int) []float32 {
 	l := a.(*array.FixedSizeList)
-	v := l.ListValues().(*array.Float32).Float32Values()
+	var v []float32
+	if packed, ok := l.ListValues().(*array.Uint32); ok {
+		v = arrow.Float32Traits.CastFromBytes(arrow.Uint32Traits.CastToBytes(packed.Uint32Values()))
+	} else {
+		v = l.ListValues().(*array.Float32).Float32Values()
+	}
 	return v[l.Offset()*dim : (l.Offset()+l.Len())*dim]
 }
 

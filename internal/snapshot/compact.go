@@ -25,10 +25,12 @@ type Limits struct {
 	// Small is the live size in bytes below which a table is always written whole: a file costs
 	// more than that.
 	Small int64
+	// Merged is the live size in bytes from which a table's layers are merged before they reach their bound (mergeLayers).
+	Merged int64
 }
 
 // limits are those that WritePart keeps to.
-var limits = Limits{Layers: 48, Spread: 16, Slack: 256 << 10, Small: 64 << 10}
+var limits = Limits{Layers: 48, Spread: 16, Slack: 256 << 10, Small: 64 << 10, Merged: 16 << 20}
 
 // Compact decides which shards of a table are written whole, by rows of rowBytes:
 //

@@ -13,21 +13,21 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// Delta is a version as what differs from an earlier one, for replicas that have that in memory. A version is whole without it.
+// Delta lists the rows in which a version differs from an earlier one, for processes that have that one in memory. The version is whole
+// without it. Thin versions have none.
 type Delta struct {
 	Base int64 `json:"base"` // number of the earlier version
 	// Blobs are of kind table: rows that the base lacks, or has with other weights. A table without one is the same.
 	Blobs []Blob `json:"blobs"`
 }
 
+// A table has a delta if at most one in deltaShare of its rows differ, or at most deltaFew.
 const (
-	// deltaShare is how many times as many rows a table has as differ at least, beyond a few; deltaLeast how many bytes the tables have: a
-	// smaller version is soon loaded.
 	deltaShare = 8
 	deltaFew   = 1 << 10
-	deltaLeast = 4 << 20
 )
 
 // errNoDelta is why there is none.
@@ -39,14 +39,14 @@ func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Fro
 	for _, t := range tables {
 		size += 8*len(t.IDs) + 4*len(t.Weights)
 	}
-	if v.Over == 0 || size < deltaLeast {
+	if v.Over == 0 || size < LargeTables {
 		return nil, errNoDelta
 	}
 	m, err := ReadVersionManifest(ctx, b, v.Version.Model, v.Over)
 	if err != nil {
 		return nil, err
 	}
-	if m.Version.SpecHash != v.Version.SpecHash || m.Version.Lineage != v.Version.Lineage || len(m.Tables) != len(tables) {
+	if m.Format == ThinFormat || m.Version.SpecHash != v.Version.SpecHash || m.Version.Lineage != v.Version.Lineage || len(m.Tables) != len(tables) {
 		return nil, errNoDelta
 	}
 	out := make([]Frozen, len(tables))
@@ -94,7 +94,7 @@ func (d *differ) blob(ctx context.Context, b *blob.Bucket, info Blob) error {
 	if err != nil {
 		return err
 	}
-	f, err := openArrow(data, frozenTableSchema(d.new.TableSpec))
+	f, err := openArrow(data, frozenTableSchema(d.new.TableSpec, quant.Float32))
 	for i := 0; err == nil && i < f.batches(); i++ {
 		err = f.read(i, func(rec arrow.RecordBatch) error {
 			return d.rows(rec.Column(0).(*array.Uint64).Uint64Values(), vectorValues(rec.Column(1), d.new.Dim))

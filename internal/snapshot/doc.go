@@ -16,6 +16,8 @@
 // write is the commit point. A manifest also names the blobs of older snapshots that hold what
 // did not change. ReadParts delivers the state back, Export turns it into
 // VersionFiles, WriteVersion and ReadVersion store and load those; package registry says what became of them.
+// ExportThin makes a version of a large model from the previous version and the rows that changed, and a Cache loads such versions
+// so that they share their memory.
 //
 // Invariant: no value is used before the bytes that hold it are verified. A manifest carries
 // the size and SHA-256 of every blob and a checksum of itself, so a flipped bit anywhere is an

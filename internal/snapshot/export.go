@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"unsafe"
 
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // CatchUp writes to dst the average of a weight that stood still for the last age examples:
@@ -34,13 +34,29 @@ func CatchUp(dst, weight, average []float32, decay float64, age uint64) {
 // Version.Number, Version.Parent and Probes are left for the caller to fill in. Every blob is
 // verified, and the state's digest is compared with the manifest's (tidemill.ErrCorrupt).
 func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, error) {
+	e, err := newExporter(m)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.read(ctx, b, m, 0); err != nil {
+		return nil, err
+	}
+	for i := range e.files.Tables {
+		r := e.merged(i)
+		e.files.Tables[i].IDs, e.files.Tables[i].Weights = r.IDs, r.Values
+	}
+	return e.files, e.files.readGraph(ctx, b)
+}
+
+// newExporter returns an exporter whose files have everything of m that is not in its blobs.
+func newExporter(m *Manifest) (*exporter, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
 	if m.Fence != nil {
 		return nil, tidemill.Invalid("record %d of job %s is a fence", "export a snapshot", m.Number, m.Job)
 	}
-	e := exporter{digestSink: digestSink{layout: m.Layout}, examples: uint64(m.Examples), files: &VersionFiles{
+	e := &exporter{digestSink: digestSink{layout: m.Layout}, examples: uint64(m.Examples), files: &VersionFiles{
 		Version: tidemill.Version{
 			Model: m.Model, Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, Cut: m.Cut.Clone(), Origins: slices.Clone(m.Origins), SpecHash: m.SpecHash,
 			Watermark: m.WatermarkMS, Examples: m.Examples, Created: m.Created, Digest: m.Digest.String(), Profile: m.Profile,
@@ -62,7 +78,12 @@ func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, er
 			return nil, errNoDecay("table", t.Name)
 		}
 		e.files.Tables = append(e.files.Tables, Frozen{TableSpec: t.TableSpec})
-		e.weights = append(e.weights, nil)
+		e.layered, e.wholeIDs = append(e.layered, map[int]bool{}), append(e.wholeIDs, map[int][]uint64{})
+	}
+	n := len(e.files.Tables)
+	e.old, e.whole, e.changes = make([]*sparse.Table, n), make([][]sparse.Rows, n), make([][]sparse.Rows, n)
+	for _, p := range m.Parts {
+		e.shards += len(p.Shards)
 	}
 	for _, t := range m.Layout.Tensors {
 		if t.Average && !e.averaged {
@@ -72,18 +93,7 @@ func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, er
 		t.Init.Fill(values, m.Spec.Seed, tidemill.Hash(t.Name), 0, 0)
 		e.files.Tensors = append(e.files.Tensors, FrozenTensor{TensorSpec: t.TensorSpec, Values: values})
 	}
-	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, &e); err != nil {
-		return nil, err
-	}
-	if err := e.compare(m); err != nil {
-		return nil, err
-	}
-	for i := range e.files.Tables {
-		if err := e.files.Tables[i].sort(e.weights[i]); err != nil {
-			return nil, fmt.Errorf("snapshot %d of job %s is %w: %v", m.Number, m.Job, tidemill.ErrCorrupt, err)
-		}
-	}
-	return e.files, e.files.readGraph(ctx, b)
+	return e, nil
 }
 
 func errNoDecay(what, name string) error {
@@ -137,18 +147,24 @@ func (s *digestSink) compare(m *Manifest) error {
 	return nil
 }
 
-// chunkRows returns how many rows' weights lie together while a version is made: about 256 KB. How many rows there
-// will be is not known, and a slice that grew would be copied over and over.
-func chunkRows(dim int) int { return max(1, 1<<16/dim) }
-
 // exporter is a Sink that keeps what serving needs.
 type exporter struct {
 	digestSink
 	files    *VersionFiles
-	weights  [][][]float32 // by table, of chunkRows rows each, in the order of its IDs
 	averaged bool
 	decay    float64
 	examples uint64
+	shards   int
+
+	pack          bool // weights are kept in the precision of their table
+	onlyDiffering bool // rows that equal those in old are left out
+
+	// The remaining fields are by table.
+	old      []*sparse.Table    // the rows at an earlier snapshot
+	layered  []map[int]bool     // the shards of which only changes are read
+	changes  [][]sparse.Rows    // the changes of those shards, oldest first
+	whole    [][]sparse.Rows    // the rows of the other shards
+	wholeIDs []map[int][]uint64 // all ids of the other shards, ascending; only if old has rows
 }
 
 // age returns for how many examples an average has not been caught up.
@@ -166,32 +182,36 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	if table >= len(e.files.Tables) {
 		return nil
 	}
-	t, out, chunks := e.layout.Tables[table], &e.files.Tables[table], &e.weights[table]
-	width, most := t.Width(), chunkRows(t.Dim)
-	for i := range ids {
-		row := rows[i*width : (i+1)*width]
-		at := len(out.IDs) % most * t.Dim
-		switch {
-		case len(out.IDs) == 0:
-			*chunks = append(*chunks, nil) // the first one grows: most tables of small jobs never fill it
-		case at == 0:
-			*chunks = append(*chunks, make([]float32, 0, most*t.Dim))
+	run, err := e.weights(table, ids, rows)
+	if old := e.old[table]; err == nil && old != nil {
+		if e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...); e.onlyDiffering {
+			run = run.Differing(old)
 		}
-		out.IDs = append(out.IDs, ids[i])
-		last := &(*chunks)[len(*chunks)-1]
-		*last = slices.Grow(*last, t.Dim)[:at+t.Dim]
-		w := (*last)[at:]
+	}
+	e.whole[table] = append(e.whole[table], run)
+	return err
+}
+
+// weights returns a copy of the served weights in rows of a snapshot's table.
+func (e *exporter) weights(table int, ids []uint64, rows []float32) (sparse.Rows, error) {
+	t := &e.layout.Tables[table]
+	run, width := sparse.Rows{Dim: t.Dim, IDs: slices.Clone(ids), Values: make([]float32, len(ids)*t.Dim)}, t.Width()
+	for i := range ids {
+		row, w := rows[i*width:][:width], run.Values[i*t.Dim:][:t.Dim]
 		if !t.Average {
 			copy(w, t.Weight(row))
 			continue
 		}
 		age, err := e.age(t.At(row))
 		if err != nil {
-			return err
+			return run, err
 		}
 		CatchUp(w, t.Weight(row), t.AverageOf(row), e.decay, age)
 	}
-	return nil
+	if format, _ := quant.Parse(t.Values); e.pack && !t.Average {
+		run = run.Packed(format)
+	}
+	return run, nil
 }
 
 func (e *exporter) Block(shard int, b Block) error {
@@ -219,33 +239,4 @@ func (e *exporter) Aux(shard int, name string, data []byte) error {
 		e.files.Transforms = data
 	}
 	return e.digestSink.Aux(shard, name, data)
-}
-
-// sort puts the rows of t, whose weights lie in chunks, in the order of their ids; an id twice is an error.
-func (t *Frozen) sort(chunks [][]float32) error {
-	order := make([]rowAt, len(t.IDs))
-	for i, id := range t.IDs {
-		order[i] = rowAt{id, uint32(i)}
-	}
-	order, _, err := sortRows(order, nil, t.Name)
-	if err != nil {
-		return err
-	}
-	t.Weights = make([]float32, len(t.IDs)*t.Dim)
-	most := chunkRows(t.Dim)
-	at := func(o rowAt) []float32 { return chunks[int(o.row)/most][int(o.row)%most*t.Dim:] }
-	var next [64]unsafe.Pointer // rows lie anywhere: the memory of some is asked for at once
-	lines := (4*t.Dim-1)/kernel.LineBytes + 2
-	for i, o := range order {
-		if i%len(next) == 0 {
-			some := order[i:min(len(order), i+len(next))]
-			for k, o := range some {
-				next[k] = unsafe.Pointer(unsafe.SliceData(at(o)))
-			}
-			kernel.Prefetch(next[:len(some)], lines)
-		}
-		t.IDs[i] = o.id
-		copy(t.Weights[i*t.Dim:(i+1)*t.Dim], at(o))
-	}
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // room makes room for the rows of a version's tables, and returns where those of each blob begin in their table.
@@ -68,7 +69,7 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 	switch info.Kind {
 	case KindTable:
 		if t := v.table(info.Table); t >= 0 {
-			return v.Tables[t].decode(info, data, at, v.Beside)
+			return decodeRows(v.Tables[t].Rows(), v.Tables[t].TableSpec, info, data, at, v.Beside)
 		}
 		return fmt.Errorf("it holds table %q, which the version lacks", Clip(info.Table))
 	case KindDense:
@@ -87,9 +88,9 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 	return nil
 }
 
-// decode fills in rows from at on, for which there is room.
-func (t *Frozen) decode(info Blob, data []byte, at int, how *Beside) error {
-	f, err := openArrow(data, frozenTableSchema(t.TableSpec))
+// decodeRows fills in the rows of t from at on, for which there is room.
+func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.Memory) error {
+	f, err := openArrow(data, frozenTableSchema(spec, t.Format))
 	if err != nil {
 		return err
 	}
@@ -97,11 +98,11 @@ func (t *Frozen) decode(info Blob, data []byte, at int, how *Beside) error {
 	n, last, ascending := 0, uint64(0), true
 	for i := range f.batches() {
 		err := f.read(i, func(rec arrow.RecordBatch) error {
-			some, weights := rec.Column(0).(*array.Uint64).Uint64Values(), vectorValues(rec.Column(1), t.Dim)
-			if n+len(some) > len(ids) || len(weights) != len(some)*t.Dim {
+			some, weights := rec.Column(0).(*array.Uint64).Uint64Values(), vectorValues(rec.Column(1), t.Words())
+			if n+len(some) > len(ids) || len(weights) != len(some)*t.Words() {
 				return fmt.Errorf("it has more than the %d rows that were written", info.Rows)
 			}
-			copy(t.Weights[(at+n)*t.Dim:], weights)
+			copy(t.Values[(at+n)*t.Words():], weights)
 			for i, id := range some {
 				ascending = ascending && (id > last || n+i == 0)
 				last = id

@@ -65,7 +65,7 @@ const (
 
 // WritePart writes the state of shards under prefix and returns what the manifest needs to know
 // of them. What a table's base holds is not written again, unless the shard has gathered so
-// much on top of it that it is written whole (plan). Tables go into as many blobs as make
+// much on top of it that it is written whole (Compact), or its layers are merged (mergeLayers). Tables go into as many blobs as make
 // pieces of groupBytes, all dense tensors into one, all aux into one.
 //
 // The same state gives the same bytes, whatever order rows and shards come in. Names are
@@ -92,7 +92,7 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 		if n := len(s.Tables); n != 0 && n != len(l.Tables) {
 			return Part{}, tidemill.Invalid("shard %d has %d tables, the layout %d", "give all tables, or none", s.Shard, n, len(l.Tables))
 		}
-		part.Shards[i] = s.Shard
+		part.Shards[i], shards[i].Tables = s.Shard, slices.Clone(s.Tables) // mergeLayers changes them
 	}
 
 	// One slot per blob keeps the order, and so the manifest, independent of who finishes first.
@@ -114,7 +114,7 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 	})
 	memory := newRowWriters()
 	for i, t := range l.Tables {
-		tables[i] = planTable(t, i, prefix, shards)
+		tables[i] = planTable(t, i, prefix, shards, mergeLayers(gctx, b, t, i, shards))
 		for _, p := range tables[i].pieces {
 			g.Go(func() error { return p.write(gctx, to, t, tables[i].sums, memory) })
 		}

@@ -29,7 +29,7 @@ type Sink interface {
 const (
 	readers = 4
 	// aheadBytes is how much is fetched before it is asked for.
-	aheadBytes = 256 << 20
+	aheadBytes = 64 << 20
 )
 
 // ReadParts delivers the state of those shards for which want returns true (nil: of all) to
@@ -41,7 +41,7 @@ const (
 // does not fit the layout. After an error what sink has received is incomplete. Rows come by table,
 // shard and ascending id.
 //
-// Held in memory are up to 256 MiB that were fetched ahead and, of the table that is being read, the
+// Held in memory are up to 64 MiB that were fetched ahead and, of the table that is being read, the
 // blobs that hold the shards in work.
 func ReadParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want func(shard int) bool, sink Sink) error {
 	return readParts(ctx, b, parts, l, want, sink, 1)

@@ -40,6 +40,7 @@ type pieceShard struct {
 	at    int // position of the shard in the part
 	image ShardImage
 	whole bool
+	again []uint64 // the ids of rows that are written although they did not change, ascending
 }
 
 // blobs returns what a restore of the table needs, in the order of names.
@@ -54,8 +55,8 @@ func (p *tablePlan) blobs() []Blob {
 	return out
 }
 
-// planTable decides what is written of a table, and into which blobs.
-func planTable(t TableLayout, table int, prefix string, shards []ShardImage) tablePlan {
+// planTable decides what is written of a table, and into which blobs. again is the result of mergeLayers.
+func planTable(t TableLayout, table int, prefix string, shards []ShardImage, again map[int][]uint64) tablePlan {
 	p := tablePlan{sums: make([]Digest, len(shards))}
 	var in []Compaction
 	var at []int
@@ -65,7 +66,7 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage) tab
 		}
 		c := Compaction{Shard: s.Shard, Base: s.Tables[table].Base}
 		if r := s.Tables[table].Rows; r != nil {
-			c.Rows, c.Changed = int64(r.Len()), int64(r.CountChanged())
+			c.Rows, c.Changed = int64(r.Len()), int64(min(r.Len(), r.CountChanged()+len(again[s.Shard])))
 		}
 		in, at = append(in, c), append(at, i)
 	}
@@ -91,7 +92,7 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage) tab
 			open = &piece{table: table, blob: Blob{Name: prefix + tableBlob(table, t.Name, s.Shard), Kind: KindTable, Table: t.Name}}
 			p.pieces = append(p.pieces, open)
 		}
-		open.shards = append(open.shards, pieceShard{at[k], s, whole[k]})
+		open.shards = append(open.shards, pieceShard{at[k], s, whole[k], again[s.Shard]})
 		if size += rows * row; size >= groupBytes {
 			open, size = nil, 0
 		}
@@ -218,7 +219,13 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 		n = img.Rows.CountChanged()
 	}
 	w.order = slices.Grow(w.order[:0], n)
-	for row, id := range img.Rows.List(!s.whole) {
+	merges := !s.whole && len(s.again) > 0
+	for row, id := range img.Rows.List(!s.whole && !merges) {
+		if merges && !img.Rows.Changed(row) {
+			if _, again := slices.BinarySearch(s.again, id); !again {
+				continue
+			}
+		}
 		w.order = append(w.order, rowAt{id, row})
 	}
 	if w.order, w.spare, err = sortRows(w.order, w.spare, w.t.Name); err != nil {
@@ -236,7 +243,7 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 			img.Rows.Copy(w.rows, w.some)
 			for i, o := range part {
 				row := w.rows[i*width : (i+1)*width]
-				if !known || !s.whole || img.Rows.Changed(o.row) {
+				if !known || !s.whole && !merges || img.Rows.Changed(o.row) {
 					sum.Add(rowDigest(w.buf[:rowDigestBytes(width)], w.hash, o.id, row))
 				}
 				w.cols.add(s.image.Shard, o.id, row)

@@ -13,13 +13,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// versionFormat is the number of the format of versions, splitFormat that of versions with a table in several
-// blobs, which older programs do not read.
+// Formats of versions. Older programs do not read the higher ones.
 const (
 	versionFormat = 1
-	splitFormat   = 2
+	splitFormat   = 2 // a table lies in several blobs
+	ThinFormat    = 3 // tables are layers that versions share
 )
 
 // A table of a version lies in at most splitFiles blobs, of splitBytes or more. They are written and read at the
@@ -46,6 +48,10 @@ type VersionFiles struct {
 	Over int64
 	// Beside is how the version was read, and is to be worked with; see ReadVersionBeside.
 	Beside *Beside
+	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
+	Thin bool
+
+	stored map[*sparse.Table]Layer // the layers that the store has already
 }
 
 // Frozen is a sparse table of a version.
@@ -58,6 +64,27 @@ type Frozen struct {
 	// where the table has a bound.
 	Gone []uint64
 	Held []int64
+
+	// Stack, unless it is nil, holds the rows in place of IDs and Weights.
+	Stack *sparse.Table
+}
+
+// Rows returns IDs, Weights and Gone as a layer.
+func (t *Frozen) Rows() sparse.Rows {
+	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
+}
+
+// Flat returns v with all rows in IDs and Weights. It is not thin.
+func (v *VersionFiles) Flat() *VersionFiles {
+	flat := *v
+	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
+	for i := range flat.Tables {
+		if t := &flat.Tables[i]; t.Stack != nil {
+			r := t.Stack.Flat(t.Dim)
+			t.IDs, t.Weights, t.Stack = r.IDs, r.Values, nil
+		}
+	}
+	return &flat
 }
 
 // FrozenTensor is a dense tensor of a version.
@@ -82,15 +109,47 @@ type VersionManifest struct {
 	Tensors []tidemill.TensorSpec `json:"tensors"`
 	Blobs   []Blob                `json:"blobs"`
 	Delta   *Delta                `json:"delta,omitempty"` // nil: none
+	// Layers hold the tables of a thin version, by table and oldest first.
+	Layers []Layer `json:"layers,omitempty"`
+}
+
+// Files returns the blobs that make up the version, including those that it shares with others.
+func (v *VersionManifest) Files() []Blob {
+	var files []Blob
+	for _, l := range v.Layers {
+		files = append(files, l.Blobs...)
+	}
+	return append(files, v.Blobs...)
 }
 
 // Weights returns how many bytes the version's parameters have.
-func (v *VersionManifest) Weights() int64 {
-	sum := int64(0)
-	for _, b := range v.Blobs {
-		if b.Kind == KindTable || b.Kind == KindDense {
+func (v *VersionManifest) Weights() int64 { return v.bytesOf(KindTable, KindRemoved, KindDense) }
+
+// TableBytes returns how many bytes the version's tables have.
+func (v *VersionManifest) TableBytes() int64 { return v.bytesOf(KindTable, KindRemoved) }
+
+func (v *VersionManifest) bytesOf(kinds ...string) (sum int64) {
+	for _, b := range v.Files() {
+		if slices.Contains(kinds, b.Kind) {
 			sum += b.Bytes
 		}
+	}
+	return sum
+}
+
+// Written returns how many bytes were stored for this version alone.
+func (v *VersionManifest) Written() (sum int64) {
+	own := slices.Clone(v.Blobs)
+	if v.Delta != nil {
+		own = append(own, v.Delta.Blobs...)
+	}
+	for _, l := range v.Layers {
+		if l.Version == v.Version.Number {
+			own = append(own, l.Blobs...)
+		}
+	}
+	for _, b := range own {
+		sum += b.Bytes
 	}
 	return sum
 }
@@ -167,8 +226,11 @@ func (v *VersionFiles) check(l Layout) error {
 
 // WriteVersion stores v as models/MODEL/version/NNNNNNNNN, its manifest last: until that is
 // there the version does not exist. A number that is taken wraps tidemill.ErrExists; an
-// impossible v tidemill.ErrInvalid. It can be repeated after a failure.
+// impossible v tidemill.ErrInvalid. It can be repeated after a failure. A thin v remembers its layers afterwards, for ExportThin.
 func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+	if !v.Thin {
+		v = v.Flat()
+	}
 	dir, err := VersionPrefix(v.Version.Model, v.Version.Number)
 	if err != nil {
 		return err
@@ -193,6 +255,9 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	var pieces []piece
 	tables := make([]Frozen, len(v.Tables))
 	for i, t := range v.Tables {
+		if v.Thin {
+			break
+		}
 		t, err := t.Ascending()
 		if err != nil {
 			return err
@@ -208,7 +273,13 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 		}
 	}
 	whole := len(pieces)
-	if changed, err := v.changes(ctx, b, tables); err == nil { // else the version is whole all the same
+	var tops []*sparse.Table
+	if v.Thin {
+		m.Format = ThinFormat
+		if m.Layers, tops, err = v.writeLayers(ctx, b); err != nil {
+			return err
+		}
+	} else if changed, err := v.changes(ctx, b, tables); err == nil { // else the version is whole all the same
 		m.Delta = &Delta{Base: v.Over}
 		for i, t := range changed {
 			if len(t.IDs) > 0 {
@@ -224,8 +295,8 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	for i, t := range pieces {
 		g.Go(func() error {
 			blobs[i] = Blob{Name: t.blob, Kind: KindTable, Table: t.Name}
-			out := newArrowBlob(gctx, to, frozenTableSchema(t.TableSpec), &blobs[i])
-			return out.close(frozenTable(out, t.Frozen))
+			out := newArrowBlob(gctx, to, frozenTableSchema(t.TableSpec, quant.Float32), &blobs[i])
+			return out.close(writeRows(out, t.Rows()))
 		})
 	}
 	rest := blobs[len(pieces):]
@@ -270,26 +341,54 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	if err != nil {
 		return err
 	}
-	return Create(ctx, b, dir+"manifest.json", record)
+	if err := Create(ctx, b, dir+"manifest.json", record); err != nil || !v.Thin {
+		return err
+	}
+	v.stored = map[*sparse.Table]Layer{}
+	for i, top := range tops {
+		v.stored[top] = m.Layers[i]
+	}
+	return nil
 }
 
 // Ascending returns t with its rows by ascending id; an id twice is an error.
 func (t Frozen) Ascending() (Frozen, error) {
 	for i := 1; i < len(t.IDs); i++ {
 		if t.IDs[i] <= t.IDs[i-1] {
-			t.IDs = slices.Clone(t.IDs)
-			return t, t.sort(slices.Collect(slices.Chunk(t.Weights, chunkRows(t.Dim)*t.Dim)))
+			return t.sorted()
 		}
 	}
 	return t, nil
 }
 
-// frozenTable writes the rows of t.
-func frozenTable(out *arrowBlob, t Frozen) error {
-	limit := batchRows(t.Dim)
-	for from := 0; from < len(t.IDs); from += limit {
-		to := min(from+limit, len(t.IDs))
-		if err := out.batch(-1, uint64s(t.IDs[from:to]), vectors(t.Dim, t.Weights[from*t.Dim:to*t.Dim])); err != nil {
+// sorted returns t with a sorted copy of its rows.
+func (t Frozen) sorted() (Frozen, error) {
+	order := make([]rowAt, len(t.IDs))
+	for i, id := range t.IDs {
+		order[i] = rowAt{id, uint32(i)}
+	}
+	order, _, err := sortRows(order, nil, t.Name)
+	if err != nil {
+		return t, err
+	}
+	ids, weights := make([]uint64, len(t.IDs)), make([]float32, len(t.Weights))
+	for i, o := range order {
+		ids[i] = o.id
+		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.row)*t.Dim:])
+	}
+	t.IDs, t.Weights = ids, weights
+	return t, nil
+}
+
+// writeRows writes the ids and values of r.
+func writeRows(out *arrowBlob, r sparse.Rows) error {
+	words, column := r.Words(), vectors
+	if r.Format != quant.Float32 {
+		column = packedVectors
+	}
+	for from, limit := 0, batchRows(words); from < len(r.IDs); from += limit {
+		to := min(from+limit, len(r.IDs))
+		if err := out.batch(-1, uint64s(r.IDs[from:to]), column(words, r.Values[from*words:to*words])); err != nil {
 			return err
 		}
 	}
@@ -321,10 +420,10 @@ func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int
 	if err != nil {
 		return nil, err
 	}
-	return m.Blobs, nil
+	return m.Files(), nil
 }
 
-// ReadVersion loads a version and verifies every byte of it. tidemill.ErrNotFound means that
+// ReadVersion loads a version and verifies every byte of it. The layers of a thin one are merged. tidemill.ErrNotFound means that
 // it does not exist, tidemill.ErrCorrupt names the blob that is missing or damaged.
 func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
@@ -336,13 +435,15 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 
 // ReadVersionBeside is ReadVersion of a manifest, beside other work. The files are to be used until how is freed, and no longer.
 func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
-	v, err := readVersion(ctx, b, m, how)
-	if errors.Is(err, tidemill.ErrCorrupt) {
-		if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {
-			return nil, rerr
+	if m.Format == ThinFormat {
+		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
+		if err != nil {
+			return nil, err
 		}
+		return v.Flat(), nil
 	}
-	return v, err
+	v, err := readVersion(ctx, b, m, how)
+	return v, retiredOr(ctx, b, m, err)
 }
 
 // ReadVersionManifest returns the record of a version; tidemill.ErrNotFound: there is none.
@@ -375,8 +476,8 @@ func decodeVersion(record []byte) (*VersionManifest, error) {
 	if err := Unseal(record, m); err != nil {
 		return nil, err
 	}
-	if m.Format != versionFormat && m.Format != splitFormat {
-		return nil, tidemill.Invalid("version has format %d, and this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, splitFormat)
+	if m.Format < versionFormat || m.Format > ThinFormat {
+		return nil, tidemill.Invalid("version has format %d, and this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, ThinFormat)
 	}
 	if err := m.layout().Validate(); err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
@@ -391,6 +492,9 @@ func decodeVersion(record []byte) (*VersionManifest, error) {
 		if info.Bytes < 0 || info.Rows < 0 || info.Rows > info.Bytes/4 {
 			return nil, fmt.Errorf("manifest is %w: %d rows in %d bytes", tidemill.ErrCorrupt, info.Rows, info.Bytes)
 		}
+	}
+	if err := m.checkLayers(); err != nil {
+		return nil, err
 	}
 	return m, nil
 }
@@ -424,7 +528,7 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	if err != nil {
 		return nil, err
 	}
-	if err := v.readBlobs(ctx, b, m.Blobs, begin); err != nil {
+	if err := eachBlob(ctx, b, m.Blobs, how, func(i int, data []byte) error { return v.decode(m.Blobs[i], data, begin[i]) }); err != nil {
 		return nil, err
 	}
 	for i, at := range begin {
@@ -442,17 +546,18 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	return v, v.readGraph(ctx, b)
 }
 
-// readBlobs reads the blobs into v, the rows of a table from begin on: several at a time, or one after the other beside other work.
-func (v *VersionFiles) readBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob, begin []int) error {
-	decode := func(info Blob, data []byte, at int) error {
-		if err := v.decode(info, data, at); err != nil {
-			return Corrupt(info.Name, "%v", err)
+// eachBlob verifies each blob and calls decode with its position and bytes. An error of decode means that the blob is corrupt. The blobs
+// are read several at a time, or one after the other if how pauses.
+func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
+	use := func(i int, data []byte) error {
+		if err := decode(i, data); err != nil {
+			return Corrupt(blobs[i].Name, "%v", err)
 		}
 		return nil
 	}
-	if v.Beside != nil && v.Beside.Pause != nil {
+	if how != nil && how.Pause != nil {
 		for i, info := range blobs {
-			if err := v.Beside.with(ctx, b, info, func(data []byte) error { return decode(info, data, begin[i]) }); err != nil {
+			if err := how.with(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
 				return err
 			}
 		}
@@ -466,7 +571,7 @@ func (v *VersionFiles) readBlobs(ctx context.Context, b *blob.Bucket, blobs []Bl
 			if err != nil {
 				return err
 			}
-			return decode(info, data, begin[i])
+			return use(i, data)
 		})
 	}
 	return g.Wait()

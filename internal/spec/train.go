@@ -20,7 +20,7 @@ func trainDefaults(s *tidemill.Spec) {
 	}
 	or(&t.Linger, 200*time.Millisecond)
 	if t.Snapshot.Rows == 0 && t.Snapshot.Time == 0 {
-		t.Snapshot.Time = 10 * time.Second
+		t.Snapshot.Time = tidemill.DefaultSnapshotTime
 	}
 	or(&t.Snapshot.Keep, tidemill.DefaultKeep)
 	if t.MaxBadRows.IsZero() {

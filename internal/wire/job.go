@@ -37,6 +37,16 @@ type Lease struct {
 	Session
 	// Rules is the newest edition of a job's rules (tidemill.Spec.Rules) that the process knows; 0: it does not say.
 	Rules int `json:"rules,omitempty"`
+	// VersionFormat is the newest format of versions that the process reads; 0 means 2.
+	VersionFormat int `json:"version_format,omitempty"`
+	// Room is the memory of a parameter server; nil if it does not say.
+	Room *Room `json:"room,omitempty"`
+}
+
+// Room describes the memory of a parameter server, in bytes.
+type Room struct {
+	Free   int64            `json:"free"`
+	Tables map[string]int64 `json:"tables,omitempty"` // the memory that each job's tables have now; small ones are left out
 }
 
 // Knows returns the newest edition of the rules that the process can train and serve. The released programs state their protocols and no
@@ -133,6 +143,7 @@ const (
 	NoticeNumber = "number" // what the job computes is no number for some rows; that may be as it should
 	NoticeLoss   = "loss"   // the model diverges, or a constant does better
 	NoticeMemory = "memory" // the job's tables are large and grow without a limit
+	NoticeGap    = "gap"    // live updates do not reach the replicas
 	NoticeDrift  = "drift"  // a column's newest values are unlike those before; without a column: predictions have become worse
 )
 

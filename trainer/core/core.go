@@ -271,6 +271,9 @@ func (c *Core) Config() Config { return c.cfg }
 // Assignment returns the newest assignment this core wrote or is writing.
 func (c *Core) Assignment() tidemill.Assignment { return c.asg }
 
+// RowsSinceCut returns the number of rows that were granted since the last snapshot began.
+func (c *Core) RowsSinceCut() int64 { return c.rows }
+
 // Over reports whether the job has ended, and its record says so.
 func (c *Core) Over() bool { return c.phase == phaseOver && !c.deposed }
 

@@ -30,6 +30,9 @@ func (d *deltas) begins(snapshot int64, cut, offsets tidemill.Cut) {
 	d.since, d.from, d.fromOffsets = snapshot, cut.Clone(), offsets.Clone()
 }
 
+// emptyTries bounds the attempts at a first delta while nothing is granted.
+const emptyTries = 3
+
 // takeDelta asks for a delta if one is due and something was granted since the last.
 func (c *Core) takeDelta() {
 	d := &c.deltas
@@ -40,7 +43,8 @@ func (c *Core) takeDelta() {
 	if d.base != 0 {
 		from, fromOffsets = d.cut, d.offsets
 	}
-	if slices.Equal(cut, from) {
+	// The first delta of a generation is taken even if it is empty: it tells the judge of a snapshot that is newer than the serving version.
+	if slices.Equal(cut, from) && (d.base != 0 || d.number >= emptyTries) {
 		return
 	}
 	d.number++

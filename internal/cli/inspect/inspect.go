@@ -197,6 +197,9 @@ func folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, erro
 
 // look is a Look under way.
 type look struct {
+	tables      snapshot.Cache
+	lastVersion *snapshot.VersionFiles // keeps the layers in tables that the next version shares, so that they are verified once
+
 	b    *blob.Bucket
 	opts Options
 	r    *Report
@@ -403,8 +406,11 @@ func (l *look) version(ctx context.Context, model string, n int64) (Version, err
 	}
 	if l.opts.Verify {
 		l.verifying(what)
-		_, err := snapshot.ReadVersion(ctx, l.b, model, n)
+		files, err := l.tables.Read(ctx, l.b, model, n)
 		whole := err == nil
+		if whole {
+			l.lastVersion = files
+		}
 		if errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) { // which a file that was lost is too
 			v.Retired = true
 		} else if err != nil {
@@ -417,7 +423,7 @@ func (l *look) version(ctx context.Context, model string, n int64) (Version, err
 			return v, ctx.Err() // it is listed by now
 		}
 		for _, b := range blobs {
-			l.named[b.Name], l.right[b.Name] = b, whole
+			l.named[b.Name], l.right[b.Name] = b, whole || l.right[b.Name]
 		}
 	}
 	return v, nil

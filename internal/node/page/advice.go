@@ -64,8 +64,11 @@ func troubles(j *jobs.Status, m *Model) []Trouble {
 	}
 	for _, n := range j.Notices {
 		remedy := "Check whether the topic's producer has changed."
-		if n.Kind == wire.NoticeMemory {
+		switch n.Kind {
+		case wire.NoticeMemory:
 			remedy = "Add the limit to the job's file, and submit it with --from to keep the learned state."
+		case wire.NoticeGap:
+			remedy = "The serving version answers without them meanwhile."
 		}
 		add(true, remedy, "%s", n.What)
 	}

@@ -133,6 +133,7 @@ func (p *Policy) copyRival(ctx context.Context, rv *rival) (bool, error) {
 	if files == nil {
 		return false, err
 	}
+	files = files.Flat() // the copy must outlive the rival's files
 	v := &files.Version
 	v.Model, v.CopyOf, v.Parent, files.Over = p.cfg.Gate.Model, number, champion, champion
 	err = registry.AddVersion(ctx, p.cfg.Records.Bucket, files)

@@ -21,15 +21,16 @@ var ErrOtherJob = errors.New("a version of another job has come")
 // Cache holds the loaded versions of a model. It belongs to one goroutine.
 type Cache struct {
 	bucket   *blob.Bucket
+	tables   *snapshot.Cache
 	model    string
 	isolator engine.Isolator
 	log      *slog.Logger
 	scorers  map[int64]*predict.Scorer
 }
 
-// New returns an empty cache. isolator may be nil.
-func New(b *blob.Bucket, model string, isolator engine.Isolator, log *slog.Logger) *Cache {
-	return &Cache{bucket: b, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
+// New returns an empty cache. tables and isolator may be nil.
+func New(b *blob.Bucket, tables *snapshot.Cache, model string, isolator engine.Isolator, log *slog.Logger) *Cache {
+	return &Cache{bucket: b, tables: tables, model: model, isolator: isolator, log: log, scorers: map[int64]*predict.Scorer{}}
 }
 
 // Read reads a version from the store, and retries transient errors. Any other error means that its files are damaged or gone.
@@ -40,7 +41,7 @@ func (c *Cache) Read(ctx context.Context, version int64) (*snapshot.VersionFiles
 // ReadOf is Read for a version of any model.
 func (c *Cache) ReadOf(ctx context.Context, model string, version int64) (files *snapshot.VersionFiles, err error) {
 	err = retry.Read(ctx, c.log, "read a version", func() (err error) {
-		files, err = snapshot.ReadVersion(ctx, c.bucket, model, version)
+		files, err = c.tables.Read(ctx, c.bucket, model, version)
 		return err
 	})
 	return files, err

@@ -187,6 +187,7 @@ func (l *Log) Retire(ctx context.Context, keep int) {
 	for _, n := range gone {
 		err = errors.Join(err, registry.RetireVersion(ctx, l.Bucket, l.Model, n, l.Member, time.Now()))
 	}
+	err = errors.Join(err, registry.NewFiles(l.Bucket, l.Model).CollectLayers(ctx))
 	if err = errors.Join(err, registry.Compact(ctx, l.Bucket, l.Model, l.Member, time.Now())); err != nil && ctx.Err() == nil {
 		l.Logger.Warn("old versions could not be retired", "err", err)
 	}

@@ -71,7 +71,7 @@ func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.
 				return err
 			}
 			if sent > 0 && r.discarded() {
-				return fmt.Errorf("the deltas of model %s were discarded: %w", r.model, tidemill.ErrConflict)
+				return fmt.Errorf("the deltas of model %s were discarded: %w", r.cfg.Model, tidemill.ErrConflict)
 			}
 		case <-ctx.Done():
 			return ctx.Err()

@@ -19,21 +19,30 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
+// Config of a Relay.
+type Config struct {
+	Bucket   *blob.Bucket
+	Model    string
+	Tables   *snapshot.Cache // may be nil
+	Isolator engine.Isolator // may be nil
+	Logger   *slog.Logger
+	GapBegan func() // called when the deltas no longer reach back to the base version; may be nil
+}
+
 // Relay handles the deltas of one model. It is safe for concurrent use.
 type Relay struct {
-	bucket   *blob.Bucket
-	model    string
-	isolator engine.Isolator
-	log      *slog.Logger
+	cfg Config
 
 	changed atomic.Bool // the champion record or the shadow version has changed since base was read
 
 	work       sync.Mutex // guards the next fields, and is taken before mu
 	base       base
+	stored     *predict.Model // the base version or an earlier one, as loadBase left it; may be nil
 	state      *predict.Model // the base version with all deltas applied; nil if it has to be loaded
 	generation uint64         // the job's generation in state
 	answers    []float32      // the predictions of state for its probe rows
 	states     []liveState    // recent values of state, oldest first
+	unreadable int64          // the last version that newerBase could not load
 	trouble    string         // the last error that was logged
 
 	mu        sync.Mutex // guards the remaining fields
@@ -45,6 +54,7 @@ type Relay struct {
 	seq       int64         // the number of the newest delta
 	passed    int64         // the number of the newest delta that may serve
 	expected  []float32     // the predictions for the probe rows after that delta
+	gap       string        // the result of Gap
 	news      chan struct{} // closed and replaced to wake Wanted and Follow
 }
 
@@ -57,30 +67,30 @@ type piece struct {
 
 // base is the stored version that deltas are applied to.
 type base struct {
-	record  int64 // the number of the champion record
-	version int64
-	lineage string // empty if the version is an import or a rival's copy
-	shadow  bool   // the version is Judging.Shadow
-	cut     tidemill.Cut
-	before  tidemill.Cut // the cut of the previous base
-	serves  bool         // deltas may serve
-	read    time.Time
+	record   int64 // the number of the champion record
+	version  int64
+	snapshot int64  // the snapshot that the version was made of
+	lineage  string // empty if the version is an import or a rival's copy
+	shadow   bool   // the version is Judging.Shadow
+	cut      tidemill.Cut
+	before   tidemill.Cut // the cut of the previous base
+	serves   bool         // deltas may serve
+	read     time.Time
 }
 
 // baseLasts is how long base is trusted if another process judges the model. Replicas read the champion record themselves, so a
 // stale base does not replace a constant or a version that was chosen by hand.
 const baseLasts = 500 * time.Millisecond
 
-// New returns the relay of a model. isolator may be nil.
-func New(b *blob.Bucket, model string, isolator engine.Isolator, log *slog.Logger) *Relay {
-	return &Relay{bucket: b, model: model, isolator: isolator, log: log, news: make(chan struct{})}
-}
+// New returns the relay of a model.
+func New(cfg Config) *Relay { return &Relay{cfg: cfg, news: make(chan struct{})} }
 
 // ChampionChanged reports that this process has written a champion record.
 func (r *Relay) ChampionChanged() {
 	r.changed.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.gap = "" // the next delta finds it again, if the new version has not closed it
 	r.signal()
 }
 
@@ -90,11 +100,11 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	defer r.work.Unlock()
 	err := r.refreshBase(ctx)
 	r.buffer(d)
-	err = errors.Join(err, r.forward(ctx, d))
+	err = errors.Join(err, r.closeGap(ctx), r.forward(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
 		if trouble = err.Error(); trouble != r.trouble {
-			r.log.Warn("live updates are not passed on; versions are", "err", err)
+			r.cfg.Logger.Warn("live updates are not passed on; versions are", "err", err)
 		}
 	}
 	r.trouble = trouble
@@ -110,7 +120,7 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 	version := r.judging.Shadow
 	r.mu.Unlock()
 	if b.shadow, b.serves = version != 0, false; !b.shadow {
-		rec, serves, err := readChampion(ctx, r.bucket, r.model, b.record)
+		rec, serves, err := readChampion(ctx, r.cfg.Bucket, r.cfg.Model, b.record)
 		if err != nil {
 			r.changed.Store(true)
 			return err
@@ -125,12 +135,12 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 		}
 	}
 	if version != 0 && version != b.version {
-		v, err := registry.ReadVersionRecord(ctx, r.bucket, r.model, version)
+		v, err := registry.ReadVersionRecord(ctx, r.cfg.Bucket, r.cfg.Model, version)
 		if err != nil {
 			r.changed.Store(true)
 			return err
 		}
-		if b.version, b.lineage, b.cut, b.before = version, v.Lineage, v.Cut, b.cut; v.Outside() {
+		if b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut; v.Outside() {
 			b.lineage = ""
 		}
 	}
@@ -138,7 +148,7 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 	return nil
 }
 
-// buffer appends a delta to the pieces. After a gap it drops the earlier ones. work is held.
+// buffer appends a delta to the pieces. It drops the earlier ones after a gap, or if they are too large. work is held.
 func (r *Relay) buffer(d *delta.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -149,6 +159,14 @@ func (r *Relay) buffer(d *delta.Delta) {
 	// A replica may still have the previous base, and needs the deltas after it.
 	for len(r.pieces) > 0 && r.base.before != nil && delta.Between(nil, r.pieces[0].Cut, r.base.before) {
 		r.pieces = r.pieces[1:]
+	}
+	bytes := d.Bytes()
+	for _, p := range r.pieces {
+		bytes += p.Bytes()
+	}
+	if bytes > maxBuffered {
+		r.pieces = nil
+		r.dropStates()
 	}
 	r.pieces = append(r.pieces, piece{d, r.seq, r.base.version})
 }
@@ -174,7 +192,7 @@ func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 	var next *predict.Model
 	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
 	if continues {
-		next, err = r.state.With(d)
+		next, err = r.state.With(d, r.newerBase(ctx))
 	} else if d.Lineage == r.base.lineage {
 		next, err = r.load(ctx)
 	}
@@ -227,8 +245,59 @@ func (r *Relay) passWithheld(ctx context.Context) {
 	}
 }
 
-// load returns the base version with the buffered deltas applied. It returns nil if there is a gap between the two, which the next
-// version closes. work is held.
+// errIsolated means that a version takes no deltas.
+var errIsolated = fmt.Errorf("it computes in another process: %w", tidemill.ErrInvalid)
+
+// loadBase returns the base version. The relay keeps it loaded, and closes it. work is held.
+func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
+	if r.stored != nil && r.stored.Version().Number == r.base.version {
+		return r.stored, nil
+	}
+	files, err := r.cfg.Tables.Read(ctx, r.cfg.Bucket, r.cfg.Model, r.base.version)
+	if err != nil {
+		return nil, err
+	}
+	m, err := predict.LoadIn(files, r.cfg.Isolator)
+	if err != nil {
+		return nil, err
+	}
+	if !m.TakesDeltas() {
+		m.Close()
+		return nil, fmt.Errorf("version %d: %w", r.base.version, errIsolated)
+	}
+	r.closeBase()
+	r.stored = m
+	return m, nil
+}
+
+// closeBase frees the loaded base version. work is held.
+func (r *Relay) closeBase() {
+	if r.stored != nil {
+		r.stored.Close()
+		r.stored = nil
+	}
+}
+
+// smallTables is the size in bytes up to which state stays on its first base version, which saves loading each later one.
+const smallTables = 1 << 20
+
+// newerBase returns the base version for state to move onto, or nil. work is held.
+func (r *Relay) newerBase(ctx context.Context) *predict.Model {
+	var bytes int64
+	for _, t := range r.state.Tables() {
+		bytes += t.Bytes()
+	}
+	if bytes <= smallTables || r.base.lineage != r.state.Version().Lineage || r.base.version == r.unreadable {
+		return nil
+	}
+	m, err := r.loadBase(ctx)
+	if err != nil { // state is complete without it
+		r.unreadable = r.base.version
+	}
+	return m
+}
+
+// load returns the base version with the buffered deltas applied. It returns nil if there is a gap between the two. work is held.
 func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 	r.mu.Lock()
 	pieces := r.pieces
@@ -239,26 +308,18 @@ func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 	if len(pieces) == 0 || !pieces[0].Follows(0, r.base.cut) {
 		return nil, nil
 	}
-	files, err := snapshot.ReadVersion(ctx, r.bucket, r.model, r.base.version)
-	if err != nil {
-		return nil, err
-	}
-	state, err := predict.LoadIn(files, r.isolator)
-	if err != nil {
-		return nil, err
-	}
-	if !state.TakesDeltas() {
-		state.Close()
-		return nil, fmt.Errorf("version %d computes in another process: %w", r.base.version, tidemill.ErrInvalid)
-	}
+	stored, err := r.loadBase(ctx)
+	state := stored
 	for _, p := range pieces {
-		next, err := state.With(p.Delta)
-		if state.Close(); err != nil {
-			return nil, err
+		if err != nil {
+			break
 		}
-		state = next
+		prev := state
+		if state, err = prev.With(p.Delta, nil); prev != stored {
+			prev.Close()
+		}
 	}
-	return state, nil
+	return state, err
 }
 
 // probe returns a model's predictions for its probe rows, or an error if they or its weights are not finite.

@@ -60,6 +60,8 @@ func (r *Relay) freeIfUnwanted() {
 	defer r.mu.Unlock()
 	if !r.wanted() {
 		r.dropStates()
+		r.closeBase()
+		r.gap = ""
 	}
 }
 

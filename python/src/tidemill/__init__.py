@@ -39,6 +39,7 @@ from .local import LocalNode, learn, local
 from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
 from .predict import Predictions
 from .snapshot import Snapshot, load_snapshot
+from .stored_version import StoredVersion, load_version
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
 
 __all__ = [
@@ -86,6 +87,7 @@ __all__ = [
     "Serve",
     "ServedLoss",
     "Snapshot",
+    "StoredVersion",
     "Stream",
     "Threshold",
     "TidemillError",
@@ -98,5 +100,6 @@ __all__ = [
     "connect",
     "learn",
     "load_snapshot",
+    "load_version",
     "local",
 ]

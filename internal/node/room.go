@@ -1,0 +1,50 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/ram"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/ps"
+)
+
+const (
+	memoryEvery = 2 * time.Second
+	// memoryStep is the unit in which a server reports its memory, so that its lease changes rarely.
+	memoryStep = 16 << 20
+)
+
+// watchRoom keeps the memory of a parameter server in its lease until ctx ends.
+func (n *Node) watchRoom(ctx context.Context, s *lease.Session, m tidemill.Member, p *ps.Server) {
+	defer n.room.Store(nil)
+	tick := time.NewTicker(memoryEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		free, known := ram.ForHeap()
+		if !known {
+			return
+		}
+		now := &wire.Room{Free: free / memoryStep * memoryStep, Tables: map[string]int64{}}
+		for job, bytes := range p.TableBytes() {
+			if bytes >= memoryStep {
+				now.Tables[job] = bytes / memoryStep * memoryStep
+			}
+		}
+		if was := n.room.Load(); was != nil && maps.Equal(was.Tables, now.Tables) && max(was.Free-now.Free, now.Free-was.Free) <= was.Free/16 {
+			continue
+		}
+		n.room.Store(now)
+		if err := n.renewLease(s, m, false); err != nil {
+			n.log.Warn("the server's free memory could not be reported", "err", err)
+		}
+	}
+}

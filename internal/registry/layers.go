@@ -1,0 +1,137 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// The retained versions of a model take at most keptSizes times the size of its newest version, or keptBytes if that is more. Versions
+// that stay for another reason than being recent do not count.
+const (
+	keptSizes = 3
+	keptBytes = 1 << 30
+)
+
+// Files knows the files of a model's versions. It reads each manifest once. It belongs to one goroutine.
+type Files struct {
+	bucket *blob.Bucket
+	model  string
+	of     map[int64][]storedFile
+}
+
+type storedFile struct {
+	name  string
+	bytes int64
+}
+
+// NewFiles returns the Files of a model.
+func NewFiles(b *blob.Bucket, model string) *Files {
+	return &Files{bucket: b, model: model, of: map[int64][]storedFile{}}
+}
+
+// list returns the versions that have files, ascending, and the number of the newest version.
+func (f *Files) list(ctx context.Context) (present []int64, newest int64, err error) {
+	versions, err := VersionFolders(ctx, f.bucket, f.model)
+	if err != nil {
+		return nil, 0, err
+	}
+	known := make(map[int64][]storedFile, len(f.of))
+	for _, v := range versions {
+		if newest = v.Number; v.Gone {
+			continue
+		}
+		present = append(present, v.Number)
+		if files, ok := f.of[v.Number]; ok {
+			known[v.Number] = files
+		}
+	}
+	f.of = known
+	return present, newest, nil
+}
+
+// read returns the files of a version.
+func (f *Files) read(ctx context.Context, version int64) ([]storedFile, error) {
+	if files, ok := f.of[version]; ok {
+		return files, nil
+	}
+	m, err := snapshot.ReadVersionManifest(ctx, f.bucket, f.model, version)
+	if err != nil {
+		return nil, err
+	}
+	var files []storedFile
+	for _, info := range m.Files() {
+		files = append(files, storedFile{info.Name, info.Bytes})
+	}
+	f.of[version] = files
+	return files, nil
+}
+
+// Fitting returns how many of the newest versions fit into the bound on bytes: at least two, and at most most.
+func (f *Files) Fitting(ctx context.Context, most int) (int, error) {
+	present, _, err := f.list(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var total, bound int64
+	counted := map[string]bool{}
+	for i, version := range slices.Backward(present[max(0, len(present)-most):]) {
+		files, err := f.read(ctx, version)
+		if err != nil && !lost(err) {
+			return 0, err
+		}
+		for _, file := range files {
+			if !counted[file.name] {
+				counted[file.name] = true
+				total += file.bytes
+			}
+		}
+		if bound == 0 && total > 0 {
+			bound = max(keptBytes, keptSizes*total)
+		}
+		if total > bound {
+			return min(most, max(2, min(most, len(present))-i-1)), nil
+		}
+	}
+	return most, nil
+}
+
+// CollectLayers deletes the layer files that no version with files names. It keeps those of a version that is still being written.
+func (f *Files) CollectLayers(ctx context.Context) error {
+	prefix := snapshot.LayerPrefix(f.model)
+	var names []string
+	if err := snapshot.List(ctx, f.bucket, prefix, func(name string) error { names = append(names, name); return nil }); err != nil || names == nil {
+		return err
+	}
+	present, newest, err := f.list(ctx)
+	if err != nil {
+		return err
+	}
+	used, unknown := map[string]bool{}, int64(0)
+	for _, version := range present {
+		files, err := f.read(ctx, version)
+		if errors.Is(err, tidemill.ErrCorrupt) { // it may use any file up to its own
+			unknown = version
+		} else if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+			return err
+		}
+		for _, file := range files {
+			used[file.name] = true
+		}
+	}
+	for _, name := range names {
+		digits, _, _ := strings.Cut(strings.TrimPrefix(name, prefix), "-")
+		if writer, ok := snapshot.ParseNumber(digits); ok && writer > unknown && writer <= newest && !used[name] {
+			if err := remove(ctx, f.bucket, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,238 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"weak"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/sparse"
+)
+
+// LargeTables is the size in bytes from which the tables of a version are worth sharing, in the store and in memory.
+const LargeTables = 4 << 20
+
+// Cache lets the roles of a process share the large tables of the versions in one store. A layer stays in the cache for as long as any
+// version in memory uses it. The zero value is ready for use, and safe for concurrent use. A nil Cache shares nothing.
+type Cache struct {
+	mu      sync.Mutex
+	tables  map[string]weak.Pointer[sparse.Table]
+	loading map[string]chan struct{} // closed when the load of that key ends
+}
+
+// find returns the table with a key, or nil.
+func (c *Cache) find(key string) *sparse.Table {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tables[key].Value()
+}
+
+func (c *Cache) put(key string, t *sparse.Table) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.tables == nil {
+		c.tables = map[string]weak.Pointer[sparse.Table]{}
+	}
+	c.tables[key] = weak.Make(t)
+	runtime.AddCleanup(t, func(key string) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.tables[key].Value() == nil {
+			delete(c.tables, key)
+		}
+	}, key)
+}
+
+// load returns the table with a key. If the cache lacks it, one caller at a time calls read.
+func (c *Cache) load(ctx context.Context, key string, read func() (*sparse.Table, error)) (*sparse.Table, error) {
+	if c == nil {
+		return read()
+	}
+	c.mu.Lock()
+	for c.loading[key] != nil {
+		other := c.loading[key]
+		c.mu.Unlock()
+		select {
+		case <-other:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		c.mu.Lock()
+	}
+	if t := c.tables[key].Value(); t != nil {
+		c.mu.Unlock()
+		return t, nil
+	}
+	if c.loading == nil {
+		c.loading = map[string]chan struct{}{}
+	}
+	done := make(chan struct{})
+	c.loading[key] = done
+	c.mu.Unlock()
+	defer func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.loading, key)
+		close(done)
+	}()
+	t, err := read()
+	if err == nil {
+		c.put(key, t)
+	}
+	return t, err
+}
+
+// Read is ReadVersion, except that large tables are returned in Frozen.Stack, and layers that are in memory are not read again.
+func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return nil, err
+	}
+	return c.ReadFiles(ctx, b, m, nil)
+}
+
+// ReadFiles is Read for a manifest. pause is as in Beside.
+func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
+	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
+		return ReadVersionBeside(ctx, b, m, nil)
+	}
+	rest := *m
+	rest.Blobs = slices.DeleteFunc(slices.Clone(m.Blobs), func(info Blob) bool { return info.Kind == KindTable })
+	v, err := readVersion(ctx, b, &rest, &Beside{Pause: pause})
+	if err == nil && m.Format == ThinFormat {
+		err = c.readThin(ctx, b, m, v, pause)
+	} else if err == nil {
+		err = c.readWhole(ctx, b, m, v, pause)
+	}
+	if err != nil {
+		return nil, retiredOr(ctx, b, m, err)
+	}
+	return v, nil
+}
+
+// readThin gives the tables of v their layers.
+func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
+	v.Thin, v.stored = true, map[*sparse.Table]Layer{}
+	for _, l := range m.Layers {
+		t := &v.Tables[v.table(l.Table)]
+		top, err := c.load(ctx, l.key(), func() (*sparse.Table, error) { return readLayer(ctx, b, t.TableSpec, &l, t.Stack, pause) })
+		if err != nil {
+			return err
+		}
+		if top.Top().Dim != t.Dim {
+			return Corrupt(l.Blobs[0].Name, "it is a layer of two tables")
+		}
+		if top.Below() != t.Stack { // a lower layer was loaded twice
+			top = top.Onto(1, t.Stack)
+		}
+		t.Stack, v.stored[top] = top, l
+	}
+	return nil
+}
+
+// tableFiles returns those blobs that hold rows of a table, as a layer.
+func tableFiles(blobs []Blob, table string) *Layer {
+	return &Layer{Table: table, Blobs: slices.DeleteFunc(slices.Clone(blobs), func(b Blob) bool { return b.Kind != KindTable || b.Table != table })}
+}
+
+// readWhole gives v the tables of a version that is not thin. Where the base of the version's delta is in memory, it reads only the delta.
+func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
+	var base *VersionManifest
+	if m.Delta != nil {
+		base, _ = ReadVersionManifest(ctx, b, m.Version.Model, m.Delta.Base) // without it, the whole tables are read
+	}
+	for _, info := range m.Blobs {
+		if at := v.table(info.Table); info.Kind == KindTable && (at < 0 || info.Rows < 1 || info.Rows > info.Bytes/int64(8+4*v.Tables[at].Dim)) {
+			return Corrupt(info.Name, "it is to have %d rows of table %q in %d bytes", info.Rows, Clip(info.Table), info.Bytes)
+		}
+	}
+	for i := range v.Tables {
+		t := &v.Tables[i]
+		whole := tableFiles(m.Blobs, t.Name)
+		if len(whole.Blobs) == 0 {
+			continue
+		}
+		t.Stack, err = c.load(ctx, whole.key(), func() (*sparse.Table, error) {
+			if top := c.readOver(ctx, b, t.TableSpec, m, base, pause); top != nil {
+				// Other processes may read the whole files, so they have to be intact too.
+				return top, CheckBlobs(ctx, b, whole.Blobs)
+			}
+			return readLayer(ctx, b, t.TableSpec, whole, nil, pause)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readOver returns a table of m as its delta on top of the table of base. It returns nil if that one is not in memory, or after an error.
+func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
+	if base == nil || base.Version.Lineage != m.Version.Lineage || base.Version.SpecHash != m.Version.SpecHash {
+		return nil
+	}
+	old, changed := tableFiles(base.Blobs, spec.Name), tableFiles(m.Delta.Blobs, spec.Name)
+	if len(old.Blobs) == 0 {
+		return nil
+	}
+	top := c.find(old.key())
+	if top == nil || len(changed.Blobs) == 0 {
+		return top
+	}
+	top, err := readLayer(ctx, b, spec, changed, top, pause)
+	if err == nil {
+		top, err = top.Compact()
+	}
+	if err != nil {
+		return nil
+	}
+	return top
+}
+
+// Add verifies the layer files that were written for v, a thin version, and then lets readers share the layers.
+func (c *Cache) Add(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+	for top, l := range v.stored {
+		if l.Version != v.Version.Number {
+			continue
+		}
+		if err := CheckBlobs(ctx, b, l.Blobs); err != nil {
+			return fmt.Errorf("version %d of model %s: %w", v.Version.Number, v.Version.Model, err)
+		}
+		if c != nil && c.find(l.key()) == nil {
+			c.put(l.key(), top)
+		}
+	}
+	return nil
+}
+
+// Missing returns the bytes of weights that ReadFiles would have to load for a thin version.
+func (c *Cache) Missing(m *VersionManifest) int64 {
+	n := m.Weights()
+	for _, l := range m.Layers {
+		if c.find(l.key()) != nil {
+			for _, info := range l.Blobs {
+				n -= info.Bytes
+			}
+		}
+	}
+	return n
+}
+
+// retiredOr returns the error of CheckNotRetired if err is the damage that retiring a version causes, and otherwise err.
+func retiredOr(ctx context.Context, b *blob.Bucket, m *VersionManifest, err error) error {
+	if errors.Is(err, tidemill.ErrCorrupt) {
+		if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {
+			return rerr
+		}
+	}
+	return err
+}

@@ -1,0 +1,287 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/sparse"
+)
+
+// This file finds the rows that changed between two snapshots of a job. They are in the blobs of the newer one that were written
+// after the older one.
+
+// ExportThin is Export for a thin version. If prev is a stored thin version of the same lineage, the result shares its layers, and only the
+// changes since its snapshot are read. prev may be nil.
+func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionFiles) (*VersionFiles, error) {
+	e, err := newExporter(m)
+	if err != nil {
+		return nil, err
+	}
+	v := e.files
+	v.Thin, e.pack, e.onlyDiffering = true, true, true
+	since := int64(0)
+	if prev != nil && prev.Thin && prev.Version.Model == m.Model && prev.Version.Lineage == m.Lineage && prev.Version.SpecHash == m.SpecHash {
+		since, v.stored = prev.Version.Snapshot, prev.stored
+		for i := range min(len(v.Tables), len(prev.Tables)) {
+			if !m.Layout.Tables[i].Average { // an average changes with every example, so such a table is always whole
+				e.old[i] = prev.Tables[i].Stack
+			}
+		}
+	}
+	if err := e.read(ctx, b, m, since); err != nil {
+		return nil, err
+	}
+	for i := range v.Tables {
+		t := &v.Tables[i]
+		if t.Stack, err = e.stack(i); err != nil {
+			return nil, fmt.Errorf("table %q of snapshot %d of job %s: %w", t.Name, m.Number, m.Job, err)
+		}
+	}
+	return v, v.readGraph(ctx, b)
+}
+
+// stack returns the old rows of a table with the changes on top.
+func (e *exporter) stack(table int) (*sparse.Table, error) {
+	t, changes := e.old[table], e.merged(table)
+	if len(changes.IDs)+len(changes.Gone) == 0 {
+		return t, nil
+	}
+	t, err := t.Push(changes, sparse.Heap{})
+	if err == nil {
+		t, err = t.Compact()
+	}
+	if err == nil && t.Below() == nil && len(t.Top().IDs) == 0 { // all rows were deleted
+		t = nil
+	}
+	return t, err
+}
+
+// ChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its lineage, and the ids
+// that were deleted. old has the tables of the version of that snapshot.
+func ChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64, old []*sparse.Table) ([]sparse.Rows, error) {
+	e, err := newExporter(m)
+	if err != nil {
+		return nil, err
+	}
+	copy(e.old, old)
+	if err := e.read(ctx, b, m, since); err != nil {
+		return nil, err
+	}
+	changes := make([]sparse.Rows, len(e.old))
+	for i := range changes {
+		changes[i] = e.merged(i)
+	}
+	return changes, nil
+}
+
+// ChangedBytes returns an upper bound on the size of the table rows that changed since an earlier snapshot, as a version stores them.
+// With since 0 it bounds the size of the tables.
+func (m *Manifest) ChangedBytes(since int64) (n int64) {
+	for _, p := range m.Parts {
+		for _, info := range p.Blobs {
+			i := slices.IndexFunc(m.Layout.Tables, func(t TableLayout) bool { return t.Name == info.Table })
+			if info.Kind != KindTable || i < 0 {
+				continue
+			}
+			if t := &m.Layout.Tables[i]; t.Lasts == 0 && (since == 0 || t.Average || m.writtenAfter(&info, since)) {
+				n += info.currentRows() * int64(8+4*t.Dim)
+			}
+		}
+	}
+	return n
+}
+
+// RowsByShard returns an estimate of the memory that the table rows of each shard need in a parameter server, in bytes. It errs on the
+// low side: it counts only the largest blob of each table, and no index.
+func (m *Manifest) RowsByShard() map[int]int64 {
+	bytes := map[int]int64{}
+	for _, p := range m.Parts {
+		for _, s := range p.Shards {
+			for _, t := range m.Layout.Tables {
+				format, _ := quant.Parse(t.Values)
+				bytes[s] += int64(p.Rows(s, t.Name)) * int64(8+4*(t.Width()-t.Dim+format.Words(t.Dim)))
+			}
+		}
+	}
+	return bytes
+}
+
+// currentRows returns the number of rows that the blob has of its listed shards.
+func (b *Blob) currentRows() (n int64) {
+	if len(b.ShardRows) == 0 {
+		return b.Rows
+	}
+	for _, rows := range b.ShardRows {
+		n += rows
+	}
+	return n
+}
+
+// writtenAfter reports whether a blob of m was written for a later snapshot than number since.
+func (m *Manifest) writtenAfter(info *Blob, since int64) bool {
+	digits, _, _ := strings.Cut(strings.TrimPrefix(info.Name, "jobs/"+m.Job+"/snapshot/"), "/")
+	n, ok := ParseNumber(digits)
+	return !ok || n > since
+}
+
+// maxAncestors bounds the manifests that descends reads.
+const maxAncestors = 1000
+
+// descends reports whether m is known to continue snapshot number since.
+func descends(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bool, error) {
+	chain, err := Snapshots(b, m.Job)
+	if err != nil {
+		return false, err
+	}
+	for range maxAncestors {
+		if m.Number == since || m.Parent <= since {
+			return m.Number == since || m.Parent == since, nil
+		}
+		m, err = ReadManifest(ctx, chain, m.Parent)
+		if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
+			break
+		} else if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// read reads all of m but its tables, and of these the blobs that were written after snapshot since. If it has to read everything, it
+// also verifies the digest.
+func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+	if since > 0 {
+		ok, err := descends(ctx, b, m, since)
+		if err != nil {
+			return err
+		}
+		if ok {
+			return e.readChanges(ctx, b, m, since)
+		}
+	}
+	if err := ReadParts(ctx, b, m.Parts, m.Layout, nil, e); err != nil {
+		return err
+	}
+	return e.compare(m)
+}
+
+// readChanges is read for a snapshot that continues snapshot since. Of a shard that was written whole since then, it reads all rows.
+func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+	var changed []Blob
+	parts := slices.Clone(m.Parts)
+	for i := range parts {
+		parts[i].Blobs = nil
+		for _, info := range m.Parts[i].Blobs {
+			if info.Kind != KindTable && info.Kind != KindRemoved {
+				parts[i].Blobs = append(parts[i].Blobs, info)
+				continue
+			}
+			table := e.files.table(info.Table)
+			if table < 0 { // pages are not served
+				continue
+			}
+			newer := m.Layout.Tables[table].Average || m.writtenAfter(&info, since)
+			var whole, layered []Blob
+			for _, s := range info.Shards { // a table's blobs come oldest first
+				switch {
+				case !newer:
+					e.layered[table][s] = true
+				case e.layered[table][s]:
+					layered = KeepBlobs(layered, []Blob{info}, s)
+				default:
+					whole = KeepBlobs(whole, []Blob{info}, s)
+				}
+			}
+			parts[i].Blobs, changed = append(parts[i].Blobs, whole...), append(changed, layered...)
+		}
+	}
+	if err := ReadParts(ctx, b, parts, m.Layout, nil, e); err != nil {
+		return err
+	}
+	for _, info := range changed {
+		table := e.files.table(info.Table)
+		err := eachPage(ctx, b, info, m.Layout.Tables[table], func(p *tablePage) (err error) {
+			run := sparse.Rows{Dim: m.Layout.Tables[table].Dim}
+			if p.rows == nil {
+				run.Gone = slices.Clone(p.ids)
+			} else if run, err = e.weights(table, p.ids, p.rows); err != nil {
+				return err
+			}
+			e.changes[table] = append(e.changes[table], run)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachPage verifies a blob of a snapshot's table, and calls f with each batch of the shards that it lists. The page is reused.
+func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *tablePage) error) error {
+	l := newLayer(info, func(ctx context.Context) ([]byte, error) { return fetch(ctx, b, info) })
+	var page tablePage
+	for _, shard := range info.Shards {
+		file, err := l.open(ctx, t, shard)
+		if err != nil {
+			return err
+		}
+		for _, i := range file.batches {
+			if err := file.decode(&page, i, t); err != nil {
+				return err
+			}
+			if err := f(&page); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// merged returns the rows that were read of a table as one run, with the ids that are deleted from its old rows.
+func (e *exporter) merged(table int) sparse.Rows {
+	dim := e.files.Tables[table].Dim
+	changes := sparse.Merge(dim, e.changes[table], sparse.Heap{})
+	if e.onlyDiffering {
+		changes = changes.Differing(e.old[table])
+	}
+	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.vanished(table)})
+	e.whole[table], e.changes[table], e.wholeIDs[table] = nil, nil, nil
+	return sparse.Merge(dim, runs, sparse.Heap{})
+}
+
+// vanished returns the ids of old rows that a shard no longer had when it was written whole, ascending.
+func (e *exporter) vanished(table int) (gone []uint64) {
+	old, layered := e.old[table], make([]bool, e.shards)
+	for s := range layered {
+		layered[s] = e.layered[table][s]
+	}
+	if !slices.Contains(layered, false) {
+		return nil
+	}
+	for _, l := range old.Layers() {
+		next := make([]int, e.shards) // by shard: the position in wholeIDs
+		for _, id := range l.Top().IDs {
+			s := sparse.ShardOf(id, e.shards)
+			if layered[s] {
+				continue
+			}
+			now := e.wholeIDs[table][s]
+			for next[s] < len(now) && now[next[s]] < id {
+				next[s]++
+			}
+			if (next[s] == len(now) || now[next[s]] != id) && old.Has(id) {
+				gone = append(gone, id)
+			}
+		}
+	}
+	slices.Sort(gone)
+	return slices.Compact(gone)
+}

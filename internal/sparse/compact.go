@@ -1,0 +1,48 @@
+package sparse
+
+// MaxLayers bounds the layers of a stored table, and so the cost of a lookup.
+const MaxLayers = 8
+
+// Compact merges layers of a table that is about to be stored, so that it has at most MaxLayers, and at most a quarter more entries
+// than current rows. It returns t itself if that holds already.
+func (t *Table) Compact() (*Table, error) {
+	for {
+		var entries []int64
+		for _, l := range t.Layers() {
+			entries = append(entries, int64(len(l.rows.IDs)+len(l.rows.Gone)))
+		}
+		n := layersToMerge(entries, t.ShardRows(1, Heap{})[0])
+		if n < 2 {
+			return t, nil
+		}
+		var err error
+		if t, err = t.Collapse(n, Heap{}); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// layersToMerge returns how many of the newest layers to merge, given the entries of each, oldest first, and the number of current rows.
+func layersToMerge(entries []int64, current int64) int {
+	var total int64
+	for _, n := range entries {
+		total += n
+	}
+	all := len(entries)
+	if total-current > current/4 {
+		if upper := total - entries[0]; all > 2 && upper <= entries[0]/2 { // the upper layers may mostly replace each other's rows
+			return all - 1
+		}
+		return all
+	}
+	if all <= MaxLayers {
+		return 0
+	}
+	// Afterwards each layer is larger than all newer ones together, as in Bigtable, so a row is rewritten only a few times.
+	for i, n := range entries {
+		if total -= n; n <= total {
+			return all - i
+		}
+	}
+	return 2
+}

@@ -1,0 +1,102 @@
+package sparse
+
+import (
+	"math/bits"
+	"unsafe"
+
+	"github.com/tidemill/tidemill/internal/kernel"
+)
+
+// index finds an id among ascending ids. Ids are hashes, so each prefix begins about the same number of them. Unlike a hash table, the
+// index is built in one sequential pass. If ids are not hashes, the search within a prefix takes longer.
+type index struct {
+	ids   []uint64
+	begin []uint32 // the position of each prefix in ids, and then len(ids)
+	shift uint     // an id's prefix is id >> shift, or the last prefix if that is larger
+}
+
+// newIndex returns the index of ids, and whether they are strictly ascending.
+func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
+	n, prefixes, log := len(ids), 1, 0
+	if n == 0 {
+		return x, true
+	}
+	for 4*prefixes < n { // two to four ids each, which lie in one or two cache lines
+		prefixes, log = 2*prefixes, log+1
+	}
+	// The median id gives the length of ids, whatever a few outliers are.
+	x = index{ids: ids, shift: uint(max(0, min(64, bits.Len64(ids[n/2])+1)-log))}
+	x.begin = cast[uint32](mem.Words(prefixes/2 + 1))[:prefixes+1]
+	clear(x.begin)
+	ends, last, before := x.begin[1:], uint64(prefixes-1), uint64(0)
+	ascending = true
+	for i, id := range ids { // no branch depends on the ids
+		ascending = ascending && (id > before || i == 0)
+		before = id
+		ends[min(id>>x.shift, last)] = uint32(i + 1)
+		if i%(4*restRows) == 0 {
+			mem.Rest()
+		}
+	}
+	for i := range ends { // prefixes without ids
+		ends[i] = max(ends[i], x.begin[i])
+		if i%(4*restRows) == 0 {
+			mem.Rest()
+		}
+	}
+	return x, ascending
+}
+
+// cast returns the memory of words as twice as many 32-bit values.
+func cast[T uint32 | float32](words []uint64) []T {
+	return unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(words))), 2*len(words))
+}
+
+func (x *index) prefix(id uint64) int { return int(min(id>>x.shift, uint64(len(x.begin)-2))) }
+
+// find returns the position of id, or -1.
+func (x *index) find(id uint64) int {
+	if len(x.ids) == 0 {
+		return -1
+	}
+	at := x.prefix(id)
+	lo, hi := int(x.begin[at]), int(x.begin[at+1])
+	for hi-lo > 8 {
+		if mid := (lo + hi) / 2; x.ids[mid] <= id {
+			lo = mid
+		} else {
+			hi = mid
+		}
+	}
+	for i, have := range x.ids[lo:hi] {
+		if have == id {
+			return lo + i
+		}
+	}
+	return -1
+}
+
+// cachedIDs is the size of an index that stays in the processor's caches.
+const cachedIDs = 1 << 12
+
+// prefetch loads the memory that find will read for those ids whose bit is set in open. Their cache misses then overlap.
+func (x *index) prefetch(ids []uint64, open uint64) {
+	if len(x.ids) <= cachedIDs {
+		return
+	}
+	var next [Batch]unsafe.Pointer
+	n := 0
+	for ; open != 0; open &= open - 1 {
+		next[n] = unsafe.Pointer(&x.begin[x.prefix(ids[bits.TrailingZeros64(open)])])
+		n++
+	}
+	kernel.Prefetch(next[:n], 1)
+	k := 0
+	for _, begin := range next[:n] {
+		if row := int(*(*uint32)(begin)); row < len(x.ids) {
+			next[k] = unsafe.Pointer(&x.ids[row])
+			k++
+		}
+	}
+	kernel.Prefetch(next[:k], 2)
+}

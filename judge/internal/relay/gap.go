@@ -1,0 +1,111 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file closes gaps. There is a gap if the buffered deltas begin after the base version: the first replica came late, a delta was
+// missed, or the job has a new leader. The deltas then begin at a snapshot, which has the missing rows.
+
+// maxBuffered bounds the changes since the base version that live updates carry, in bytes. A replica gets them as one message.
+const maxBuffered = 1 << 30
+
+var errTooLarge = errors.New("more than 1 GiB of weights has changed since then, so they resume with the next version (make versions more often with gate.every)")
+
+// Gap returns why replicas get no live updates although they may, or "".
+func (r *Relay) Gap() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.gap
+}
+
+// setGap records that there is a gap and why or, if err is nil, that there is none. work is held.
+func (r *Relay) setGap(err error) error {
+	r.mu.Lock()
+	began := err != nil && r.gap == ""
+	if r.gap = ""; err != nil {
+		err = fmt.Errorf("live updates do not reach back to version %d: %w", r.base.version, err)
+		r.gap = err.Error()
+	}
+	r.mu.Unlock()
+	if began && r.cfg.GapBegan != nil {
+		r.cfg.GapBegan()
+	}
+	return err
+}
+
+// closeGap makes the buffered deltas begin at the base version, if they may serve on top of it. work is held.
+func (r *Relay) closeGap(ctx context.Context) error {
+	r.mu.Lock()
+	pieces := r.pieces
+	r.mu.Unlock()
+	first, b := pieces[0], &r.base
+	if first.Lineage != b.lineage || !b.serves && !b.shadow || delta.Between(first.From, b.cut, b.cut) {
+		return r.setGap(nil)
+	}
+	if r.Gap() == "" {
+		_ = r.setGap(errors.New("the missing rows are being read from a snapshot"))
+	}
+	m, at, err := r.snapshotWithin(ctx, pieces)
+	if err != nil {
+		return r.setGap(err)
+	}
+	if m.ChangedBytes(b.snapshot) > maxBuffered {
+		return r.setGap(errTooLarge)
+	}
+	stored, err := r.loadBase(ctx)
+	if errors.Is(err, errIsolated) {
+		return r.setGap(nil) // it takes no deltas
+	} else if err != nil {
+		return r.setGap(err)
+	}
+	changes, err := snapshot.ChangesSince(ctx, r.cfg.Bucket, m, b.snapshot, stored.Tables())
+	if err != nil {
+		return r.setGap(err)
+	}
+	bridge := &delta.Delta{Facts: delta.Facts{Generation: pieces[at].Generation, From: b.cut, Cut: m.Cut}}
+	for _, c := range changes {
+		bridge.Tables = append(bridge.Tables, delta.Table{Dim: c.Dim, IDs: c.IDs, Weights: c.Values, Gone: c.Gone})
+	}
+	joined, err := bridge.Then(pieces[at].Delta)
+	if err != nil {
+		return r.setGap(err)
+	}
+	r.mu.Lock()
+	r.pieces = append([]piece{{joined, pieces[at].last, b.version}}, pieces[at+1:]...)
+	r.mu.Unlock()
+	return r.setGap(nil)
+}
+
+// snapshotWithin returns the newest snapshot that one of the pieces follows, and the position of that piece.
+func (r *Relay) snapshotWithin(ctx context.Context, pieces []piece) (*snapshot.Manifest, int, error) {
+	newest := pieces[len(pieces)-1]
+	chain, err := snapshot.Snapshots(r.cfg.Bucket, newest.Job)
+	if err != nil {
+		return nil, 0, err
+	}
+	n, _, err := chain.Last(ctx)
+	for ; err == nil && n > r.base.snapshot; n-- {
+		var m *snapshot.Manifest
+		if m, err = snapshot.ReadManifest(ctx, chain, n); err != nil || m.Fence != nil || m.Lineage != newest.Lineage {
+			continue
+		}
+		if at := slices.IndexFunc(pieces, func(p piece) bool { return p.Follows(0, m.Cut) }); at >= 0 {
+			return m, at, nil
+		}
+		if delta.Between(nil, m.Cut, newest.Cut) { // it is before all pieces
+			break
+		}
+	}
+	if err == nil || errors.Is(err, tidemill.ErrNotFound) {
+		err = errors.New("they resume after the job's next snapshot")
+	}
+	return nil, 0, err
+}

@@ -1,0 +1,89 @@
+package trainer
+
+import (
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file decides how often a large model gets versions and snapshots. Live updates keep serving fresh between them.
+
+const (
+	// versionRate is the rate in bytes per second at which versions may be written, on average.
+	versionRate = 2_000_000
+	// A version of at most unpacedBytes does not delay the next one.
+	unpacedBytes = 20_000_000
+	// thinWait is the longest wait for a thin version with few changes.
+	thinWait = time.Minute
+	// A thin version is due at once when urgentBytes have changed, because live updates would carry them less well.
+	urgentBytes = 256 << 20
+)
+
+// versionCost describes the job's last version.
+type versionCost struct {
+	size    int64 // the bytes of its weights
+	written int64 // the bytes that were stored for it alone
+	thin    bool
+}
+
+// wait returns the time between that version and the next one, in which changed bytes of tables differ.
+func (c versionCost) wait(changed int64) time.Duration {
+	toWrite := func(bytes int64) time.Duration { return time.Duration(bytes) * (time.Second / versionRate) }
+	switch {
+	case c.size <= unpacedBytes || c.thin && changed >= urgentBytes:
+		return 0
+	case c.thin:
+		return max(min(toWrite(c.size), thinWait), toWrite(min(c.written, changed)))
+	}
+	return toWrite(c.size)
+}
+
+// due returns when a snapshot becomes a version, unless a later one replaces it or the job ends before.
+func (o *offerer) due(m *snapshot.Manifest) time.Time {
+	if every := o.r.spec.Gate.Every; every > 0 {
+		return o.made.Add(every)
+	}
+	if slices.Contains(o.proofs, m.Cut.Rows()) { // the rows after it are needed to test it
+		return time.Time{}
+	}
+	return o.made.Add(o.cost.wait(m.ChangedBytes(o.offered)))
+}
+
+// Bounds on the snapshots that wait to become versions.
+const (
+	mostQueuedInLine = 3 // the judge of a line needs its newest version soon, more than it needs each one
+	mostQueued       = 32
+	longestQueued    = 5 * time.Second // between the oldest and the newest
+)
+
+// behind reports whether m is left out in favour of the snapshots that are queued after it.
+func (o *offerer) behind(m *snapshot.Manifest) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	n := len(o.queue)
+	return n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined() || n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued
+}
+
+// A snapshot of a state of largeState bytes or more is put off, up to longestPutOff after the last one, while fewer than fewRows were
+// trained since. A rewind trains those again in less time than it takes to load the state.
+const (
+	largeState    = 512 << 20
+	longestPutOff = time.Minute
+	fewRows       = 20_000
+)
+
+// putsOff reports whether a job skips a snapshot that its timer asks for. Only the default interval of edition 3 is stretched.
+func putsOff(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
+	every := s.Train.Snapshot.Time
+	return s.Rules >= tidemill.RulesLanes && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
+}
+
+// putsOffSnapshot is putsOff for the job as it is now.
+func (r *run) putsOffSnapshot() bool {
+	r.t.mu.Lock()
+	size, last := r.size, r.summary
+	r.t.mu.Unlock()
+	return last != nil && putsOff(&r.spec, size.bytes, r.core.RowsSinceCut(), time.Since(last.Created))
+}

@@ -1,0 +1,43 @@
+package trainer
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// stateSize describes the tables in a job's last snapshot.
+type stateSize struct {
+	bytes   int64 // the least memory that they need
+	servers int   // the number of parameter servers that held them
+}
+
+func sizeOf(m *snapshot.Manifest) (s stateSize) {
+	if m == nil {
+		return s
+	}
+	for _, bytes := range m.RowsByShard() {
+		s.bytes += bytes
+	}
+	s.servers = len(m.Parts)
+	return s
+}
+
+// lacksRoom returns what a job waits for if it has lost a server and the others lack the memory for its shards, and otherwise "".
+// servers are those that may own shards, and room returns the bytes that one has for the job, if it reports them.
+func lacksRoom(size stateSize, owners []tidemill.Owner, servers []string, room func(id string) (int64, bool)) string {
+	lost := len(owners) == 0 || slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return !slices.Contains(servers, o.Member) })
+	if !lost || len(servers) == 0 || len(servers) >= size.servers {
+		return ""
+	}
+	share := size.bytes / int64(len(servers))
+	for _, id := range servers {
+		if have, known := room(id); known && have < share {
+			return fmt.Sprintf("another node with role ps: its tables were on %d servers, and each of the %d that are left would need %d MiB, but %s has room for %d MiB",
+				size.servers, len(servers), share>>20, id, have>>20)
+		}
+	}
+	return ""
+}

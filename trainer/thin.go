@@ -1,0 +1,106 @@
+package trainer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file makes thin versions, which share the layers of the job's previous version.
+
+// export returns the files of a snapshot's version. A large model gets a thin version if all members can read one.
+func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snapshot.VersionFiles, err error) {
+	b := o.r.t.cfg.Bucket
+	thin := o.r.spec.Rules >= tidemill.RulesLanes && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.readThin()
+	if !thin {
+		o.keepLast(nil)
+	} else if o.last != nil {
+		if err := retry.Read(ctx, o.log, "check a version's layers", func() error { return o.scrub(ctx) }); err != nil && ctx.Err() == nil {
+			o.log.Error("a file that versions share is damaged; the next version is written whole", "version", o.last.Version.Number, "err", err)
+			o.keepLast(nil)
+		}
+	}
+	err = retry.Read(ctx, o.log, "read a snapshot", func() (err error) {
+		if thin {
+			files, err = snapshot.ExportThin(ctx, b, m, o.last)
+		} else {
+			files, err = snapshot.Export(ctx, b, m)
+		}
+		return err
+	})
+	return files, err
+}
+
+// keepLast sets the version that the next one shares its layers with. It may be nil.
+func (o *offerer) keepLast(files *snapshot.VersionFiles) {
+	number := int64(0)
+	if o.last = nil; files != nil && files.Thin {
+		o.last, number = files, files.Version.Number
+	}
+	o.r.keep.shared.Store(number)
+}
+
+// stored notes a version that is in the store and intact. fresh says that this process has just written it, so its new layers are yet to
+// be verified. After any failure, the next version is written whole.
+func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles, fresh bool) {
+	cfg, v := &o.r.t.cfg, &files.Version
+	var m *snapshot.VersionManifest
+	err := retry.Read(ctx, o.log, "read a version back", func() (err error) {
+		if m, err = snapshot.ReadVersionManifest(ctx, cfg.Bucket, v.Model, v.Number); err == nil && fresh && files.Thin {
+			err = cfg.Tables.Add(ctx, cfg.Bucket, files)
+		}
+		return err
+	})
+	if err != nil {
+		o.keepLast(nil)
+		return
+	}
+	o.keepLast(files)
+	o.cost = versionCost{size: m.Weights(), written: m.Written(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
+	if o.cost.size >= snapshot.LargeTables {
+		o.r.keep.large.Store(true)
+	}
+	o.layerFiles = slices.DeleteFunc(m.Files(), func(b snapshot.Blob) bool { return b.Table == "" })
+}
+
+// scrubRate is the rate in bytes per second at which shared files are read again. A damaged one would spoil every later version.
+const scrubRate = 1_000_000
+
+// scrubber is the position in the round of checks.
+type scrubber struct {
+	after string    // the name of the last file that was checked
+	paid  time.Time // the bytes that were read are within scrubRate at this time
+}
+
+// scrub checks that the layer files of the last version exist, and verifies as many of them as scrubRate allows, in turn.
+func (o *offerer) scrub(ctx context.Context) error {
+	b, s, now := o.r.t.cfg.Bucket, &o.scrubber, time.Now()
+	var names []string
+	if err := snapshot.List(ctx, b, snapshot.LayerPrefix(o.model), func(name string) error { names = append(names, name); return nil }); err != nil {
+		return err
+	}
+	byName := map[string]snapshot.Blob{}
+	for _, info := range o.layerFiles {
+		if byName[info.Name] = info; !slices.Contains(names, info.Name) {
+			return errors.Join(snapshot.Corrupt(info.Name, "it is missing"), tidemill.ErrNotFound)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return byName[name].Name == "" })
+	if oldest := now.Add(-thinWait); s.paid.Before(oldest) {
+		s.paid = oldest
+	}
+	next, _ := slices.BinarySearch(names, s.after+"\x00")
+	for i := 0; i < len(names) && s.paid.Before(now); i++ {
+		info := byName[names[(next+i)%len(names)]]
+		if err := snapshot.CheckBlobs(ctx, b, []snapshot.Blob{info}); err != nil {
+			return err
+		}
+		s.after, s.paid = info.Name, s.paid.Add(time.Duration(info.Bytes)*(time.Second/scrubRate))
+	}
+	return nil
+}
