@@ -35,7 +35,7 @@ func TestOldVersionsMakeRoom(t *testing.T) {
 		must(t, snapshot.WriteVersion(t.Context(), b, files))
 		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n, Version: n, Kind: "gate"}))
 	}
-	k := &keeper{r: &run{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m"}}, log: slog.New(slog.DiscardHandler)}
+	k := &keeper{files: registry.NewFiles(b, "m"), r: &run{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m"}}, log: slog.New(slog.DiscardHandler)}
 	for _, want := range []int{made, 4} {
 		must(t, k.retire(t.Context(), 4))
 		whole := 0
@@ -72,7 +72,7 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 		champions, err := registry.Champions(b, "m")
 		must(t, err)
 		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: 1, Version: test.serves, Anchor: 1, Kind: "gate"}))
-		k := &keeper{r: &run{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", spec: tidemill.Spec{Model: "m"}}, of: map[int64]int64{}}
+		k := &keeper{files: registry.NewFiles(b, "m"), r: &run{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", spec: tidemill.Spec{Model: "m"}}, of: map[int64]int64{}}
 		got, err := k.tested(t.Context())
 		must(t, err)
 		if !slices.Equal(got, test.want) {

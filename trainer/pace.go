@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/delta"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -17,8 +18,6 @@ const (
 	unpacedBytes = 20_000_000
 	// thinWait is the longest wait for a thin version with few changes.
 	thinWait = time.Minute
-	// A thin version is due at once when urgentBytes have changed, because live updates would carry them less well.
-	urgentBytes = 256 << 20
 )
 
 // versionCost describes the job's last version.
@@ -32,7 +31,9 @@ type versionCost struct {
 func (c versionCost) wait(changed int64) time.Duration {
 	toWrite := func(bytes int64) time.Duration { return time.Duration(bytes) * (time.Second / versionRate) }
 	switch {
-	case c.size <= unpacedBytes || c.thin && changed >= urgentBytes:
+	case c.size <= unpacedBytes:
+		return 0
+	case c.thin && c.size > delta.MaxThinBytes && changed > delta.MaxThinBytes/2: // live updates could not carry the changes much longer
 		return 0
 	case c.thin:
 		return max(min(toWrite(c.size), thinWait), toWrite(min(c.written, changed)))

@@ -2,9 +2,11 @@ package trainer
 
 import (
 	"context"
-	"errors"
 	"slices"
+	"strings"
 	"time"
+
+	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -20,12 +22,21 @@ func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snap
 	if !thin {
 		o.keepLast(nil)
 	} else if o.last != nil {
-		if err := retry.Read(ctx, o.log, "check a version's layers", func() error { return o.scrub(ctx) }); err != nil && ctx.Err() == nil {
+		if err := retry.Read(ctx, o.log, "check a version's layers", func() error { return o.checkLayers(ctx) }); err != nil && ctx.Err() == nil {
 			o.log.Error("a file that versions share is damaged; the next version is written whole", "version", o.last.Version.Number, "err", err)
 			o.keepLast(nil)
 		}
 	}
 	err = retry.Read(ctx, o.log, "read a snapshot", func() (err error) {
+		if o.last != nil { // the export reads only the snapshot's newest files
+			var all []snapshot.Blob
+			for _, p := range m.Parts {
+				all = append(all, p.Blobs...)
+			}
+			if err := o.snapshotScrub.verify(ctx, b, all); err != nil {
+				return err
+			}
+		}
 		if thin {
 			files, err = snapshot.ExportThin(ctx, b, m, o.last)
 		} else {
@@ -68,35 +79,39 @@ func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles, fres
 	o.layerFiles = slices.DeleteFunc(m.Files(), func(b snapshot.Blob) bool { return b.Table == "" })
 }
 
-// scrubRate is the rate in bytes per second at which shared files are read again. A damaged one would spoil every later version.
+// checkLayers checks that the layer files of the last version exist, and verifies some of them.
+func (o *offerer) checkLayers(ctx context.Context) error {
+	b, exists := o.r.t.cfg.Bucket, map[string]bool{}
+	if err := snapshot.List(ctx, b, snapshot.LayerPrefix(o.model), func(name string) error { exists[name] = true; return nil }); err != nil {
+		return err
+	}
+	for _, info := range o.layerFiles {
+		if !exists[info.Name] {
+			return snapshot.Corrupt(info.Name, "it is missing")
+		}
+	}
+	return o.layerScrub.verify(ctx, b, o.layerFiles)
+}
+
+// scrubRate is the rate in bytes per second at which a scrubber reads.
 const scrubRate = 1_000_000
 
-// scrubber is the position in the round of checks.
+// scrubber verifies long-lived files in turn. A damaged one would otherwise be found only when it is needed.
 type scrubber struct {
-	after string    // the name of the last file that was checked
+	after string    // the name of the last file that was verified
 	paid  time.Time // the bytes that were read are within scrubRate at this time
 }
 
-// scrub checks that the layer files of the last version exist, and verifies as many of them as scrubRate allows, in turn.
-func (o *offerer) scrub(ctx context.Context) error {
-	b, s, now := o.r.t.cfg.Bucket, &o.scrubber, time.Now()
-	var names []string
-	if err := snapshot.List(ctx, b, snapshot.LayerPrefix(o.model), func(name string) error { names = append(names, name); return nil }); err != nil {
-		return err
-	}
-	byName := map[string]snapshot.Blob{}
-	for _, info := range o.layerFiles {
-		if byName[info.Name] = info; !slices.Contains(names, info.Name) {
-			return errors.Join(snapshot.Corrupt(info.Name, "it is missing"), tidemill.ErrNotFound)
-		}
-	}
-	names = slices.DeleteFunc(names, func(name string) bool { return byName[name].Name == "" })
+// verify checks as many of the next files as scrubRate allows, and each at most once.
+func (s *scrubber) verify(ctx context.Context, b *blob.Bucket, files []snapshot.Blob) error {
+	now := time.Now()
 	if oldest := now.Add(-thinWait); s.paid.Before(oldest) {
 		s.paid = oldest
 	}
-	next, _ := slices.BinarySearch(names, s.after+"\x00")
-	for i := 0; i < len(names) && s.paid.Before(now); i++ {
-		info := byName[names[(next+i)%len(names)]]
+	files = slices.SortedFunc(slices.Values(files), func(a, b snapshot.Blob) int { return strings.Compare(a.Name, b.Name) })
+	next := max(0, slices.IndexFunc(files, func(info snapshot.Blob) bool { return info.Name > s.after }))
+	for i := 0; i < len(files) && s.paid.Before(now); i++ {
+		info := files[(next+i)%len(files)]
 		if err := snapshot.CheckBlobs(ctx, b, []snapshot.Blob{info}); err != nil {
 			return err
 		}

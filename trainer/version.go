@@ -37,9 +37,9 @@ type offerer struct {
 	proofs  []int64     // the cuts that the job takes so that their versions can be tested
 	cost    versionCost // the size of the newest version
 
-	last       *snapshot.VersionFiles // the newest version if it is thin, and otherwise nil
-	layerFiles []snapshot.Blob        // the files of its layers
-	scrubber   scrubber
+	last                      *snapshot.VersionFiles // the newest version if it is thin, and otherwise nil
+	layerFiles                []snapshot.Blob        // the files of its layers
+	layerScrub, snapshotScrub scrubber
 
 	champion int64 // number of the last champion record that was read
 

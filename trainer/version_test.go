@@ -110,7 +110,7 @@ func TestReadsThatFailCostNoVersion(t *testing.T) {
 }
 
 // With gate.every the last rows before a stream falls silent become a candidate all the same, once its time
-// has come; and at once where the job is older than the trainer and has no version.
+// has come. A job's first version does not wait.
 func TestCandidatesAtTheirOwnPace(t *testing.T) {
 	for _, taken := range []uint64{0, 1} { // the generation in which the job is taken up
 		synctest.Test(t, func(t *testing.T) {
@@ -165,18 +165,15 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 				m.Number, m.Created = n, time.Now()
 				o.committed(&m)
 			}
-			var early []int64
-			if taken > 0 {
-				early = []int64{1}
-			}
 			commit(1)
-			versions(time.Minute, early...)
+			versions(time.Minute, 1)
 			_, err = topic.Append(t.Context(), 0, batch, "") // in the place of the rows before the cut
 			must(t, err)
 			commit(2)
-			versions(time.Hour, append(early, 2)...)
+			versions(time.Minute, 1)
+			versions(time.Hour, 1, 2)
 			commit(3)
-			versions(time.Hour, append(early, 2, 3)...)
+			versions(time.Hour, 1, 2, 3)
 			stop()
 			<-done
 		})

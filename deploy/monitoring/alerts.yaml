@@ -32,6 +32,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The tables of job {{ or $labels.exported_job $labels.job }} are large and grow without a limit: set train.max_rows."}
+      - alert: TidemillLiveUpdatesStopped
+        expr: max by (job, exported_job) (tidemill_trainer_notices{kind="gap"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Live updates of job {{ or $labels.exported_job $labels.job }} do not reach its replicas: tidemill job says why."}
       - alert: TidemillMemoryNearLimit
         # The limit is GOMEMLIMIT; without it this never fires. The last line selects Tidemill's processes.
         expr: >-

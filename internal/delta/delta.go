@@ -218,3 +218,11 @@ func Hidden(gone, back, more []uint64) []uint64 {
 // Wanted reports whether what is learned after a version may serve before it is a version itself: not where each version has to prove
 // something first.
 func Wanted(g *tidemill.GateSpec) bool { return g.Mode == tidemill.GateOff || g.Lined() }
+
+// Bounds on the changes since the serving version that deltas carry, in bytes. Several copies of them exist at a time, and a replica
+// that starts gets them as one message.
+const (
+	MaxBytes = 1 << 30
+	// MaxThinBytes applies where the trainer makes a thin version as soon as half as much has changed.
+	MaxThinBytes = 128 << 20
+)

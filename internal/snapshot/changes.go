@@ -249,11 +249,11 @@ func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f f
 func (e *exporter) merged(table int) sparse.Rows {
 	dim := e.files.Tables[table].Dim
 	changes := sparse.Merge(dim, e.changes[table], sparse.Heap{})
-	if e.onlyDiffering {
+	if e.changes[table] = nil; e.onlyDiffering {
 		changes = changes.Differing(e.old[table])
 	}
 	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.vanished(table)})
-	e.whole[table], e.changes[table], e.wholeIDs[table] = nil, nil, nil
+	e.whole[table], e.wholeIDs[table] = nil, nil
 	return sparse.Merge(dim, runs, sparse.Heap{})
 }
 

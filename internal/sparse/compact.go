@@ -35,14 +35,19 @@ func layersToMerge(entries []int64, current int64) int {
 		}
 		return all
 	}
-	if all <= MaxLayers {
-		return 0
-	}
-	// Afterwards each layer is larger than all newer ones together, as in Bigtable, so a row is rewritten only a few times.
+	// A merge leaves each layer larger than all newer ones together, as in Bigtable, so a row is rewritten only a few times. Small layers
+	// wait until there are too many. A large one is merged at once and with a margin, or a small version would later pay for it.
+	large := entries[all-1] >= current/largeShare
 	for i, n := range entries {
-		if total -= n; n <= total {
+		if total -= n; large && n <= 2*total || all > MaxLayers && n <= total {
 			return all - i
 		}
 	}
-	return 2
+	if all > MaxLayers {
+		return 2
+	}
+	return 0
 }
+
+// largeShare is the share of a table's rows, as a divisor, from which a layer is large.
+const largeShare = 32

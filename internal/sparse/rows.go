@@ -58,23 +58,26 @@ func (r Rows) Packed(f quant.Format) Rows {
 	return r
 }
 
-// Differing returns a copy of r without the rows that t has with the same bits, and without the deletions of ids that t lacks.
+// Differing returns r without the rows that t has with the same bits, and without the deletions of ids that t lacks. It shares the
+// memory of r if all rows differ.
 func (r Rows) Differing(t *Table) Rows {
 	out := Rows{Dim: r.Dim, Format: r.Format}
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
-	var keep []int
+	var keep []uint32
 	for first := 0; first < len(r.IDs); first += Batch {
 		ids := r.IDs[first:min(first+Batch, len(r.IDs))]
 		missing := t.Lookup(old, ids)
 		for i := range ids {
 			if r.Format.Unpack(own, r.packed(first+i)); missing>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {
-				keep = append(keep, first+i)
+				keep = append(keep, uint32(first+i))
 			}
 		}
 	}
-	out.IDs, out.Values = make([]uint64, 0, len(keep)), make([]float32, 0, len(keep)*r.Words())
-	for _, i := range keep {
-		out.IDs, out.Values = append(out.IDs, r.IDs[i]), append(out.Values, r.packed(i)...)
+	if out.IDs, out.Values = r.IDs, r.Values; len(keep) < len(r.IDs) {
+		out.IDs, out.Values = make([]uint64, 0, len(keep)), make([]float32, 0, len(keep)*r.Words())
+		for _, i := range keep {
+			out.IDs, out.Values = append(out.IDs, r.IDs[i]), append(out.Values, r.packed(int(i))...)
+		}
 	}
 	for _, id := range r.Gone {
 		if t.Has(id) {

@@ -178,17 +178,41 @@ func TestMergesAreCheap(t *testing.T) {
 	const versions, added = 1440, 1000
 	entries, current, written := []int64{1_000_000}, int64(1_000_000), int64(0)
 	for range versions {
-		entries, current = append(entries, added), current+added
-		for n := layersToMerge(entries, current); n > 1; n = layersToMerge(entries, current) {
-			var sum int64
-			for _, e := range entries[len(entries)-n:] {
-				sum += e
-			}
-			entries = append(entries[:len(entries)-n], sum)
-		}
+		entries, current = push(entries, added, current+added), current+added
 		written += entries[len(entries)-1]
 	}
 	if times := float64(written) / (versions * added); times > 8 {
 		t.Errorf("each row was written %.1f times", times)
 	}
+}
+
+// After a table has grown in large steps, the next hundred small versions rewrite little of it.
+func TestSmallVersionsDoNotPayForLargeOnes(t *testing.T) {
+	for steps := 1; steps <= 20; steps++ {
+		var entries []int64
+		var current int64
+		for i := range steps + 100 {
+			added := int64(1_000_000)
+			if i >= steps {
+				added = 1000
+			}
+			entries, current = push(entries, added, current+added), current+added
+			if written := entries[len(entries)-1]; i >= steps && written > 100_000 {
+				t.Fatalf("after %d large steps, small version %d writes %d rows", steps, i-steps, written)
+			}
+		}
+	}
+}
+
+// push returns the sizes of a table's layers after a layer of new rows is added and Compact has run.
+func push(entries []int64, added, current int64) []int64 {
+	entries = append(entries, added)
+	for n := layersToMerge(entries, current); n > 1; n = layersToMerge(entries, current) {
+		var sum int64
+		for _, e := range entries[len(entries)-n:] {
+			sum += e
+		}
+		entries = append(entries[:len(entries)-n], sum)
+	}
+	return entries
 }

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -97,7 +98,7 @@ func (r *Relay) leave() {
 // since merges the deltas after number sent that may serve. It returns nil if there are none. mu is held.
 func (r *Relay) since(sent int64) (*delta.Delta, error) {
 	var all *delta.Delta
-	for _, p := range r.pieces {
+	for _, p := range slices.Backward(r.pieces) { // the older ones are larger, and are copied less often in this order
 		if p.last <= sent || p.last > r.passed {
 			continue
 		}
@@ -106,7 +107,7 @@ func (r *Relay) since(sent int64) (*delta.Delta, error) {
 			continue
 		}
 		var err error
-		if all, err = all.Then(p.Delta); err != nil {
+		if all, err = p.Then(all); err != nil {
 			return nil, err
 		}
 	}

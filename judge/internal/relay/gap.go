@@ -14,10 +14,20 @@ import (
 // This file closes gaps. There is a gap if the buffered deltas begin after the base version: the first replica came late, a delta was
 // missed, or the job has a new leader. The deltas then begin at a snapshot, which has the missing rows.
 
-// maxBuffered bounds the changes since the base version that live updates carry, in bytes. A replica gets them as one message.
-const maxBuffered = 1 << 30
+// limit returns the bound on the changes since a version that its live updates carry, in bytes.
+func limit(m *snapshot.VersionManifest) int64 {
+	switch size := m.Weights(); {
+	case m.Format != snapshot.ThinFormat || m.Spec.Gate.Every > 0:
+		return delta.MaxBytes
+	case size <= delta.MaxThinBytes: // its versions do not hurry, and the pieces may hold each row more than once
+		return max(delta.MaxThinBytes, 3*size)
+	}
+	return delta.MaxThinBytes
+}
 
-var errTooLarge = errors.New("more than 1 GiB of weights has changed since then, so they resume with the next version (make versions more often with gate.every)")
+func (b *base) tooLarge() error {
+	return fmt.Errorf("more than %d MiB of weights have changed since, so they resume with the next version", b.limit>>20)
+}
 
 // Gap returns why replicas get no live updates although they may, or "".
 func (r *Relay) Gap() string {
@@ -41,13 +51,18 @@ func (r *Relay) setGap(err error) error {
 	return err
 }
 
-// closeGap makes the buffered deltas begin at the base version, if they may serve on top of it. work is held.
-func (r *Relay) closeGap(ctx context.Context) error {
+// closeGap makes the buffered deltas begin at the base version, if they may serve on top of it. d is the newest. work is held.
+func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	r.mu.Lock()
 	pieces := r.pieces
 	r.mu.Unlock()
-	first, b := pieces[0], &r.base
-	if first.Lineage != b.lineage || !b.serves && !b.shadow || delta.Between(first.From, b.cut, b.cut) {
+	b := &r.base
+	switch {
+	case d.Lineage != b.lineage || !b.serves && !b.shadow:
+		return r.setGap(nil)
+	case len(pieces) == 0: // d itself was too large
+		return r.setGap(b.tooLarge())
+	case delta.Between(pieces[0].From, b.cut, b.cut):
 		return r.setGap(nil)
 	}
 	if r.Gap() == "" {
@@ -57,8 +72,8 @@ func (r *Relay) closeGap(ctx context.Context) error {
 	if err != nil {
 		return r.setGap(err)
 	}
-	if m.ChangedBytes(b.snapshot) > maxBuffered {
-		return r.setGap(errTooLarge)
+	if m.ChangedBytes(b.snapshot) > b.limit {
+		return r.setGap(b.tooLarge())
 	}
 	stored, err := r.loadBase(ctx)
 	if errors.Is(err, errIsolated) {

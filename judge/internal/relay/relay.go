@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/delta"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -70,6 +70,7 @@ type base struct {
 	record   int64 // the number of the champion record
 	version  int64
 	snapshot int64  // the snapshot that the version was made of
+	limit    int64  // the bound on the buffered deltas, in bytes
 	lineage  string // empty if the version is an import or a rival's copy
 	shadow   bool   // the version is Judging.Shadow
 	cut      tidemill.Cut
@@ -83,7 +84,9 @@ type base struct {
 const baseLasts = 500 * time.Millisecond
 
 // New returns the relay of a model.
-func New(cfg Config) *Relay { return &Relay{cfg: cfg, news: make(chan struct{})} }
+func New(cfg Config) *Relay {
+	return &Relay{cfg: cfg, base: base{limit: delta.MaxThinBytes}, news: make(chan struct{})}
+}
 
 // ChampionChanged reports that this process has written a champion record.
 func (r *Relay) ChampionChanged() {
@@ -100,7 +103,7 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	defer r.work.Unlock()
 	err := r.refreshBase(ctx)
 	r.buffer(d)
-	err = errors.Join(err, r.closeGap(ctx), r.forward(ctx, d))
+	err = errors.Join(err, r.closeGap(ctx, d), r.forward(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
 		if trouble = err.Error(); trouble != r.trouble {
@@ -135,11 +138,13 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 		}
 	}
 	if version != 0 && version != b.version {
-		v, err := registry.ReadVersionRecord(ctx, r.cfg.Bucket, r.cfg.Model, version)
+		m, err := snapshot.ReadVersionManifest(ctx, r.cfg.Bucket, r.cfg.Model, version)
 		if err != nil {
 			r.changed.Store(true)
 			return err
 		}
+		v := &m.Version
+		b.limit = limit(m)
 		if b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut; v.Outside() {
 			b.lineage = ""
 		}
@@ -160,15 +165,26 @@ func (r *Relay) buffer(d *delta.Delta) {
 	for len(r.pieces) > 0 && r.base.before != nil && delta.Between(nil, r.pieces[0].Cut, r.base.before) {
 		r.pieces = r.pieces[1:]
 	}
-	bytes := d.Bytes()
-	for _, p := range r.pieces {
-		bytes += p.Bytes()
-	}
-	if bytes > maxBuffered {
+	r.pieces = append(r.pieces, piece{d, r.seq, r.base.version})
+	for len(r.pieces) > 0 && bytesOf(r.pieces) > r.base.limit {
+		if delta.Between(nil, r.pieces[0].Cut, r.base.cut) { // only replicas with the previous base need it
+			r.pieces = r.pieces[1:]
+			continue
+		}
 		r.pieces = nil
 		r.dropStates()
 	}
-	r.pieces = append(r.pieces, piece{d, r.seq, r.base.version})
+	r.pieces = slices.Clone(r.pieces) // frees those that were dropped
+}
+
+// bytesOf returns the size of the table rows in pieces.
+func bytesOf(pieces []piece) (n int64) {
+	for _, p := range pieces {
+		for _, t := range p.Tables {
+			n += 8*int64(len(t.IDs)+len(t.Gone)) + 4*int64(len(t.Weights))
+		}
+	}
+	return n
 }
 
 // merge joins pieces of similar size, so that each delta is copied only a few times. Pieces over different bases stay apart, because
