@@ -41,12 +41,13 @@ type job struct {
 	owned          []*shard
 	calls          map[uint64]*call
 	nextID         uint64
-	checked        uint64                  // pushes whose blocks were looked at
-	restore        func(generation uint64) // starts bringing the state to the generation's cut
-	pulled, pushed int64                   // rows, over all shards that were ever here
-	fetch          func(e core.Effect)     // starts a Fetch or FetchRest
-	arrivals       map[int]*arrival        // by shard
-	handouts       map[int]*handout        // by shard
+	checked        uint64                    // pushes whose blocks were looked at
+	restore        func(generation uint64)   // starts bringing the state to the generation's cut
+	stopRestore    func() (interrupted bool) // ends the last restore and waits for it; nil before the first
+	pulled, pushed int64                     // rows, over all shards that were ever here
+	fetch          func(e core.Effect)       // starts a Fetch or FetchRest
+	arrivals       map[int]*arrival          // by shard
+	handouts       map[int]*handout          // by shard
 	places         places
 	sum            *roundSum // nil until a round of several pushes is summed
 	// fault, once set, answers everything: the state of this generation cannot be used.

@@ -115,22 +115,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	}
 	j.assigned = a
 	j.fetch = func(e core.Effect) { s.fetch(ctx, j, &a, e) }
-	j.restore = func(generation uint64) {
-		// Nothing is answered from the old shards. Their memory is freed first, so that the server need not hold two states.
-		large := j.tableBytes() >= largeTables
-		j.shards, j.owned = nil, nil
-		s.background.Go(func() {
-			switch loads := slices.Contains(mine, true); {
-			case loads && large:
-				runtime.GC()
-				fallthrough
-			case loads:
-				s.restore(ctx, j, a)
-			case large:
-				debug.FreeOSMemory()
-			}
-		})
-	}
+	j.restore = func(uint64) { s.reload(ctx, j, &a, slices.Contains(mine, true)) }
 	had := len(j.owned)
 	j.step(&core.Event{
 		Kind: core.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: order.Start(&a),
@@ -138,6 +123,41 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	if n := len(j.owned); n != had {
 		s.cfg.Logger.Info("shards changed hands", "job", a.Job, "shards", n, "before", had, "assignment", a.Seq)
 	}
+}
+
+// reload drops the job's shards and, if loads is set, starts to restore those of an assignment. Nothing is answered from the old shards.
+// Their memory is freed first, as is that of an unfinished restore, so that the server never holds two states. The job's mu is held.
+func (s *Server) reload(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
+	large, stopEarlier := j.tableBytes() >= largeTables, j.stopRestore
+	j.shards, j.owned = nil, nil
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	j.stopRestore = func() (interrupted bool) {
+		select {
+		case <-done:
+			return false
+		default:
+			cancel()
+			<-done
+			return true
+		}
+	}
+	s.background.Go(func() {
+		defer cancel()
+		defer close(done)
+		if stopEarlier != nil && stopEarlier() {
+			large = true
+		}
+		switch {
+		case large && loads:
+			runtime.GC()
+		case large:
+			debug.FreeOSMemory()
+		}
+		if loads {
+			s.restore(ctx, j, *a)
+		}
+	})
 }
 
 // restore loads this member's shards as of the assignment's snapshot and installs them,
@@ -408,4 +428,18 @@ func (j *job) tableBytes() (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// Release frees the shards of all jobs. It is for a server whose Run has returned, and which takes no more requests.
+func (s *Server) Release() {
+	var bytes int64
+	for _, n := range s.TableBytes() {
+		bytes += n
+	}
+	s.mu.Lock()
+	clear(s.jobs)
+	s.mu.Unlock()
+	if bytes >= largeTables {
+		runtime.GC()
+	}
 }

@@ -37,8 +37,8 @@ func lastOffered(t *testing.T, every time.Duration) {
 	if err != nil || len(numbers) == 0 {
 		t.Fatalf("versions %v, %v", numbers, err)
 	}
-	if every > 0 && (len(numbers) != 1 || last < 3) {
-		t.Fatalf("versions %v of %d snapshots, of which the last alone is due", numbers, last)
+	if every > 0 && (len(numbers) != 2 || last < 3) {
+		t.Fatalf("versions %v of %d snapshots, of which only the first and the last are due", numbers, last)
 	}
 	n := numbers[len(numbers)-1]
 	if v, err := registry.ReadVersionRecord(s.ctx, s.Bucket(), "power", n); err != nil || v.Snapshot != last {

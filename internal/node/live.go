@@ -147,6 +147,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		go func() {
 			defer servers.Done()
 			_ = p.Run(pctx, in)
+			p.Release() // after a lost lease, a new server loads its shards in this process
 		}()
 		g.Go(func() error {
 			n.watchRoom(gctx, s, m, p)
