@@ -56,15 +56,11 @@ func (o *offerer) keepLast(files *snapshot.VersionFiles) {
 	o.r.keep.shared.Store(number)
 }
 
-// stored notes a version that is in the store and intact. fresh says that this process has just written it, so its new layers are yet to
-// be verified. After any failure, the next version is written whole.
-func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles, fresh bool) {
-	cfg, v := &o.r.t.cfg, &files.Version
+// stored notes the job's newest version. If its manifest cannot be read back, the next version is written whole.
+func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles) {
 	var m *snapshot.VersionManifest
 	err := retry.Read(ctx, o.log, "read a version back", func() (err error) {
-		if m, err = snapshot.ReadVersionManifest(ctx, cfg.Bucket, v.Model, v.Number); err == nil && fresh && files.Thin {
-			err = cfg.Tables.Add(ctx, cfg.Bucket, files)
-		}
+		m, err = snapshot.ReadVersionManifest(ctx, o.r.t.cfg.Bucket, o.model, files.Version.Number)
 		return err
 	})
 	if err != nil {

@@ -216,7 +216,7 @@ func (o *offerer) recover(ctx context.Context) error {
 		}
 		if intact = err == nil; intact {
 			o.offered = max(o.offered, v.Snapshot)
-			o.stored(ctx, files, false)
+			o.stored(ctx, files)
 			if v.Created.After(o.made) {
 				o.made = v.Created
 			}
@@ -274,13 +274,13 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 		o.log.Warn("where the topic ends is not known", "err", err)
 	}
 	files.Version.Ready = info.Next
-	err = retry.Do(ctx, o.log, "write a version", func() error { return snapshot.WriteVersion(ctx, b, files) })
+	err = retry.Do(ctx, o.log, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
 	for errors.Is(err, tidemill.ErrExists) {
 		was, rerr := registry.ReadVersionRecord(ctx, b, o.model, files.Version.Number)
 		if rerr == nil && was.Outside() {
 			o.next++
 			files.Version.Number = o.next
-			err = retry.Do(ctx, o.log, "write a version", func() error { return snapshot.WriteVersion(ctx, b, files) })
+			err = retry.Do(ctx, o.log, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
 			continue
 		}
 		// An earlier try may have arrived although its answer did not.
@@ -296,7 +296,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	if err != nil {
 		return err
 	}
-	o.stored(ctx, files, true)
+	o.stored(ctx, files)
 	o.next++
 	o.offered = m.Number
 	o.made = at // a moment before the version was, or every second snapshot would come too early

@@ -3,7 +3,6 @@ package snapshot
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -198,20 +197,14 @@ func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.Tabl
 	return top
 }
 
-// Add verifies the layer files that were written for v, a thin version, and then lets readers share the layers.
-func (c *Cache) Add(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
-	for top, l := range v.stored {
-		if l.Version != v.Version.Number {
-			continue
-		}
-		if err := CheckBlobs(ctx, b, l.Blobs); err != nil {
-			return fmt.Errorf("version %d of model %s: %w", v.Version.Number, v.Version.Model, err)
-		}
-		if c != nil && c.find(l.key()) == nil {
+// Write is WriteVersion. It verifies the new layers of a thin version in the store, and shares them before the version exists, so that
+// no reader loads them a second time. A layer that fails the check is not shared, and readers find the damage.
+func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+	return writeVersion(ctx, b, v, func(l *Layer, top *sparse.Table) {
+		if c != nil && l.Version == v.Version.Number && CheckBlobs(ctx, b, l.Blobs) == nil {
 			c.put(l.key(), top)
 		}
-	}
-	return nil
+	})
 }
 
 // Missing returns the bytes of weights that ReadFiles would have to load for a thin version.

@@ -174,6 +174,7 @@ func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since 
 
 // readChanges is read for a snapshot that continues snapshot since. Of a shard that was written whole since then, it reads all rows.
 func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
+	e.continues = true
 	var changed []Blob
 	parts := slices.Clone(m.Parts)
 	for i := range parts {
@@ -257,13 +258,18 @@ func (e *exporter) merged(table int) sparse.Rows {
 	return sparse.Merge(dim, runs, sparse.Heap{})
 }
 
+// mayLoseRows reports whether the snapshot may lack old rows of a table. Within one history, only expiry removes rows.
+func (e *exporter) mayLoseRows(table int) bool {
+	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
+}
+
 // vanished returns the ids of old rows that a shard no longer had when it was written whole, ascending.
 func (e *exporter) vanished(table int) (gone []uint64) {
 	old, layered := e.old[table], make([]bool, e.shards)
 	for s := range layered {
 		layered[s] = e.layered[table][s]
 	}
-	if !slices.Contains(layered, false) {
+	if !e.mayLoseRows(table) || !slices.Contains(layered, false) {
 		return nil
 	}
 	for _, l := range old.Layers() {

@@ -158,13 +158,14 @@ type exporter struct {
 
 	pack          bool // weights are kept in the precision of their table
 	onlyDiffering bool // rows that equal those in old are left out
+	continues     bool // the snapshot is known to continue that of old
 
 	// The remaining fields are by table.
 	old      []*sparse.Table    // the rows at an earlier snapshot
 	layered  []map[int]bool     // the shards of which only changes are read
 	changes  [][]sparse.Rows    // the changes of those shards, oldest first
 	whole    [][]sparse.Rows    // the rows of the other shards
-	wholeIDs []map[int][]uint64 // all ids of the other shards, ascending; only if old has rows
+	wholeIDs []map[int][]uint64 // all ids of the other shards, ascending; only if mayLoseRows
 }
 
 // age returns for how many examples an average has not been caught up.
@@ -183,10 +184,11 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 		return nil
 	}
 	run, err := e.weights(table, ids, rows)
-	if old := e.old[table]; err == nil && old != nil {
-		if e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...); e.onlyDiffering {
-			run = run.Differing(old)
-		}
+	if old := e.old[table]; err == nil && old != nil && e.onlyDiffering {
+		run = run.Differing(old)
+	}
+	if e.mayLoseRows(table) {
+		e.wholeIDs[table][shard] = append(e.wholeIDs[table][shard], ids...)
 	}
 	e.whole[table] = append(e.whole[table], run)
 	return err

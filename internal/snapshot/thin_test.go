@@ -35,7 +35,7 @@ type changingJob struct {
 func newChangingJob(b *blob.Bucket, rng *rand.Rand, values string, average bool, ids uint64) *changingJob {
 	j := &changingJob{b: b, rng: rng, ids: ids, changed: map[uint64]bool{}, removed: map[uint64]bool{}}
 	j.v, j.rows = 3, []map[int]map[uint64][]float32{{0: {}, 1: {}, 2: {}}}
-	j.layout.Tables = []TableLayout{{TableSpec: tidemill.TableSpec{Name: "t", Dim: 6, TableChoice: tidemill.TableChoice{Values: values}}, State: 2, Average: average}}
+	j.layout.Tables = []TableLayout{{TableSpec: tidemill.TableSpec{Name: "t", Dim: 6, TableChoice: tidemill.TableChoice{Values: values}}, State: 2, Average: average, Uses: true}}
 	return j
 }
 
@@ -157,7 +157,7 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 				v, err := ExportThin(ctx, b, m, prev)
 				check(err)
 				v.Version.Number = number
-				check(WriteVersion(ctx, b, v))
+				check(cache.Write(ctx, b, v))
 				return v
 			}
 			v := write()
@@ -169,7 +169,6 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 				}
 				v = write()
 			}
-			check(cache.Add(ctx, b, v))
 			fromStore, err := ReadVersion(ctx, b, "model", number)
 			check(err)
 			fromCache, err := cache.Read(ctx, b, "model", number)

@@ -228,6 +228,11 @@ func (v *VersionFiles) check(l Layout) error {
 // there the version does not exist. A number that is taken wraps tidemill.ErrExists; an
 // impossible v tidemill.ErrInvalid. It can be repeated after a failure. A thin v remembers its layers afterwards, for ExportThin.
 func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+	return writeVersion(ctx, b, v, func(*Layer, *sparse.Table) {})
+}
+
+// writeVersion is WriteVersion. It calls stored with each layer of a thin version before it writes the manifest.
+func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
 	if !v.Thin {
 		v = v.Flat()
 	}
@@ -278,6 +283,9 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 		m.Format = ThinFormat
 		if m.Layers, tops, err = v.writeLayers(ctx, b); err != nil {
 			return err
+		}
+		for i, top := range tops {
+			stored(&m.Layers[i], top)
 		}
 	} else if changed, err := v.changes(ctx, b, tables); err == nil { // else the version is whole all the same
 		m.Delta = &Delta{Base: v.Over}
