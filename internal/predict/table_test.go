@@ -153,9 +153,10 @@ func TestRowsOverRows(t *testing.T) {
 			if layers := m.tables[0].rows.Layers(); stored != nil && layers[0] != stored.tables[0].rows || len(layers) > 5 {
 				t.Fatalf("at cut %d there are %d layers, or they lie on an old version", cut, len(layers))
 			}
-			if step%7 == 2 {
+			switch step % 7 {
+			case 2:
 				made = load(files(all), nil)
-			} else if step%7 == 5 {
+			case 5:
 				stored = made
 			}
 		}

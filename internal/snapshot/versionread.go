@@ -1,0 +1,175 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+)
+
+// VersionBlobs returns the files of a version, with their checksums as its record says them.
+func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int64) ([]Blob, error) {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return nil, err
+	}
+	return m.Files(), nil
+}
+
+// ReadVersion loads a version and verifies every byte of it. The layers of a thin one are merged. tidemill.ErrNotFound means that
+// it does not exist, tidemill.ErrCorrupt names the blob that is missing or damaged.
+func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
+	m, err := ReadVersionManifest(ctx, b, model, version)
+	if err != nil {
+		return nil, err
+	}
+	return ReadVersionBeside(ctx, b, m, nil)
+}
+
+// ReadVersionBeside is ReadVersion of a manifest, beside other work. The files are to be used until how is freed, and no longer.
+func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
+	if m.Format == ThinFormat {
+		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
+		if err != nil {
+			return nil, err
+		}
+		return v.Flat(), nil
+	}
+	v, err := readVersion(ctx, b, m, how)
+	return v, retiredOr(ctx, b, m, err)
+}
+
+// ReadVersionManifest returns the record of a version; tidemill.ErrNotFound: there is none.
+func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionManifest, error) {
+	dir, err := VersionPrefix(model, version)
+	if err != nil {
+		return nil, err
+	}
+	name := dir + "manifest.json"
+	record, err := readAll(ctx, b, name, maxRecord)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, fmt.Errorf("version %d of model %s: %w", version, model, tidemill.ErrNotFound)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m, err := decodeVersion(record)
+	if err != nil {
+		return nil, fmt.Errorf("blob %s: %w", name, err)
+	}
+	if m.Version.Model != model || m.Version.Number != version {
+		return nil, Corrupt(name, "it says that it is version %d of %q", m.Version.Number, Clip(m.Version.Model))
+	}
+	return m, nil
+}
+
+// decodeVersion reads the manifest of a version.
+func decodeVersion(record []byte) (*VersionManifest, error) {
+	m := new(VersionManifest)
+	if err := Unseal(record, m); err != nil {
+		return nil, err
+	}
+	if m.Format < versionFormat || m.Format > ThinFormat {
+		return nil, tidemill.Invalid("version has format %d, and this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, ThinFormat)
+	}
+	if err := m.layout().Validate(); err != nil {
+		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
+	}
+	if m.Delta != nil {
+		if err := m.Delta.check(); err != nil {
+			return nil, err
+		}
+	}
+	for _, info := range m.Blobs {
+		// Every row has at least 4 bytes: what is allocated for them is bounded by what is stored.
+		if info.Bytes < 0 || info.Rows < 0 || info.Rows > info.Bytes/4 {
+			return nil, fmt.Errorf("manifest is %w: %d rows in %d bytes", tidemill.ErrCorrupt, info.Rows, info.Bytes)
+		}
+	}
+	if err := m.checkLayers(); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// RetiredName is the name, beside a version's manifest, of the record that its files are going, or gone.
+const RetiredName = "retired.json"
+
+// CheckNotRetired says of a version whose files are gone, or going, that it is retired: tidemill.ErrNotFound.
+func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64) error {
+	dir, err := VersionPrefix(model, n)
+	if err != nil {
+		return err
+	}
+	retired, err := b.Exists(ctx, dir+RetiredName)
+	if err == nil && retired {
+		return fmt.Errorf("version %d of model %s is retired: its record and its decisions are kept, its files are not: %w", n, model, tidemill.ErrNotFound)
+	}
+	return StoreError("look for", dir+RetiredName, err)
+}
+
+// readVersion fetches, verifies and decodes the blobs of a version.
+func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
+	v := &VersionFiles{Version: m.Version, Spec: m.Spec, Beside: how, Tables: make([]Frozen, len(m.Tables)), Tensors: make([]FrozenTensor, len(m.Tensors))}
+	for i, t := range m.Tables {
+		v.Tables[i].TableSpec = t
+	}
+	for i, t := range m.Tensors {
+		v.Tensors[i].TensorSpec = t
+	}
+	begin, err := v.room(m.Blobs)
+	if err != nil {
+		return nil, err
+	}
+	if err := eachBlob(ctx, b, m.Blobs, how, func(i int, data []byte) error { return v.decode(m.Blobs[i], data, begin[i]) }); err != nil {
+		return nil, err
+	}
+	for i, at := range begin {
+		if info := m.Blobs[i]; at > 0 {
+			if ids := v.Tables[v.table(info.Table)].IDs; ids[at-1] >= ids[at] {
+				return nil, Corrupt(info.Name, "its ids do not follow those of the blob before")
+			}
+		}
+	}
+	for _, t := range v.Tensors {
+		if len(t.Values) != t.Len() {
+			return nil, fmt.Errorf("version %d of model %s is %w: tensor %q has %d of %d values", m.Version.Number, m.Version.Model, tidemill.ErrCorrupt, t.Name, len(t.Values), t.Len())
+		}
+	}
+	return v, v.readGraph(ctx, b)
+}
+
+// eachBlob verifies each blob and calls decode with its position and bytes. An error of decode means that the blob is corrupt. The blobs
+// are read several at a time, or one after the other if how pauses.
+func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
+	use := func(i int, data []byte) error {
+		if err := decode(i, data); err != nil {
+			return Corrupt(blobs[i].Name, "%v", err)
+		}
+		return nil
+	}
+	if how != nil && how.Pause != nil {
+		for i, info := range blobs {
+			if err := how.with(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readers)
+	for i, info := range blobs {
+		g.Go(func() error {
+			data, err := fetch(ctx, b, info)
+			if err != nil {
+				return err
+			}
+			return use(i, data)
+		})
+	}
+	return g.Wait()
+}

@@ -1,0 +1,273 @@
+package snapshot
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/zeebo/xxh3"
+	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/quant"
+	"github.com/tidemill/tidemill/internal/sparse"
+)
+
+// content names the blobs of v: an XXH3 hash of all that goes into them. A version that was
+// begun and never finished leaves blobs behind; another one that gets its number has other
+// names, and the same one tried again finds its own.
+func (v *VersionFiles) content() string {
+	h := xxh3.New()
+	var buf [4096]byte
+	sized := func(n int) {
+		binary.LittleEndian.PutUint64(buf[:], uint64(n))
+		h.Write(buf[:8])
+	}
+	values := func(v []float32) {
+		sized(len(v))
+		for c := range slices.Chunk(v, len(buf)/4) {
+			putFloats(buf[:], c)
+			h.Write(buf[:4*len(c)])
+		}
+	}
+	for _, t := range v.Tables {
+		sized(len(t.Name))
+		h.WriteString(t.Name)
+		sized(len(t.IDs))
+		for _, id := range t.IDs {
+			binary.LittleEndian.PutUint64(buf[:], id)
+			h.Write(buf[:8])
+		}
+		values(t.Weights)
+	}
+	for _, t := range v.Tensors {
+		sized(len(t.Name))
+		h.WriteString(t.Name)
+		values(t.Values)
+	}
+	for _, b := range [...][]byte{v.SchemaIPC, v.Transforms, v.Probes.Rows} {
+		sized(len(b))
+		h.Write(b)
+	}
+	values(v.Probes.Expected)
+	return fmt.Sprintf("%016x-", h.Sum64())
+}
+
+// check reports what makes v impossible.
+func (v *VersionFiles) check(l Layout) error {
+	if err := l.Validate(); err != nil {
+		return err
+	}
+	for _, t := range v.Tables {
+		if len(t.Weights) != len(t.IDs)*t.Dim {
+			return tidemill.Invalid("table %q has %d ids and %d weights", "give each id as many weights as the table has dimensions", t.Name, len(t.IDs), len(t.Weights))
+		}
+	}
+	for _, t := range v.Tensors {
+		if len(t.Values) != t.Len() {
+			return tidemill.Invalid("tensor %q has %d values", "its shape wants another number", t.Name, len(t.Values))
+		}
+	}
+	return nil
+}
+
+// WriteVersion stores v as models/MODEL/version/NNNNNNNNN, its manifest last: until that is
+// there the version does not exist. A number that is taken wraps tidemill.ErrExists; an
+// impossible v tidemill.ErrInvalid. It can be repeated after a failure. A thin v remembers its layers afterwards, for ExportThin.
+func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
+	return writeVersion(ctx, b, v, func(*Layer, *sparse.Table) {})
+}
+
+// writeVersion is WriteVersion. It calls stored with each layer of a thin version before it writes the manifest.
+func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
+	if !v.Thin {
+		v = v.Flat()
+	}
+	dir, err := VersionPrefix(v.Version.Model, v.Version.Number)
+	if err != nil {
+		return err
+	}
+	m := VersionManifest{Format: versionFormat, Version: v.Version, Spec: v.Spec, Tables: []tidemill.TableSpec{}, Tensors: []tidemill.TensorSpec{}}
+	m.Version.Created = m.Version.Created.Round(0).UTC()
+	for _, t := range v.Tables {
+		m.Tables = append(m.Tables, t.TableSpec)
+	}
+	for _, t := range v.Tensors {
+		m.Tensors = append(m.Tensors, t.TensorSpec)
+	}
+	if err := v.check(m.layout()); err != nil {
+		return err
+	}
+	prefix := dir + v.content()
+
+	type piece struct {
+		Frozen
+		blob string
+	}
+	var pieces []piece
+	tables := make([]Frozen, len(v.Tables))
+	for i, t := range v.Tables {
+		if v.Thin {
+			break
+		}
+		t, err := t.Ascending()
+		if err != nil {
+			return err
+		}
+		tables[i] = t
+		n := min(max(1, len(t.IDs)*(8+4*t.Dim)/splitBytes), splitFiles)
+		if n > 1 {
+			m.Format = splitFormat
+		}
+		for k := range n {
+			lo, hi := k*len(t.IDs)/n, (k+1)*len(t.IDs)/n
+			pieces = append(pieces, piece{Frozen{TableSpec: t.TableSpec, IDs: t.IDs[lo:hi], Weights: t.Weights[lo*t.Dim : hi*t.Dim]}, prefix + versionBlob(i, k, t.Name)})
+		}
+	}
+	whole := len(pieces)
+	var tops []*sparse.Table
+	if v.Thin {
+		m.Format = ThinFormat
+		if m.Layers, tops, err = v.writeLayers(ctx, b); err != nil {
+			return err
+		}
+		for i, top := range tops {
+			stored(&m.Layers[i], top)
+		}
+	} else if changed, err := v.changes(ctx, b, tables); err == nil { // else the version is whole all the same
+		m.Delta = &Delta{Base: v.Over}
+		for i, t := range changed {
+			if len(t.IDs) > 0 {
+				pieces = append(pieces, piece{t, prefix + "from-" + Number(v.Over) + "-" + versionBlob(i, 0, t.Name)})
+			}
+		}
+	}
+	// One slot per blob keeps their order.
+	blobs := make([]Blob, len(pieces)+5)
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(openFiles)
+	to := newTarget(b)
+	for i, t := range pieces {
+		g.Go(func() error {
+			blobs[i] = Blob{Name: t.blob, Kind: KindTable, Table: t.Name}
+			out := newArrowBlob(gctx, to, frozenTableSchema(t.TableSpec, quant.Float32), &blobs[i])
+			return out.close(writeRows(out, t.Rows()))
+		})
+	}
+	rest := blobs[len(pieces):]
+	g.Go(func() error {
+		rest[0] = Blob{Name: prefix + "tensors.arrow", Kind: KindDense}
+		out := newArrowBlob(gctx, to, frozenTensorSchema(), &rest[0])
+		return out.close(frozenTensors(out, v.Tensors))
+	})
+	g.Go(func() (err error) {
+		rest[1] = Blob{Name: prefix + "expected.arrow", Kind: KindExpected}
+		out := newArrowBlob(gctx, to, expectedSchema(), &rest[1])
+		if len(v.Probes.Expected) > 0 {
+			err = out.batch(-1, floats(v.Probes.Expected))
+		}
+		return out.close(err)
+	})
+	for i, f := range []struct {
+		name, kind string
+		data       []byte
+	}{{"transforms.bin", KindTransforms, v.Transforms}, {"schema.arrow", KindSchema, v.SchemaIPC}, {"probes.arrow", KindProbes, v.Probes.Rows}} {
+		if len(f.data) == 0 {
+			continue
+		}
+		g.Go(func() (err error) {
+			rest[2+i], err = put(gctx, b, Blob{Name: prefix + f.name, Kind: f.kind}, f.data)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	to.sums.finish()
+	for i, info := range blobs {
+		switch {
+		case i >= whole && i < len(pieces):
+			m.Delta.Blobs = append(m.Delta.Blobs, info)
+		case info.Bytes > 0:
+			m.Blobs = append(m.Blobs, info)
+		}
+	}
+	record, err := Seal(&m)
+	if err != nil {
+		return err
+	}
+	if err := Create(ctx, b, dir+"manifest.json", record); err != nil || !v.Thin {
+		return err
+	}
+	v.stored = map[*sparse.Table]Layer{}
+	for i, top := range tops {
+		v.stored[top] = m.Layers[i]
+	}
+	return nil
+}
+
+// Ascending returns t with its rows by ascending id; an id twice is an error.
+func (t Frozen) Ascending() (Frozen, error) {
+	for i := 1; i < len(t.IDs); i++ {
+		if t.IDs[i] <= t.IDs[i-1] {
+			return t.sorted()
+		}
+	}
+	return t, nil
+}
+
+// sorted returns t with a sorted copy of its rows.
+func (t Frozen) sorted() (Frozen, error) {
+	order := make([]rowAt, len(t.IDs))
+	for i, id := range t.IDs {
+		order[i] = rowAt{id, uint32(i)}
+	}
+	order, _, err := sortRows(order, nil, t.Name)
+	if err != nil {
+		return t, err
+	}
+	ids, weights := make([]uint64, len(t.IDs)), make([]float32, len(t.Weights))
+	for i, o := range order {
+		ids[i] = o.id
+		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.row)*t.Dim:])
+	}
+	t.IDs, t.Weights = ids, weights
+	return t, nil
+}
+
+// writeRows writes the ids and values of r.
+func writeRows(out *arrowBlob, r sparse.Rows) error {
+	words, column := r.Words(), vectors
+	if r.Format != quant.Float32 {
+		column = packedVectors
+	}
+	for from, limit := 0, batchRows(words); from < len(r.IDs); from += limit {
+		to := min(from+limit, len(r.IDs))
+		if err := out.batch(-1, uint64s(r.IDs[from:to]), column(words, r.Values[from*words:to*words])); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// frozenTensors writes the values of all tensors, block by block as in a snapshot.
+func frozenTensors(out *arrowBlob, tensors []FrozenTensor) error {
+	for _, t := range tensors {
+		for from := 0; from < t.Blocks(); from += denseBatch {
+			n := min(denseBatch, t.Blocks()-from)
+			names, block, first, weight := make([][]byte, n), make([]int32, n), make([]int64, n), make([][]float32, n)
+			for i := range n {
+				at := (from + i) * tidemill.BlockSize
+				names[i], block[i], first[i] = []byte(t.Name), int32(from+i), int64(at)
+				weight[i] = t.Values[at:min(at+tidemill.BlockSize, len(t.Values))]
+			}
+			if err := out.batch(-1, texts(arrow.BinaryTypes.String, names...), int32s(block), int64s(first), lists(weight)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
