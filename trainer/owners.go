@@ -30,9 +30,11 @@ func (r *run) tellMembers(ctx context.Context) {
 	r.t.mu.Unlock()
 	room := func(id string) (int64, bool) { return r.t.members.room(id, r.job) }
 	if now.lacksRoom = lacksRoom(size, r.core.Assignment().Shards, ev.PS, room); now.lacksRoom != "" {
-		if ev.PS = nil; r.told.lacksRoom == "" {
+		if r.told.lacksRoom == "" {
 			r.log.Warn("the job waits", "for", now.lacksRoom)
+			defer func(cause string) { r.cause = cause }(causeOf(ev, r.core.Assignment().Shards)) // it names only the servers that are gone
 		}
+		ev.PS = nil
 	}
 	r.told = now
 	r.noteLacks(now.pool, now.lacksRoom)

@@ -35,7 +35,7 @@ func lacksRoom(size stateSize, owners []tidemill.Owner, servers []string, room f
 	share := size.bytes / int64(len(servers))
 	for _, id := range servers {
 		if have, known := room(id); known && have < share {
-			return fmt.Sprintf("another node with role ps: its tables were on %d servers, and each of the %d that are left would need %d MiB, but %s has room for %d MiB",
+			return fmt.Sprintf("another node with role ps: it had %d servers and now has %d, each of which would need %d MiB, but %s has room for %d MiB",
 				size.servers, len(servers), share>>20, id, have>>20)
 		}
 	}

@@ -39,7 +39,9 @@ def train(node: tidemill.LocalNode, name: str, values: str, rows: int, to: Path)
     return to
 
 
-@pytest.mark.parametrize(("values", "rows"), [("float32", 100), ("float32", 3600), ("float16", 3600), ("bfloat16", 3600), ("int8", 3600)])
+@pytest.mark.parametrize(
+    ("values", "rows"), [("float32", 100), ("float32", 3600), ("float16", 3600), ("bfloat16", 3600), ("int8", 3600)]
+)
 def test_a_version_has_the_weights_of_its_snapshot(node: tidemill.LocalNode, tmp_path: Path, values: str, rows: int) -> None:
     store = train(node, f"stored-{values}-{rows}", values, rows, tmp_path)
     version, snapshot = tidemill.load_version(store), tidemill.load_snapshot(store)

@@ -39,8 +39,8 @@ from .local import LocalNode, learn, local
 from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
 from .predict import Predictions
 from .snapshot import Snapshot, load_snapshot
-from .stored_version import StoredVersion, load_version
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizers, Serve, Stream, Time, Train
+from .stored_version import StoredVersion, load_version
 
 __all__ = [
     "Architecture",
