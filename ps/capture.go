@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
@@ -109,7 +111,12 @@ type loader struct {
 	rows   [][]snapshot.Digest // by shard and table
 	sums   []snapshot.Digest   // of everything else, by shard
 	recent []byte              // of the home shard: it belongs to what was learned, which may come after it
+	bytes  atomic.Int64        // the size of the rows that were loaded
 }
+
+// collectEvery is the number of loaded bytes between two garbage collections. The files that were read are garbage, and the collector's
+// own pace would let them add a tenth to the server's memory.
+const collectEvery = 48 << 20
 
 func newLoader(m *model.Model, shards []*shard) *loader {
 	l := &loader{model: m, shards: shards, rows: make([][]snapshot.Digest, len(shards)), sums: make([]snapshot.Digest, len(shards))}
@@ -168,6 +175,9 @@ func (l *loader) Rows(s, table int, ids []uint64, rows []float32) error {
 		sum.AddRow(t.name, id, row)
 	}
 	l.rows[s][table].Add(sum)
+	if n := 4 * int64(len(rows)); l.bytes.Add(n)%collectEvery < n {
+		runtime.GC()
+	}
 	return nil
 }
 
