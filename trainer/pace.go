@@ -64,7 +64,8 @@ func (o *offerer) behind(m *snapshot.Manifest) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.queue)
-	return n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined() || n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued
+	stale := n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued && !slices.Contains(o.proofs, m.Cut.Rows())
+	return stale || n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined()
 }
 
 // A snapshot of a state of largeState bytes or more is put off, up to longestPutOff after the last one, while fewer than fewRows were

@@ -45,6 +45,9 @@ func TestTheQueueOfSnapshotsIsBounded(t *testing.T) {
 		if o.queue[1].Created = first.Created.Add(tidemill.DefaultSnapshotTime); !o.behind(first) {
 			t.Errorf("%+v: a snapshot waits for a whole interval", gate)
 		}
+		if o.proofs = []int64{first.Cut.Rows()}; o.behind(first) {
+			t.Errorf("%+v: a snapshot that was taken to be tested is left out", gate)
+		}
 		for o.queue = nil; len(o.queue) <= mostQueued; {
 			o.queue = append(o.queue, first)
 		}
