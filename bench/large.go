@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"gocloud.dev/blob"
-	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
@@ -173,7 +172,11 @@ func (l *largeRun) version(ctx context.Context) error {
 		return err
 	}
 	for range 5 {
-		scratch, began := memblob.OpenBucket(nil), cpuSeconds()
+		scratch, err := snapshot.OpenBucket(ctx, "mem://")
+		if err != nil {
+			return err
+		}
+		began := cpuSeconds()
 		v, err := snapshot.ExportThin(ctx, b, m, prev)
 		if err == nil {
 			v.Version.Number = newest.Version.Number

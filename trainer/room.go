@@ -25,8 +25,8 @@ func sizeOf(m *snapshot.Manifest) (s stateSize) {
 	return s
 }
 
-// lacksRoom returns what a job waits for if it has lost a server and the others lack the memory for its shards, and otherwise "".
-// servers are those that may own shards, and room returns the bytes that one has for the job, if it reports them.
+// lacksRoom returns the reason to wait if a job has lost a server and the others lack the memory for its shards, and otherwise "".
+// servers lists the possible owners of shards. room returns the bytes that a server has for the job, if it reports them.
 func lacksRoom(size stateSize, owners []tidemill.Owner, servers []string, room func(id string) (int64, bool)) string {
 	lost := len(owners) == 0 || slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return !slices.Contains(servers, o.Member) })
 	if !lost || len(servers) == 0 || len(servers) >= size.servers {

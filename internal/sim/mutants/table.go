@@ -49,7 +49,7 @@ var mutants = []mutant{
 `, `			c.bar.marked[ev.Member] = true
 			c.written(ev)
 `}}, nil, false},
-	{"version before blobs", []edit{{"internal/snapshot/version.go",
+	{"version before blobs", []edit{{"internal/snapshot/versionwrite.go",
 		`	if err := g.Wait(); err != nil {
 		return err
 	}

@@ -174,7 +174,7 @@ func (r *Relay) buffer(d *delta.Delta) {
 		r.pieces = nil
 		r.dropStates()
 	}
-	r.pieces = slices.Clone(r.pieces) // frees those that were dropped
+	r.pieces = slices.Clone(r.pieces) // lets the dropped pieces be collected
 }
 
 // bytesOf returns the size of the table rows in pieces.
