@@ -48,7 +48,8 @@ def ratings() -> pa.Table:
     rng = np.random.default_rng(3)
     taste, kind = rng.normal(size=(300, 3)), rng.normal(size=(200, 3))
     user, item = rng.integers(0, 300, rows), rng.integers(0, 200, rows)
-    score = (taste[user] * kind[item]).sum(1) + rng.normal(scale=0.5, size=rows)
+    # The first dimension of each also acts alone: one pass over few rows cannot learn the products.
+    score = taste[user, 0] + kind[item, 0] + 0.5 * (taste[user] * kind[item]).sum(1) + rng.normal(scale=0.5, size=rows)
     return pa.table(
         {
             "user_id": user,
