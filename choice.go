@@ -11,7 +11,8 @@ const (
 	AsDate     = "date"               // the same and a number of years: a time that is not the row's own, as of birth
 	AsLabel    = "label"
 	AsWeight   = "weight"
-	AsCount    = "count" // it is no column of the topic but one that remembers
+	AsEarlier  = "earlier labels" // a window over the label, which the job adds
+	AsCount    = "count"          // it is no column of the topic but one that remembers
 	AsLeftOut  = "left out"
 )
 

@@ -159,7 +159,8 @@ type TimeSpec struct {
 }
 
 // MemorySpec is a column that a job makes. One of Expr, Count, Sum and so on is given. All but Expr remember: they are over the
-// rows of one key within a time, up to the row itself and with it, but for Lag and Since.
+// rows of one key within a time, up to the row itself and with it, but for Lag and Since. A window over the label
+// holds only earlier labels that are at least LabelSpec.Delay old.
 type MemorySpec struct {
 	Name string `json:"name" yaml:"name"`
 	// Expr is computed of the row's own columns, such as ln(1 + amount); internal/expr has the language. A column of the topic
@@ -186,6 +187,8 @@ type MemorySpec struct {
 	Within time.Duration `json:"within" yaml:"within"`
 	// Tile is what time is counted in; by default the largest usual one that is at most a twelfth of Within.
 	Tile time.Duration `json:"tile,omitempty" yaml:"tile"`
+	// Rows replaces Within in a window over the label: the window holds the labels of so many rows. It needs no event time, and has no key.
+	Rows int `json:"rows,omitempty" yaml:"rows"`
 }
 
 // What a column remembers, by its key in a job file.

@@ -2,11 +2,9 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -19,25 +17,14 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-const (
-	// countTrialRows is how many rows are learned to see whether columns that remember help, of at most countTrialBytes.
-	countTrialRows, countTrialBytes = 50_000, 64 << 20
-	// countTrialTime bounds how long a submit takes for that; without an answer by then there are none.
-	countTrialTime = 30 * time.Second
-)
-
 // addCounts gives a job whose features were chosen for architecture auto columns that count the rows before, where the topic has a time and
 // keys whose rows come again, and where rows of it were predicted better with them.
 func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
-	if s.Architecture.Kind != tidemill.Auto || s.Remembers() || s.Train.Lanes > 1 || !slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime }) {
+	if s.Remembers() || s.Train.Lanes > 1 || !hasTime(s) {
 		return nil
 	}
-	log, err := begin(ctx, s, topic, info)
-	defer func() {
-		for _, r := range log {
-			r.Release()
-		}
-	}()
+	log, err := begin(ctx, s, topic, info, rowsForTrial(s))
+	defer releaseAll(log)
 	if err != nil {
 		return err
 	}
@@ -51,18 +38,8 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	if err := together(ctx, s, keys, topic, info); err != nil {
 		return err
 	}
-	rctx, stop := context.WithTimeout(ctx, countTrialTime)
-	defer stop()
-	helpful, gain, err := keys.Helpful(rctx, s, info.Schema, log)
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case errors.Is(err, context.DeadlineExceeded):
-		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("whether columns that count rows help was not found out within %s: this machine is busy. Submit again later, or name them under columns", countTrialTime))
-		return nil
-	case len(helpful) == 0:
-		return nil
-	case err != nil:
+	helpful, gain, err := keys.Helpful(ctx, s, info.Schema, log)
+	if err != nil || len(helpful) == 0 {
 		return err
 	}
 	with := autospec.WithCounts(s, keys.Time, helpful)
@@ -79,10 +56,10 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	return nil
 }
 
-// begin returns the first rows of the log that a job reads: the merged log, or else the partition that has the most.
-func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) (log []arrow.RecordBatch, err error) {
+// begin returns the first n rows of the log that a job reads: the merged log, or else the partition that has the most.
+func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
 	if merged.InTimeOrder(s) && info.Partitions > 1 {
-		return beginMerged(ctx, *s, topic, info)
+		return beginMerged(ctx, *s, topic, info, n)
 	}
 	most := 0
 	for p := range info.Partitions {
@@ -95,8 +72,8 @@ func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sourc
 		return nil, err
 	}
 	defer r.Close()
-	end, size := min(info.Next[most], info.First[most]+countTrialRows), 0
-	for r.Position() < end && size < countTrialBytes {
+	end, size := min(info.Next[most], info.First[most]+n), 0
+	for r.Position() < end && size < trialBytes {
 		b, err := r.Next(ctx, int(min(4096, end-r.Position())))
 		if err != nil {
 			return log, err
@@ -106,17 +83,17 @@ func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sourc
 	return log, nil
 }
 
-// beginMerged returns the first rows of a job's merged log.
-func beginMerged(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info) (log []arrow.RecordBatch, err error) {
+// beginMerged returns the first n rows of a job's merged log.
+func beginMerged(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
 	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
 		return nil, err
 	}
 	size := 0
 	err = merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 		defer b.Rows.Release()
-		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, countTrialRows)})
+		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})
 		log, size = append(log, part.Rows), size+rows.Size(part.Rows)
-		return b.Range.Next < countTrialRows && size < countTrialBytes, nil
+		return b.Range.Next < n && size < trialBytes, nil
 	})
 	return log, err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -20,8 +19,8 @@ import (
 const (
 	// sampleRows is from how many rows of a topic features are chosen, labelRows from how many the label's values are counted.
 	sampleRows, labelRows = 1000, 200_000
-	// sampleTime bounds how long a submit reads labels; those read by then count.
-	sampleTime = 10 * time.Second
+	// labelCells bounds the rows times columns that are read for that, so a wide topic gives fewer rows.
+	labelCells = 20_000_000
 )
 
 // chooseFeatures completes a spec that names no features from what its topic holds. A job that starts from a snapshot of one whose
@@ -43,14 +42,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // later editions choose the same features
 					s.Rules = was.Rules
 				}
-				if !s.Remembers() && was.Remembers() { // its features read them
-					s.Time = was.Time
-					for _, m := range was.Columns {
-						if m.Expr == "" {
-							s.Columns = append(s.Columns, m)
-						}
-					}
-				}
+				inheritColumns(s, was)
 				if s.Train.Batch == 0 && merged.InTimeOrder(s) == merged.InTimeOrder(was) {
 					s.Train.Batch = was.Train.Batch
 				}
@@ -75,15 +67,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
 		}
 	}
-	var err error
-	if merged.InTimeOrder(doc.Spec) && info.Partitions > 1 {
-		written := *doc.Spec // a time column that is still to be inferred cannot order the sample
-		if written.Train.OrderBy, err = merged.Column(ctx, doc.Spec, topic, info); err == nil {
-			err = merged.Sample(ctx, topic, info, &written, sampleRows, func(rec arrow.RecordBatch) { add(0, rec) })
-		}
-	} else {
-		err = source.Sample(ctx, topic, info, sampleRows, add)
-	}
+	err := j.sample(ctx, doc.Spec, sampleRows, add) // a time column that is still to be inferred cannot order the sample
 	if err = errors.Join(err, broken); err != nil {
 		return err
 	}
@@ -93,19 +77,13 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
 		return err
 	}
-	rctx, stop := context.WithTimeout(ctx, sampleTime)
-	err = source.Sample(rctx, topic, info, labelRows, func(_ int, rec arrow.RecordBatch) {
+	err = source.Sample(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
 		if rec, err := rows.Of(rec); err == nil { // as the sample's were
 			labels.Add(rec)
 			rec.Release()
 		}
 	})
-	late := rctx.Err() != nil
-	stop()
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if !late && err != nil {
+	if err != nil {
 		return err
 	}
 	return doc.Fill(func(s *tidemill.Spec) error {
@@ -125,6 +103,35 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				s.Features = append(s.Features, tidemill.FeatureSpec{Name: m.Name, Column: m.Name})
 			}
 		}
-		return svc.addCounts(ctx, s, topic, info)
+		return j.tryColumns(ctx, s)
 	})
+}
+
+// inheritColumns gives s the columns that were chosen for the job whose features it takes over.
+func inheritColumns(s, was *tidemill.Spec) {
+	windows := !s.Remembers() && was.Remembers()
+	if windows {
+		column := s.Time.Column
+		s.Time = was.Time
+		s.Time.Column = cmp.Or(was.Time.Column, column)
+	}
+	for _, m := range was.Columns {
+		read := slices.ContainsFunc(was.Features, func(f tidemill.FeatureSpec) bool { return f.Column == m.Name })
+		has := slices.ContainsFunc(s.Columns, func(o tidemill.MemorySpec) bool { return o.Name == m.Name })
+		if !has && (m.Expr == "" && windows || m.Expr != "" && read) {
+			s.Columns = append(s.Columns, m)
+		}
+	}
+}
+
+// sample calls f with up to n rows from several places of the job's topic. The merged log counts as partition 0.
+func (j *newJob) sample(ctx context.Context, s *tidemill.Spec, n int64, f func(partition int, rec arrow.RecordBatch)) (err error) {
+	if !merged.InTimeOrder(s) || j.info.Partitions == 1 {
+		return source.Sample(ctx, j.topic, j.info, n, f)
+	}
+	ordered := *s
+	if ordered.Train.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err != nil {
+		return err
+	}
+	return merged.Sample(ctx, j.topic, j.info, &ordered, n, func(rec arrow.RecordBatch) { f(0, rec) })
 }

@@ -41,17 +41,12 @@ func (j *newJob) readLabel(ctx context.Context) error {
 		return nil // Check says so
 	}
 	rows, labels := feature.NewRows(doc.Spec, j.info.Schema), autospec.NewLabels(l.Column)
-	rctx, stop := context.WithTimeout(ctx, sampleTime)
-	defer stop()
-	err := source.Sample(rctx, j.topic, j.info, taskRows, func(_ int, rec arrow.RecordBatch) {
+	err := source.Sample(ctx, j.topic, j.info, taskRows, func(_ int, rec arrow.RecordBatch) {
 		if rec, err := rows.Of(rec); err == nil {
 			labels.Add(rec)
 			rec.Release()
 		}
 	})
-	if rctx.Err() != nil && ctx.Err() == nil {
-		err = nil // those read by then count
-	}
 	if err != nil || labels.Plain() {
 		return err
 	}

@@ -76,6 +76,10 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 
 // follows refuses a topic that does not have what the job's columns remember.
 func follows(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
+	_, plan, err := plan.Split() // labels come from the job's own topic
+	if plan == nil {
+		return err
+	}
 	events := doc.Spec.Stream
 	events.Topic = events.Follow
 	wrong := func(remedy, what string, args ...any) error {
@@ -180,7 +184,7 @@ func note(ctx context.Context, topic source.Topic, partition int, from, to int64
 }
 
 func lostFirst(plan *windowed.Plan) string {
-	return fmt.Sprintf("the topic no longer holds its first rows: columns that remember are whole %s after the first that it has", windowed.Span(plan.Longest()))
+	return fmt.Sprintf("the topic no longer holds its first rows: columns that remember are whole %s after the first that it has", plan.Reach())
 }
 
 // at gives an input error the place of a part of the spec.

@@ -33,6 +33,8 @@ type past struct {
 	log      *slog.Logger
 	store    *blob.Bucket
 	src      source.Stream
+	// labels has the windows over the label, if this past follows a topic without labels (stream.follow). It follows the job's own topic.
+	labels *past
 
 	mu    sync.RWMutex // guards pages; those who look share it
 	pages []*windowed.Pages
@@ -62,28 +64,29 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 		return nil, nil
 	}
 	spec := p.Spec()
-	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Time, spec.Stream.Topic, spec.Stream.Follow, spec.Train.Lanes, p.Version().Job})
+	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Time, spec.Stream.Topic, spec.Stream.Follow, spec.Train.Lanes, p.Version().Job, labelOf(plan, spec)})
 	if err != nil {
 		return nil, err
 	}
 	m.mu.Lock()
 	f := m.past
 	if f == nil || f.of != string(of) {
-		f = &past{
-			of: string(of), spec: spec, job: p.Version().Job, plan: plan, features: p.Features(), log: s.log.With("model", m.name), store: s.cfg.Store, src: s.cfg.Source,
-			ready: make(chan struct{}), grown: make(chan struct{}, 1),
+		if f, err = s.newPast(m.name, p); err != nil {
+			m.mu.Unlock()
+			return nil, err
 		}
-		f.lookers.New = func() any { return new(windowed.Looker) }
 		var fctx context.Context
 		fctx, f.stop = context.WithCancel(ctx)
-		m.past = f
-		m.following.Go(func() { f.follow(fctx) })
+		f.of, m.past = string(of), f
+		for part := f; part != nil; part = part.labels {
+			m.following.Go(func() { part.follow(fctx) })
+		}
 	}
 	f.users++
 	if n := len(p.Version().Cut); n > f.partitions {
-		if f.partitions > 0 {
+		for part := f; part != nil && f.partitions > 0; part = part.labels {
 			select {
-			case f.grown <- struct{}{}:
+			case part.grown <- struct{}{}:
 			default:
 			}
 		}
@@ -92,14 +95,52 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 	m.mu.Unlock()
 	late := time.NewTimer(patience)
 	defer late.Stop()
-	select {
-	case <-f.ready:
-	case <-late.C:
-		f.log.Warn("a version serves before its memory has caught up with the log")
-	case <-ctx.Done():
-		m.forget(f)
-		return nil, ctx.Err()
+	for part := f; part != nil; part = part.labels {
+		select {
+		case <-part.ready:
+		case <-late.C:
+			f.log.Warn("a version serves before its memory has caught up with the log")
+			return f, nil
+		case <-ctx.Done():
+			m.forget(f)
+			return nil, ctx.Err()
+		}
 	}
+	return f, nil
+}
+
+// labelOf returns a job's label if its windows read it, or else nil.
+func labelOf(plan *windowed.Plan, spec *tidemill.Spec) *tidemill.LabelSpec {
+	if plan.LabelColumns() == nil {
+		return nil
+	}
+	return &spec.Label
+}
+
+// newPast returns the empty past of a version.
+func (s *Server) newPast(name string, p *predict.Model) (*past, error) {
+	part := func(spec *tidemill.Spec, plan *windowed.Plan) *past {
+		f := &past{
+			spec: spec, job: p.Version().Job, plan: plan, features: p.Features(), log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
+			ready: make(chan struct{}), grown: make(chan struct{}, 1),
+		}
+		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
+		return f
+	}
+	spec, plan := p.Spec(), p.Memory()
+	if spec.Stream.Follow == "" || plan.LabelColumns() == nil {
+		return part(spec, plan), nil
+	}
+	overLabel, others, err := plan.Split()
+	if err != nil {
+		return nil, err
+	}
+	own := *spec
+	if own.Stream.Follow = ""; others == nil {
+		return part(&own, overLabel), nil
+	}
+	f := part(spec, others)
+	f.labels = part(&own, overLabel)
 	return f, nil
 }
 
@@ -298,6 +339,7 @@ func (f *past) begin(ctx context.Context, topic source.Topic, info *source.Info)
 		if err != nil {
 			return err
 		}
+		from = max(min(from, info.First[p]), from-f.plan.RowsBack())
 		if f.next = append(f.next, from); p == 0 || !f.merges() {
 			f.pages = append(f.pages, f.plan.Pages(1<<26))
 		}
@@ -359,6 +401,14 @@ func (f *past) take(b piece) error {
 
 // look returns a request's rows with the columns that they lack. The caller releases both.
 func (f *past) look(rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
+	if f.labels != nil {
+		with, err := f.labels.look(rows, now)
+		if err != nil {
+			return nil, err
+		}
+		defer with.Release()
+		rows = with
+	}
 	l := f.lookers.Get().(*windowed.Looker)
 	defer f.lookers.Put(l)
 	f.mu.RLock()

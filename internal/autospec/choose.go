@@ -316,10 +316,13 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		found.as, found.years = tidemill.AsDate, yearsOf(name, col.kind, f.unit)
 		why += ", and the time as a number of years, as rows do not come in its order"
 	} else {
-		why += ", the time itself never comes again"
+		why += neverAgain
 	}
 	c.add(found, why)
 }
+
+// neverAgain ends the reason for using only the parts of a time.
+const neverAgain = ", the time itself never comes again"
 
 // ofOneHour ends the reason for leaving out a column whose times in the sample all lie in one hour.
 const ofOneHour = " of one hour: later ones will be others"

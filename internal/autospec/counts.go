@@ -68,7 +68,7 @@ func FindKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (
 	}
 	found.rows = len(times)
 	for _, c := range s.Choice.Columns {
-		if c.As != tidemill.AsCategory && c.As != tidemill.AsBoth || !schema.HasField(c.Name) || len(c.Name) > mostName || computed(s, c.Name) {
+		if !mayBeKey(s, schema, c) {
 			continue
 		}
 		k, err := keyOf(c.Name, schema, log, times)
@@ -82,6 +82,11 @@ func FindKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (
 	slices.SortStableFunc(found.All, func(a, b Key) int { return cmp.Compare(a.Again, b.Again) })
 	found.All = found.All[:min(len(found.All), mostKeys)]
 	return found, nil
+}
+
+// mayBeKey reports whether a column is one of the topic's own categories.
+func mayBeKey(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse) bool {
+	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= mostName && !computed(s, c.Name)
 }
 
 // computed reports whether a column is one that the job computes: a memory is made of the topic's own.
@@ -113,7 +118,7 @@ func (f *Keys) Helpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Sche
 				return nil, 0, err
 			}
 		}
-		if less, sure := compare(best, got); sure >= proven && less >= leastGain || sure >= likely && less >= greatGain {
+		if helps(best, got) {
 			helpful, best = with, got
 		}
 	}
@@ -126,12 +131,25 @@ func (f *Keys) each(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema,
 	if len(f.All) == 0 {
 		return nil, nil
 	}
-	out := make([][]float64, len(f.All)+1)
+	return inParallel(ctx, len(f.All)+1, func(ctx context.Context, i int) ([]float64, error) {
+		return Losses(ctx, WithCounts(s, f.Time, f.All[max(0, i-1):i]), schema, log)
+	})
+}
+
+// helps reports whether the second losses are lower than the first beyond chance.
+func helps(without, with []float64) bool {
+	less, sure := compare(without, with)
+	return sure >= proven && less >= leastGain || sure >= likely && less >= greatGain
+}
+
+// inParallel runs n trials on all processors, and returns their losses.
+func inParallel(ctx context.Context, n int, trial func(ctx context.Context, i int) ([]float64, error)) ([][]float64, error) {
+	out := make([][]float64, n)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	for i := range out {
 		g.Go(func() (err error) {
-			out[i], err = Losses(ctx, WithCounts(s, f.Time, f.All[max(0, i-1):i]), schema, log)
+			out[i], err = trial(ctx, i)
 			return err
 		})
 	}
@@ -146,6 +164,13 @@ func first(log []arrow.RecordBatch, rows int64) []arrow.RecordBatch {
 		}
 	}
 	return log
+}
+
+func rowsOf(log []arrow.RecordBatch) (n int64) {
+	for _, r := range log {
+		n += r.NumRows()
+	}
+	return n
 }
 
 // WithCounts returns s with the columns that count rows of keys, and features of them.

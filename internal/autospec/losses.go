@@ -3,6 +3,7 @@ package autospec
 import (
 	"context"
 	"math"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -23,6 +24,12 @@ const (
 // Losses learns the rows of one partition in their order and returns what each lost when it was predicted, before it was learned; NaN
 // for rows that no job would learn. s has its defaults, and architecture auto.
 func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]float64, error) {
+	return lossesUntil(ctx, s, schema, log, math.MaxInt64)
+}
+
+// lossesUntil is Losses for a job that ends before row end. Its last version predicts the remaining rows. The losses of the rows
+// before end are NaN, unless the job never ends.
+func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64) ([]float64, error) {
 	m, err := model.Compile(s, schema)
 	if err != nil {
 		return nil, err
@@ -32,6 +39,7 @@ func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []a
 	if err != nil {
 		return nil, err
 	}
+	l.end = end
 	var pages *windowed.Pages
 	if m.Memory != nil {
 		pages = m.Memory.Pages(mostPages)
@@ -65,6 +73,7 @@ type learner struct {
 	dense   [][]float32
 	states  [][]float32 // of dense
 	done    int         // rows
+	end     int64       // the first row that is not learned
 
 	work    *feature.Workspace
 	in      engine.Inputs
@@ -126,8 +135,13 @@ func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64)
 			return err
 		}
 		n := min(mostBatch, 1+l.done/growth, len(offsets)-from)
+		before, _ := slices.BinarySearch(offsets[from:], l.end)
+		if before > 0 {
+			n = min(n, before)
+		}
+		l.step.Final(n == before && (from+n < len(offsets) || b.Range.Next >= l.end))
 		part := rows.NewSlice(int64(from), int64(from+n))
-		got, err := l.batch(part)
+		got, err := l.batch(part, before > 0)
 		part.Release()
 		if err != nil {
 			return err
@@ -140,10 +154,15 @@ func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64)
 	return nil
 }
 
-// batch learns rows and returns the loss of each.
-func (l *learner) batch(rows arrow.RecordBatch) ([]float32, error) {
+// batch predicts rows and returns the loss of each. With learn, it then learns them.
+func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
 	var err error
-	if l.public, err = l.learned.AppendPublic(l.public[:0]); err != nil {
+	if trees, ok := l.learned.(engine.Freezer); ok {
+		l.public, err = trees.AppendPublicSince(l.public[:0], l.step.Frozen())
+	} else {
+		l.public, err = l.learned.AppendPublic(l.public[:0])
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := l.step.Use(l.public); err != nil {
@@ -165,7 +184,12 @@ func (l *learner) batch(rows arrow.RecordBatch) ([]float32, error) {
 		l.params.Rows[t] = l.tables[t].gather(l.params.Rows[t][:0], l.look[t].Unique)
 	}
 	// As a version answers: progressive predictions also follow what the last rows' labels were, which requests do not have.
-	l.losses = append(l.losses[:0], l.step.Evaluate(in, l.look, &l.params).Losses...)
+	if l.losses = l.losses[:0]; !learn || l.end == math.MaxInt64 {
+		l.losses = append(l.losses, l.step.Evaluate(in, l.look, &l.params).Losses...)
+	}
+	if !learn {
+		return l.losses, nil
+	}
 	res := l.step.Step(in, l.look, &l.params)
 	if err := l.step.Err(); err != nil {
 		return nil, err

@@ -40,13 +40,16 @@ func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset in
 	if offset <= first {
 		return offset, nil
 	}
+	if !plan.Timed() {
+		return max(first, offset-plan.RowsBack()), nil
+	}
 	now, known, err := clock(max(first, offset-clockRows))
 	if err != nil || !known {
 		return first, err
 	}
 	// Rows to come may be late, and so may those that they look back at; a window has up to a tile more.
 	least := now - 2*slack - plan.Longest().Milliseconds()*5/4
-	for back := int64(4 * clockRows); ; back *= 2 {
+	for back := max(4*clockRows, plan.RowsBack()); ; back *= 2 {
 		from := max(first, offset-back)
 		if from == first {
 			return first, nil

@@ -78,7 +78,14 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 		}
 		defer events.Topic.Close()
 	}
+	if !plan.Timed() { // only times can tell which rows of the topic come before the table
+		r.note("windows in rows start empty at the first row of %s", t.Name)
+		events, own = nil, nil
+	}
 	w := &tableWindows{plan: plan, history: newHistory(r, events, plan, t.Schema)}
+	if events != own && plan.LabelColumns() != nil {
+		w.labelled = newHistory(r, own, plan, t.Schema)
+	}
 	defer w.release()
 	if err := t.Scan(ctx, func(batch arrow.RecordBatch) error { return w.collect(batch, keep, &r.Skipped) }); err != nil {
 		return err
@@ -88,7 +95,7 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 	}
 	pages := r.newPages(plan)
 	if first := slices.IndexFunc(w.events, func(e event) bool { return !e.skipped }); first >= 0 {
-		if pages, err = w.history.before(ctx, w.events[first].time); err != nil {
+		if pages, err = w.before(ctx, w.events[first].time); err != nil {
 			return err
 		}
 	}
@@ -119,7 +126,7 @@ func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan
 		r.note("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
 	}
 	for _, name := range timeColumns(r.Spec) {
-		if !t.Schema.HasField(name) {
+		if !t.Schema.HasField(name) && windowed.Timed(r.Spec) {
 			return nil, own, fmt.Errorf("%w: %w", errNoTimes, tidemill.Invalid("%s has no column %q", "add it", t.Name, name))
 		}
 	}
@@ -136,12 +143,13 @@ func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan
 
 // tableWindows computes the windowed aggregates of a table. Between the two passes it keeps only the columns that windows read.
 type tableWindows struct {
-	plan    *windowed.Plan
-	history *history
-	inputs  []arrow.RecordBatch // the columns that windows read
-	events  []event             // in the order of the replay
-	made    []arrow.RecordBatch // the aggregates, in the order of events
-	places  []rows.Ref          // by row of the table: its place in made. Batch is -1 for a row that is left out
+	plan     *windowed.Plan
+	history  *history
+	labelled *history            // of the job's own topic, if history is of a topic without labels and windows read the label
+	inputs   []arrow.RecordBatch // the columns that windows read
+	events   []event             // in the order of the replay
+	made     []arrow.RecordBatch // the aggregates, in the order of events
+	places   []rows.Ref          // by row of the table: its place in made. Batch is -1 for a row that is left out
 }
 
 // event is one row of a table.
@@ -153,6 +161,19 @@ type event struct {
 }
 
 func (w *tableWindows) release() { releaseAll(slices.Concat(w.inputs, w.made)) }
+
+// before returns the windows of the rows that came before the table, which begins at the given time.
+func (w *tableWindows) before(ctx context.Context, begin int64) (*windowed.Pages, error) {
+	pages, err := w.history.before(ctx, begin)
+	if err != nil || w.labelled == nil {
+		return pages, err
+	}
+	labels, err := w.labelled.before(ctx, begin)
+	if err == nil {
+		w.plan.TakeLabels(pages, labels)
+	}
+	return pages, err
+}
 
 func releaseAll(batches []arrow.RecordBatch) {
 	for _, b := range batches {
@@ -168,7 +189,7 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 	}
 	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
 	narrow := project(batch, func(name string) bool {
-		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name })
+		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(w.plan.LabelColumns(), name)
 	})
 	defer narrow.Release()
 	input, err := rows.Copy(narrow, nil) // the batch's columns may share one buffer
@@ -177,6 +198,9 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 	}
 	w.inputs = append(w.inputs, input)
 	times := w.plan.Times(nil, batch)
+	if !w.plan.Timed() {
+		times = make([]int64, batch.NumRows())
+	}
 	if len(times) != int(batch.NumRows()) {
 		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.TimeFields()[0].Name)
 	}
@@ -185,7 +209,9 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 		if e.skipped = len(bad) > 0 && bad[0].Row == i; e.skipped {
 			bad = bad[1:]
 		} else {
-			w.history.exclude(batch, i, ms)
+			if w.history.exclude(batch, i, ms); w.labelled != nil {
+				w.labelled.exclude(batch, i, ms)
+			}
 		}
 		w.events = append(w.events, e)
 	}

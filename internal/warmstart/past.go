@@ -43,7 +43,7 @@ func (p *Plan) remembered(from Source, to Target) {
 		p.add(Refused, "what columns remember", "%v", err)
 		return
 	}
-	p.add(Initialised, "what "+strings.Join(names, " and ")+" remember", "it is read from the rows before the snapshot, %s back", windowed.Span(p.backfill.Longest()))
+	p.add(Initialised, "what "+strings.Join(names, " and ")+" remember", "it is read from the rows before the snapshot, %s back", p.backfill.Reach())
 }
 
 // Backfill returns the plan whose pages the snapshot lacks, nil where it has all. They belong to the rows before the cut at which the new job

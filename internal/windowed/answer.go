@@ -63,6 +63,10 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 // group makes the columns of a group.
 func (p *Plan) group(a *Asked, w *answering, k int, pages []float32) {
 	g, n := &p.groups[k], len(a.times)
+	if g.label {
+		p.answerLabels(a, w, k, pages)
+		return
+	}
 	before, own := a.before[a.begin[k]:a.begin[k+1]], a.last[k*n:(k+1)*n]
 	for from := 0; from < n; { // nearly all rows of a batch are of one tile, or of two
 		x := a.span(k, g, a.times[from])

@@ -53,15 +53,24 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		g, keys := &p.groups[k], a.groups[k].keys
 		a.sets[k].reset(len(a.times))
 		for i, ms := range a.times {
-			a.last = append(a.last, a.sets[k].place(&a.IDs[g.table], pageID(keys[i], a.span(k, g, ms).last)^mix))
+			var own int64
+			if g.label {
+				own = p.labels.span(g, ms).own
+			} else {
+				own = a.span(k, g, ms).last
+			}
+			a.last = append(a.last, a.sets[k].place(&a.IDs[g.table], pageID(keys[i], own)^mix))
 		}
 	}
 	for t := range a.own {
 		a.own[t] = len(a.IDs[t])
 	}
 	for k := range p.groups {
-		a.begin[k] = len(a.before)
-		p.askBefore(a, k, mix)
+		if a.begin[k] = len(a.before); p.groups[k].label {
+			p.askLabels(a, k, mix)
+		} else {
+			p.askBefore(a, k, mix)
+		}
 	}
 	a.begin[len(p.groups)] = len(a.before)
 	p.order(a, shards)

@@ -66,6 +66,7 @@ type reading struct {
 	keys   []uint64
 	values [][]float64 // by measure; nil where every row counts
 	raws   []raws      // by measure, of those that keep values
+	labels []float64   // of a group over the label
 
 	wholeSums bool // as making.WholeSums
 }
@@ -110,6 +111,10 @@ func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
 		m.clock.note(ms)
 		for k := range p.groups {
 			g := &p.groups[k]
+			if g.label {
+				p.noteLabel(m, k, i)
+				continue
+			}
 			t, key := &m.tables[g.table], m.groups[k].keys[i]
 			x := m.span(k, g, ms)
 			tile, first, last := x.tile, x.first, x.last
@@ -133,7 +138,10 @@ func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
 func (p *Plan) read(m *making, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	m.times = m.times[:0]
-	if len(p.columns) > 0 {
+	if len(p.columns) > 0 && p.time == nil {
+		m.times = resize(m.times, n)
+		clear(m.times)
+	} else if len(p.columns) > 0 {
 		if m.times = p.Times(m.times, rows); len(m.times) != n {
 			return tidemill.Invalid("the rows have no column %q with their time", "send every column of the topic", p.time.Column())
 		}
@@ -152,12 +160,24 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 	if m.made == nil {
 		m.made, m.groups, m.spans = make([]made, len(p.columns)), make([]reading, len(p.groups)), make([]span, len(p.groups))
 	}
+	var (
+		labels []float64
+		err    error
+	)
+	if p.labels != nil {
+		if labels, err = p.labels.read(rows); err != nil {
+			return err
+		}
+	}
 	for i := range p.groups {
 		g, r := &p.groups[i], &m.groups[i]
 		r.wholeSums = m.WholeSums
-		var err error
 		if r.keys, err = r.reader.keys(g.by, g.seed, rows); err != nil {
 			return err
+		}
+		if g.label {
+			r.setLabels(g, labels)
+			continue
 		}
 		if r.values, err = r.reader.values(g.measures, rows); err != nil {
 			return err
@@ -208,7 +228,12 @@ func (g *group) span(ms int64) (tile, first, last int64) {
 }
 
 // until returns the time after which nobody looks at a page any more.
-func (g *group) until(page int64) int64 { return (page+1)*pageTiles*g.tile + g.horizon }
+func (g *group) until(page int64) int64 {
+	if g.ring > 0 {
+		return ringLasts * hour
+	}
+	return (page+1)*pageTiles*g.tile + g.horizon
+}
 
 // see adds row i to its own page, the last one of pages, and makes the columns of a group of all of them. The first one has the
 // number first. Others may be nil, since nothing was in them; its own is where there is no room for it.

@@ -13,4 +13,6 @@
 // Time is cut into tiles. A row sees its own tile and as many before it as its window has: the whole window, and up to a tile
 // more. A page holds 16 tiles of one key. Its id is made of the aggregate, the key and absolute time, so that no page is
 // ever shifted or reset. Its words are 32-bit floats; rows are added in the order of the log.
+//
+// Windows over the label hold only labels that have arrived (labels.go), and may be in rows instead of time (ring.go).
 package windowed

@@ -12,7 +12,10 @@ import (
 // Looker has the buffers of Look, for one goroutine at a time.
 type Looker struct {
 	making
-	own []float32 // the row's own page, with the row
+	// Request says that the rows are one request, and that the pages hold only labels which have arrived. A delay in rows has then
+	// passed already for the request's last row.
+	Request bool
+	own     []float32 // the row's own page, with the row
 }
 
 // Look returns rows with the columns that they lack, each as it would be if the row came next; nothing is remembered. Several may look
@@ -36,6 +39,10 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 	for i, ms := range l.times {
 		for k := range p.groups {
 			g := &p.groups[k]
+			if g.label {
+				p.lookLabel(l, of, k, i)
+				continue
+			}
 			x := l.span(k, g, ms)
 			tile, first, last := x.tile, x.first, x.last
 			l.totals, l.kepts = resize(l.totals, len(g.windows)), resize(l.kepts, len(g.windows))
@@ -85,11 +92,13 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), all, int64(n)), nil
 }
 
-// Needs returns the topic's columns that the plan reads beside the rows' time, each once.
+// Needs returns the topic's columns that the plan reads beside the rows' time and label, each once.
 func (p *Plan) Needs() []arrow.Field {
 	var names []string
 	for i := range p.groups {
-		names = append(names, p.groups[i].by...)
+		if names = append(names, p.groups[i].by...); p.groups[i].label {
+			continue
+		}
 		for _, m := range p.groups[i].measures {
 			if m.of != nil {
 				names = append(names, m.of.Columns()...)
@@ -107,4 +116,9 @@ func (p *Plan) Needs() []arrow.Field {
 }
 
 // TimeFields returns the topic's columns that the rows' times are made of.
-func (p *Plan) TimeFields() []arrow.Field { return p.time.Fields() }
+func (p *Plan) TimeFields() []arrow.Field {
+	if p.time == nil {
+		return nil
+	}
+	return p.time.Fields()
+}

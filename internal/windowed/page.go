@@ -34,7 +34,11 @@ type Pages struct {
 func (p *Plan) Pages(most int) *Pages {
 	m := &Pages{}
 	for i := range p.tables {
-		m.tables = append(m.tables, table{words: p.tables[i].Dim, most: most, horizon: p.tables[i].Lasts * hour, index: map[uint64]uint32{}, swept: minTime})
+		room := most
+		if p.tables[i].Lasts == ringLasts {
+			room = mostRings
+		}
+		m.tables = append(m.tables, table{words: p.tables[i].Dim, most: room, horizon: p.tables[i].Lasts * hour, index: map[uint64]uint32{}, swept: minTime})
 	}
 	return m
 }
@@ -105,7 +109,7 @@ func (t *table) open(id uint64, until int64, c *clock) []float32 {
 	} else {
 		at = uint32(len(t.until))
 		if at%chunkPages == 0 {
-			t.chunks = append(t.chunks, make([]float32, chunkPages*t.words))
+			t.chunks = append(t.chunks, make([]float32, min(chunkPages, t.most)*t.words))
 		}
 		t.until = append(t.until, 0)
 	}

@@ -16,11 +16,13 @@ import (
 
 // Plan is what a job remembers of a topic's rows. It is immutable and safe for concurrent use.
 type Plan struct {
-	schema  *arrow.Schema // of rows with the columns
-	base    int           // how many of its fields the topic has
-	time    *feature.Clock
-	slack   time.Duration // how late rows may come
-	counts  string        // which rows count, and by which time
+	spec    *tidemill.Spec
+	schema  *arrow.Schema  // of rows with the columns
+	base    int            // how many of its fields the topic has
+	time    *feature.Clock // nil if no window is in event time
+	labels  *labels        // nil if no window is over the label
+	slack   time.Duration  // how late rows may come
+	counts  string         // which rows count, and by which time
 	columns []column
 	groups  []group
 	tables  []Table
@@ -44,6 +46,8 @@ type column struct {
 	tiles   int64 // that it sees before the row's own
 	whole   bool  // its sum is a whole number
 	window  int   // of the group
+	rows    int   // of a window in rows, which has neither measure nor window
+	keep    keep  // of a window in rows
 }
 
 // window is what columns of one measure read that look back as far: a sum and a mean are of the same numbers.
@@ -65,6 +69,8 @@ type group struct {
 	table    int // of the plan
 	columns  []int
 	windows  []window
+	label    bool // its windows are over the label
+	ring     int  // the slots of its ring, if its windows are in rows; it then has no tiles
 }
 
 // measure is what a page holds of one column's values: in each tile how many there were and, where somebody asks, their sum.
@@ -92,9 +98,11 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if errs != nil {
 		return nil, errors.Join(errs...)
 	}
-	p := &Plan{schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder}
-	if s.Remembers() {
+	p := &Plan{spec: s, schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder}
+	if Timed(s) {
 		p.time = feature.NewClock(s, schema)
+	}
+	if s.Remembers() {
 		p.counts = fmt.Sprintf("%q %q %q %q", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where)
 	}
 	found := places{}
@@ -106,13 +114,15 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		}
 	}
 	for i := range p.groups {
-		p.groups[i].lay()
+		p.lay(&p.groups[i])
 	}
 	for i := range p.columns {
 		c := &p.columns[i]
 		g := &p.groups[c.group]
 		g.columns = append(g.columns, i)
-		g.tiles = max(g.tiles, c.tiles)
+		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 {
+			continue
+		}
 		if c.window = found.of(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
 			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles})
 		}
@@ -120,6 +130,11 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	}
 	p.share()
 	return p, nil
+}
+
+// Timed reports whether s has a window in event time.
+func Timed(s *tidemill.Spec) bool {
+	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
 }
 
 // places holds the index of each group, measure and window of a plan that is being made, by a description of it.
@@ -134,19 +149,25 @@ func (p places) of(next int, format string, args ...any) int {
 	return p[key]
 }
 
-// share gives each group its table: those whose pages are as long have one.
+// share gives each group its table: those of one kind whose pages are as long have one.
 func (p *Plan) share() {
 	for i := range p.groups {
 		g := &p.groups[i]
-		g.horizon = (g.tiles+1)*g.tile + p.slack.Milliseconds()
-		dim := g.words + tail
-		g.table = slices.IndexFunc(p.tables, func(t Table) bool { return t.Dim == dim })
+		g.horizon = p.reach(g) + g.tile + p.slack.Milliseconds()
+		name, lasts := fmt.Sprintf("memory.%d", g.words), (pageTiles*g.tile+g.horizon)/hour+1
+		switch {
+		case g.ring > 0:
+			name, lasts = fmt.Sprintf("%sring.%d", labelTable, g.ring), ringLasts
+		case g.label:
+			name = fmt.Sprintf("%s%d", labelTable, g.words)
+		}
+		g.table = slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == name })
 		if g.table < 0 {
 			g.table = len(p.tables)
-			p.tables = append(p.tables, Table{Name: fmt.Sprintf("memory.%d", g.words), Dim: dim})
+			p.tables = append(p.tables, Table{Name: name, Dim: g.words + tail})
 		}
 		t := &p.tables[g.table]
-		t.Lasts = max(t.Lasts, (pageTiles*g.tile+g.horizon)/hour+1)
+		t.Lasts = max(t.Lasts, lasts)
 	}
 }
 
@@ -155,11 +176,7 @@ func (p *Plan) Tables() []Table { return p.tables }
 
 // add finds the pages that a column is read from.
 func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found places) error {
-	tile := m.Tile
-	if tile == 0 {
-		tile, _ = Tile(m.Within)
-	}
-	c := column{name: m.Name, tiles: int64(m.Within / tile)}
+	c := column{name: m.Name}
 	x := m.Measures()[0]
 	of, keeps := x.Of, keeps[x.Kind]
 	switch {
@@ -170,8 +187,31 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	case x.Kind == tidemill.MeasureMean:
 		c.kind = kindMean
 	}
+	label := OverLabel(p.spec, m)
+	if label && p.labels == nil {
+		var err error
+		if p.labels, err = newLabels(p.spec, schema); err != nil {
+			return err
+		}
+	}
+	if m.Rows > 0 {
+		if c.group = found.of(len(p.groups), "ring"); c.group == len(p.groups) {
+			p.groups = append(p.groups, group{label: true})
+		}
+		g := &p.groups[c.group]
+		c.rows, c.keep, g.ring = m.Rows, keeps, max(g.ring, m.Rows+int(p.labels.delay.Rows))
+		p.columns = append(p.columns, c)
+		return nil
+	}
+	tile := m.Tile
+	if tile == 0 {
+		tile, _ = Tile(m.Within)
+	}
+	c.tiles = int64(m.Within / tile)
 	var computed *expr.Program
-	if n := Expression(of, topic, schema); n != nil {
+	if label {
+		x.Known = true // rows without a label are passed over
+	} else if n := Expression(of, topic, schema); n != nil {
 		var err error
 		if computed, err = expr.Compile(n, schema); err != nil {
 			return err
@@ -181,8 +221,8 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	} else {
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
-	if c.group = found.of(len(p.groups), "group %d %q", tile.Milliseconds(), m.By); c.group == len(p.groups) {
-		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds()})
+	if c.group = found.of(len(p.groups), "group %d %q %v", tile.Milliseconds(), m.By, label); c.group == len(p.groups) {
+		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label})
 	}
 	g := &p.groups[c.group]
 	if c.measure = found.of(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
@@ -194,8 +234,14 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 }
 
 // lay gives the group's measures their words. The seed names all that decides what a page means.
-func (g *group) lay() {
+func (p *Plan) lay(g *group) {
 	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
+	if g.label {
+		what = fmt.Appendf(what, " label %s %d", p.labels.meaning, g.ring)
+	}
+	if g.ring > 0 {
+		g.words = ringHead + 3*g.ring
+	}
 	for i := range g.measures {
 		m := &g.measures[i]
 		m.at = g.words
@@ -224,11 +270,30 @@ func (p *Plan) Made() []string {
 	return names
 }
 
-// Longest returns how far the plan looks back.
+// reach returns how far a group looks back in event time, in milliseconds.
+func (p *Plan) reach(g *group) int64 {
+	if g.label && g.ring == 0 && p.labels.age > 0 {
+		return (g.tiles+1)*g.tile + p.labels.age
+	}
+	return g.tiles * g.tile
+}
+
+// Reach says in words how far the plan looks back, such as 7d or 50 rows.
+func (p *Plan) Reach() string {
+	if p.time == nil {
+		return fmt.Sprintf("%d rows", p.RowsBack())
+	}
+	return Span(p.Longest())
+}
+
+// Timed reports whether the plan needs the rows' event time. One whose windows are all in rows does not.
+func (p *Plan) Timed() bool { return p.time != nil }
+
+// Longest returns how far the plan looks back in event time.
 func (p *Plan) Longest() time.Duration {
 	var ms int64
 	for i := range p.groups {
-		ms = max(ms, p.groups[i].tiles*p.groups[i].tile)
+		ms = max(ms, p.reach(&p.groups[i]))
 	}
 	return time.Duration(ms) * time.Millisecond
 }

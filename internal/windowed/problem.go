@@ -29,7 +29,7 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 		return nil
 	}
 	c := checker{s: s, schema: schema, first: map[string]int{}}
-	if s.Time.Column == "" {
+	if s.Time.Column == "" && Timed(s) {
 		c.add("columns", "add time: {column: NAME}, the column with the event's time", "a window needs the rows' time, and the job names no time column")
 	}
 	for i := range s.Columns {
@@ -45,7 +45,7 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	all := Problems(s, schema)
 	for _, p := range feature.Problems(s, schema) {
-		if s.Remembers() && p.Path == "time.column" {
+		if Timed(s) && p.Path == "time.column" {
 			all = append(all, p)
 		}
 	}
@@ -105,6 +105,10 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 		return
 	}
 	x := said[0]
+	if OverLabel(c.s, m) {
+		c.overLabel(path, m, x.Kind)
+		return
+	}
 	switch x.Kind {
 	case tidemill.MeasureCount, tidemill.MeasureSince:
 		if x.Of != AllRows {
@@ -126,6 +130,26 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 	}
 }
 
+// overLabel checks a window over the label.
+func (c *checker) overLabel(path string, m *tidemill.MemorySpec, kind string) {
+	label, at := &c.s.Label, path+"."+kind
+	picks := slices.Contains([]string{tidemill.MeasureLag, tidemill.MeasureLast, tidemill.MeasureFirst, tidemill.MeasureCount}, kind)
+	switch {
+	case c.s.Rules < tidemill.RulesLanes:
+		c.add(at, "write rules: 3, or leave it out", "column %q is the label, and a window over the label needs rules: %d", label.Column, tidemill.RulesLanes)
+	case kind == tidemill.MeasureSince || kind == tidemill.MeasureDistinct:
+		c.add(at, "use lag, last, first, count, mean, sum, min or max", "%s cannot read the label", kind)
+	case label.Type == tidemill.Multiclass && !picks:
+		c.add(at, "use lag, last, first or count", "the label %q has classes, and so no %s", label.Column, kind)
+	case m.Rows == 0 && label.Delay.Rows > 0:
+		c.add(path, "write rows: N in place of within, or state label.delay as a duration", "the window is in event time, and label.delay is in rows")
+	case m.Rows > 0 && label.Delay.Time > 0:
+		c.add(path+".rows", "write within: 1d or the like in place of rows", "the window is in rows, and label.delay is in event time")
+	case int64(m.Rows) > MaxRing-label.Delay.Rows:
+		c.add(path+".rows", "use a shorter window, or state it and label.delay as durations", "the window and label.delay may have %d rows together", MaxRing)
+	}
+}
+
 // measured is of for what may also be an expression over the topic's columns.
 func (c *checker) measured(path, of string) arrow.DataType {
 	n := Expression(of, c.s.Stream.Topic, c.schema)
@@ -133,7 +157,7 @@ func (c *checker) measured(path, of string) arrow.DataType {
 		return c.of(path, of)
 	}
 	if slices.Contains(n.Columns(), c.s.Label.Column) {
-		c.add(path, "leave it out: a row would learn its own answer", "column %q is the label, which is not known when predicting", c.s.Label.Column)
+		c.add(path, "name the label alone, which gives the labels of earlier rows", "column %q is the label, which is not known when predicting", c.s.Label.Column)
 		return nil
 	}
 	if c.schema == nil {
@@ -150,6 +174,13 @@ func (c *checker) measured(path, of string) arrow.DataType {
 // window checks how far the column looks back.
 func (c *checker) window(path string, m *tidemill.MemorySpec) {
 	switch {
+	case m.Rows < 0:
+		c.add(path+".rows", "write 1 or more", "a window of %d rows", m.Rows)
+	case m.Rows > 0 && (!OverLabel(c.s, m) || len(m.By) > 0):
+		c.add(path+".rows", "write within: 1h or the like in place of rows", "a window in rows must be over the label and have no key")
+	case m.Rows > 0 && (m.Within != 0 || m.Tile != 0):
+		c.add(path+".rows", "leave out rows, or within and tile", "column %q has a window in rows and one in event time", m.Name)
+	case m.Rows > 0:
 	case m.Within == 0:
 		c.add(path, "add within: 1h, or as long as it is to look back", "column %q has no window", m.Name)
 	case m.Within < 0:
@@ -213,7 +244,7 @@ func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 			case tidemill.MeasureMean, tidemill.MeasureSince:
 				t = arrow.PrimitiveTypes.Float64
 			default:
-				if of := typeOf(x.Of, s.Stream.Topic, schema); of != nil && !feature.Whole(of) {
+				if of := typeOf(x.Of, s.Stream.Topic, schema); OverLabel(s, m) || of != nil && !feature.Whole(of) {
 					t = arrow.PrimitiveTypes.Float64
 				}
 			}

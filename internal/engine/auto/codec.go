@@ -13,6 +13,7 @@ import (
 type codec struct {
 	data    []byte
 	writing bool
+	aged    bool // the format has the fields of renewal
 	err     error
 }
 

@@ -21,6 +21,7 @@
 // the last rows (lastrows.go), grows trees of them now and then (seasons.go, effort.go, grow.go, boost.go) and names those in force
 // by a number (grown.go). A job that ends grows them once more (final.go), and a long one drops pairs that do not help (prune.go).
 //
+// From edition 3 on, a rise of the loss makes a job young again (renew.go), and the mixes also take earlier labels (earlier.go).
 // A job with a label delay has no fast weights and one mix, and its table rows hold back their newest labels (embargo.go, epochs.go).
 //
 // plan.go lays out a model, view.go is the public part of the state and learned.go the whole, inputs.go makes x, stepper.go

@@ -34,7 +34,7 @@ func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, da
 		s.read(k, in, look, dated.Rows[words], engine.DatedDim(p.dim(words)), true)
 		s.read(k, in, look, settled.Rows[words], p.dim(words), false)
 	}
-	s.mixServed(k, in.N)
+	s.mixServed(k, in)
 	said := s.tellHead(k, in.N)
 	dim, grads, index := p.dim(values), s.res.RowGrads[values], look[values].Index
 	for i := range in.N {
@@ -88,9 +88,6 @@ func (l *learned) switchEmbargo(p *plan) {
 		c.served.doubt(max(by, 100), mixVariance)
 	}
 }
-
-// youngRows is the age whose variances the solvers get when a job gains an embargo.
-const youngRows = 8192
 
 // ConvertRow implements engine.Learner. All labels of the old row are visible in the new one. Fast weights are dropped, or begin at 0.
 func (m *Model) ConvertRow(table int, dst, src []float32) {

@@ -9,7 +9,7 @@ import (
 )
 
 // The home shard of a job with a label delay cuts the stream into epochs. An epoch ends when it is as long as the delay, or when the job's
-// rows have grown by an eighth, whichever comes first. The second rule lets a job learn from a backlog that is shorter than its delay.
+// age has grown by an eighth, whichever comes first. The second rule lets a job learn from a backlog that is shorter than its delay.
 const (
 	epochGrowth = 8
 	// foreverRows is the longest epoch at a delay of forever, so that an endless job with that delay still uses new labels.
@@ -77,7 +77,7 @@ func (e *epochs) tick(d *delta, delay int64) bool {
 // advance begins the next epoch if the batch that was just merged ends the current one.
 func (l *learned) advance(d *delta) {
 	delay, e := l.plan.delay, &l.epochs
-	longest := (e.began + epochGrowth - 1) / epochGrowth
+	longest := (e.began - l.born + epochGrowth - 1) / epochGrowth
 	switch {
 	case delay.Rows > 0:
 		longest = min(longest, delay.Rows)

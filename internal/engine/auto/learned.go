@@ -21,6 +21,7 @@ type learned struct {
 	skipped int64     // batches that had other pairs than those in force
 	seasons seasons   // of jobs that have trees
 	epochs  epochs    // under an embargo
+	born    int64     // row from which the job's age counts
 
 	delta   delta
 	scratch []float64
@@ -100,10 +101,13 @@ func (l *learned) walk(c *codec) {
 	if l.plan.embargo() {
 		l.epochs.walk(c)
 	}
+	if c.aged {
+		c.whole(&l.born)
+	}
 }
 
 // format begins the whole state and its public part; a delta has its own, and so have both of a job with trees, and of one
-// with an embargo.
+// with an embargo. A job that renews writes the aged formats, and reads the others too.
 const (
 	formatState       = 1
 	formatDelta       = 2
@@ -112,7 +116,24 @@ const (
 	formatGrownRecent = 5
 	formatDatedState  = 6
 	formatDatedDelta  = 7
+
+	formatAgedState      = 8
+	formatAgedDatedState = 9
+	formatAgedRecent     = 10
 )
+
+// aged returns the format that adds the fields of renewal to another, or the same one if it has no such fields.
+func aged(format uint64) uint64 {
+	switch format {
+	case formatGrownState:
+		return formatAgedState
+	case formatDatedState:
+		return formatAgedDatedState
+	case formatGrownRecent:
+		return formatAgedRecent
+	}
+	return format
+}
 
 func (p *plan) begin(c *codec, format uint64) {
 	switch {
@@ -122,8 +143,13 @@ func (p *plan) begin(c *codec, format uint64) {
 	case p.parts > boosted:
 		format += formatGrownState - formatState
 	}
-	is := format
-	if c.word(&is); c.err == nil && is != format {
+	newest := format
+	if p.renews {
+		newest = aged(format)
+	}
+	is := newest
+	c.word(&is)
+	if c.aged = is != format; c.err == nil && is != format && is != newest {
 		c.err = corrupt("the state is of another kind")
 	}
 }
@@ -183,7 +209,8 @@ func loadLearned(p *plan, data []byte) (*learned, error) {
 	if len(data) >= 8 {
 		format = binary.LittleEndian.Uint64(data)
 	}
-	if p.embargo() && (format == formatState || format == formatGrownState) || !p.embargo() && p.parts > boosted && format == formatDatedState {
+	undated, dated := format == formatState || aged(format) == formatAgedState, aged(format) == formatAgedDatedState
+	if p.embargo() && undated || !p.embargo() && p.parts > boosted && dated {
 		was := *p
 		was.delay = tidemill.Delay{Forever: !p.embargo()}
 		l, err := loadLearned(&was, data)
@@ -223,7 +250,7 @@ func (l *learned) wait() {
 func (l *learned) plant(p *plan) {
 	l.plan = p
 	for k := range l.classes {
-		for range p.parts - boosted {
+		for range p.servedSize - boosted {
 			l.heads[k].now.widen()
 			l.classes[k].served.widen()
 		}
@@ -293,11 +320,14 @@ func (l *learned) Merge(data []byte) error {
 	if l.plan.embargo() {
 		l.advance(d)
 	}
-	if l.plan.parts > boosted && l.rows >= pruneAt && l.rows-int64(d.rows) < pruneAt {
+	if age := l.rows - l.born; l.plan.parts > boosted && age >= pruneAt && age-int64(d.rows) < pruneAt {
 		l.prune()
 	}
 	if l.plan.parts > boosted && !d.unset {
 		l.seasons.add(d)
+		if l.plan.renews && l.seasons.rise.count(d.rows) {
+			l.renew()
+		}
 	}
 	if d.final {
 		l.end()
@@ -431,17 +461,19 @@ func (l *learned) solve(k int, d *delta) {
 			return p.bound(g, h.sd, l.rows, 10*len(x)), info
 		})
 	}
-	var now, served [mostParts + 1]float64
+	var now, served [mostMixed]float64
 	unit, forgets := 1/(said.sd*said.sd), forgetMix
 	if p.parts > boosted {
 		forgets = forgetServed
 	}
 	for i := range d.rows {
-		now = [...]float64{said.sd, at(i, slow), at(i, paired), at(i, fast), at(i, network), 0, 0}
-		served = [...]float64{said.sd, at(i, slow), at(i, paired), at(i, network), 0, 0, 0}
+		now = [mostMixed]float64{said.sd, at(i, slow), at(i, paired), at(i, fast), at(i, network)}
+		served = [mostMixed]float64{said.sd, at(i, slow), at(i, paired), at(i, network)}
 		for part := boosted; part < p.parts; part++ {
 			now[part+1], served[part] = at(i, part), at(i, part)
 		}
+		p.mixEarlier(served[p.parts:], d.numbers, i, h.off, at(i, paired))
+		copy(now[1+p.parts:], served[p.parts:p.servedSize])
 		if l.grown.of(k) != nil {
 			g, _ := p.miss(at(i, boosted), y(i))
 			l.seasons.echoes[k].add(clip(g/said.sd, 3))
@@ -458,6 +490,9 @@ func (l *learned) solve(k int, d *delta) {
 		h.trusts[1] = h.trusts[1].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
 		g, info := p.miss(score, y(i))
 		g = p.bound(g, said.sd, l.rows, mixReach)
+		if p.renews {
+			l.seasons.rise.sum += w * g * g
+		}
 		c.served.step(served[:p.servedSize], w*g, w*info, forgets, said.info*unit, l.scratch[:p.servedSize])
 	}
 }
@@ -497,7 +532,12 @@ func (l *learned) take(s *solver, from *sums, d *delta, unit float64, miss func(
 
 // choose takes the pairs of the most useful columns. Pairs that stay keep their place, and what is known of them.
 func (l *learned) choose() {
-	if l.next *= 10; l.next > lastChoice {
+	switch {
+	case l.next < l.gather:
+		l.next = l.gather
+	case l.next*10 <= lastChoice:
+		l.next *= 10
+	default:
 		l.next = 0
 	}
 	order := make([]int32, l.plan.columns)

@@ -54,6 +54,9 @@ type plan struct {
 	// does not have.
 	plain bool
 	delay tidemill.Delay // the job's label.delay
+	// renews says that the job becomes young again when its loss rises (renew.go).
+	renews  bool
+	earlier []earlier // numbers that hold earlier labels; they follow the parts in both mixes
 }
 
 // embargo reports whether table rows hold back their newest labels (embargo.go).
@@ -114,9 +117,9 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 		}
 	}
 	if s.Rules >= tidemill.RulesLanes {
-		p.delay = s.Label.Delay
+		p.delay, p.renews, p.earlier = s.Label.Delay, true, earlierLabels(s, shape)
 	}
-	p.nowSize, p.servedSize = p.parts+1, p.parts
+	p.nowSize, p.servedSize = p.parts+1+len(p.earlier), p.parts+len(p.earlier)
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {
 		p.seeds = append(p.seeds, tidemill.Hash("auto "+name))
 	}
@@ -135,6 +138,7 @@ func (p *plan) withoutTrees() *plan {
 	}
 	was := *p
 	was.parts, was.nowSize, was.servedSize, was.told, was.texts = boosted, boosted+1, boosted, nil, nil
+	was.renews, was.earlier = false, nil
 	return &was
 }
 

@@ -2,7 +2,7 @@ package auto
 
 import "math"
 
-// Jobs with trees drop the pairs that do not help, once, at this row. A pair costs a table row for every example, and those of columns
+// Jobs with trees drop the pairs that do not help, at this age. A pair costs a table row for every example, and those of columns
 // with many values are most of the time that a long stream takes.
 const pruneAt = 1 << 17
 
@@ -21,7 +21,7 @@ func (l *learned) prune() {
 		if !l.plan.regression {
 			loss *= 8 * math.Ln2 // the log loss of a fair coin, by its squared miss; that of any other is more
 		}
-		allowed += pruneLoss * loss * float64(l.rows)
+		allowed += pruneLoss * loss * float64(l.rows-l.born)
 	}
 	for {
 		weakest, least := -1, allowed

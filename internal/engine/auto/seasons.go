@@ -21,6 +21,10 @@ type seasons struct {
 	made  int64 // the same of the trees in force; 0: it is not known
 	ended int64 // partitions whose last batch came
 
+	born int64 // row from which the job's age counts; after a warm start it differs from learned.born, as seen does from rows
+	paid int64 // row up to which renewals have used the budget
+	rise rise
+
 	echoes []echo  // by class
 	growth *growth // that makes them
 }
@@ -35,6 +39,11 @@ func (s *seasons) walk(c *codec) {
 	c.whole(&s.begun)
 	c.whole(&s.made)
 	c.whole(&s.ended)
+	if c.aged {
+		c.whole(&s.born)
+		c.whole(&s.paid)
+		s.rise.walk(c)
+	}
 	for k := range s.echoes {
 		s.echoes[k].walk(c)
 	}
@@ -42,13 +51,16 @@ func (s *seasons) walk(c *codec) {
 	if c.err == nil && (s.due > mostSeen || s.seen > mostSeen) {
 		c.err = corrupt("there were more rows than there can be")
 	}
+	if c.err == nil && (s.born < 0 || s.born > s.seen || s.due <= s.born || s.begun > 0 && s.begun <= s.born || s.paid > 2*mostSeen || s.rise.rows < 0 || s.rise.blocks < 0) {
+		c.err = corrupt("the job's age is impossible")
+	}
 	if c.err == nil && (s.begun < 0 || s.begun > s.seen || s.begun > 0 && s.seen-s.begun > int64(s.lag()) || s.made < 0 || s.made > s.seen || s.steps < 0 || s.due <= 0) {
 		c.err = corrupt("trees of rows that are not there")
 	}
 }
 
 // lag is how many rows come before trees are in force that are being made. It follows from rows alone, and not from how long that takes.
-func (s *seasons) lag() int { return int(min(s.begun, int64(s.window()))) / 8 }
+func (s *seasons) lag() int { return int(min(s.begun-s.born, int64(s.window()))) / 8 }
 
 // begin has trees made, if they are due, beside whatever goes on.
 func (l *learned) begin() {
@@ -70,7 +82,7 @@ func (l *learned) begin() {
 
 // newGrowth prepares growing trees anew of up to most rows before next.
 func (l *learned) newGrowth(next int64, most int, by func(rows int) effort) *growth {
-	n := min(next, int64(most))
+	n := min(next-l.seasons.born, int64(most))
 	g := &growth{lastRows: l.seasons.lastRows, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
 	if made := l.seasons.made; made > 0 {
 		g.unseen = int(min(n, next-made))
@@ -117,11 +129,15 @@ func (l *learned) before(rows int) {
 // schedule sets the row at which trees are made next.
 func (s *seasons) schedule() {
 	by := everyStep
-	if s.seen > int64(s.window()) {
+	if s.seen-s.born > int64(s.window()) {
 		by *= everyStep
 	}
 	for s.due <= s.seen {
-		s.due = int64(float64(s.due)*by) + 1
+		next := s.born + int64(float64(s.due-s.born)*by) + 1
+		if s.plan.renews {
+			next = min(next, s.seen+longestSeason)
+		}
+		s.due = next
 	}
 }
 

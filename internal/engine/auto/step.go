@@ -78,7 +78,7 @@ func (s *stepper) begin(in *engine.Inputs) {
 		s.weights[i] = w
 	}
 	d.weights = s.weights
-	if d.gains = d.gains[:0]; v.rows < settled {
+	if d.gains = d.gains[:0]; v.rows < max(settled, v.gather) {
 		d.gains = grow(d.gains, p.columns)
 		clear(d.gains)
 	}
@@ -119,7 +119,8 @@ func (s *stepper) inOrder(k int, in *engine.Inputs, look []engine.Lookup, params
 		}
 		at := &s.scores[i]
 		at[fast] = float64(float32(clip(sum, p.reach())))
-		every := [mostParts + 1]float64{h.sd, at[slow], at[paired], at[fast], at[network], at[boosted], at[worded]}
+		every := [mostMixed]float64{h.sd, at[slow], at[paired], at[fast], at[network], at[boosted], at[worded]}
+		p.mixEarlier(every[1+p.parts:], in.Dense, i, h.off, at[paired])
 		mix := every[:p.nowSize]
 		score := dot(s.mix.w, mix)
 		s.mixed[i*p.classes+k] = trust.blend(p, h.prior, score)

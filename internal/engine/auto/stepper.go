@@ -150,17 +150,18 @@ func (s *stepper) serve(in *engine.Inputs, look []engine.Lookup, params *engine.
 		if len(p.texts) > 0 {
 			s.read(k, in, look, params.Rows[words], p.dim(words), false)
 		}
-		s.mixServed(k, in.N)
+		s.mixServed(k, in)
 	}
 	s.predict(in.N)
 }
 
-// mixServed computes the served mix of a class's scores, for n rows.
-func (s *stepper) mixServed(k, n int) {
+// mixServed computes the served mix of a class's scores.
+func (s *stepper) mixServed(k int, in *engine.Inputs) {
 	h := &s.view.heads[k]
-	for i := range n {
+	for i := range in.N {
 		at := &s.scores[i]
-		mix := [mostParts]float64{h.sd, at[slow], at[paired], at[network], at[boosted], at[worded]}
+		mix := [mostMixed]float64{h.sd, at[slow], at[paired], at[network], at[boosted], at[worded]}
+		s.plan.mixEarlier(mix[s.plan.parts:], in.Dense, i, h.off, at[paired])
 		s.mixed[i*s.plan.classes+k] = h.trusts[1].blend(s.plan, h.prior, dot(h.served, mix[:s.plan.servedSize]))
 	}
 }

@@ -18,6 +18,7 @@ type view struct {
 	heads  []head // by class
 	grown  grown
 	epoch  int64 // the current one, under an embargo
+	gather int64 // after a renewal: the row up to which batches report the gains of columns
 }
 
 // head is what is solved for one class, with the scale of its labels.
@@ -89,6 +90,9 @@ func (v *view) walk(c *codec, known uint64) {
 	}
 	if v.plan.embargo() {
 		c.whole(&v.epoch)
+	}
+	if c.aged {
+		c.whole(&v.gather)
 	}
 	if v.plan.parts > boosted {
 		v.grown.walk(v.plan, c, known)

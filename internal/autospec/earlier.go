@@ -1,0 +1,202 @@
+package autospec
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// This file tries windows over the label: the last labels of all rows, and those of each key.
+
+const (
+	minEarlierRows = 400
+	// A window in event time is long enough for about so many rows, or so many rows of a key.
+	windowRows = 12
+	// mostLabelKeys is the number of keys that are tried, those with the most values first.
+	mostLabelKeys = 2
+)
+
+// Earlier is a choice of windows over the label.
+type Earlier struct {
+	Columns []tidemill.MemorySpec
+	Time    string  // the column with the event time; "" if all windows are in rows
+	Gain    float64 // the share by which they lowered the loss
+}
+
+// With returns s with the windows, and features of them.
+func (e *Earlier) With(s *tidemill.Spec) *tidemill.Spec {
+	c := withDefaults(s)
+	c.Columns, c.Time.Column = append(c.Columns, e.Columns...), cmp.Or(e.Time, s.Time.Column)
+	for _, m := range e.Columns {
+		f := tidemill.FeatureSpec{Column: m.Name, Subtract: s.Label.Offset}
+		if s.Label.Type == tidemill.Multiclass {
+			f.Hash = &tidemill.HashSpec{}
+		}
+		c.Features = append(c.Features, f)
+	}
+	spec.Defaults(c)
+	return c
+}
+
+// Describe says in words which labels a window holds.
+func Describe(m *tidemill.MemorySpec) string {
+	text := "the last label"
+	switch {
+	case m.First != "":
+		return "the label before the last"
+	case m.Mean != "" && m.Rows > 0:
+		return fmt.Sprintf("the mean of the last %d labels", m.Rows)
+	case m.Mean != "":
+		text = "the mean label within " + windowed.Span(m.Within)
+	}
+	if len(m.By) > 0 {
+		text += " with the same " + m.By[0]
+	}
+	return text
+}
+
+// TryEarlier learns the rows of a log with and without windows over the label, and returns those that lower the loss beyond chance.
+// The features of s were chosen. The result has no columns if none helps.
+func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (Earlier, error) {
+	sets, err := labelWindows(s, schema, log)
+	if err != nil || len(sets) == 0 || rowsOf(log) < minEarlierRows {
+		return Earlier{}, err
+	}
+	losses, err := inParallel(ctx, 2, func(ctx context.Context, i int) ([]float64, error) {
+		return Losses(ctx, []*tidemill.Spec{withDefaults(s), sets[0].With(s)}[i], schema, log)
+	})
+	if err != nil {
+		return Earlier{}, err
+	}
+	var chosen Earlier
+	best, got := losses[0], losses[1]
+	for i, set := range sets {
+		with := Earlier{Columns: slices.Concat(chosen.Columns, set.Columns), Time: cmp.Or(set.Time, chosen.Time)}
+		if i > 0 {
+			if got, err = Losses(ctx, with.With(s), schema, log); err != nil {
+				return Earlier{}, err
+			}
+		}
+		if helps(best, got) {
+			chosen, best = with, got
+		}
+	}
+	chosen.Gain, _ = compare(losses[0], best)
+	return chosen, nil
+}
+
+// labelWindows returns the sets of windows that are worth a trial: one over all rows, then one for each key.
+func labelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]Earlier, error) {
+	label, delay := s.Label.Column, s.Label.Delay
+	if delay.Forever || len(label) > mostName {
+		return nil, nil
+	}
+	var sets []Earlier
+	add := func(clock string, columns ...tidemill.MemorySpec) {
+		columns = slices.DeleteFunc(columns, func(m tidemill.MemorySpec) bool {
+			return m.Mean != "" && s.Label.Type == tidemill.Multiclass || schema.HasField(m.Name) || computed(s, m.Name) ||
+				len(m.Name) > maxName || int64(m.Rows) > windowed.MaxRing-delay.Rows
+		})
+		if len(columns) > 0 {
+			sets = append(sets, Earlier{Columns: columns, Time: clock})
+		}
+	}
+	if delay.Time == 0 {
+		add("",
+			tidemill.MemorySpec{Name: label + "_last", Lag: label, Rows: 8},
+			tidemill.MemorySpec{Name: label + "_before", First: label, Rows: 2},
+			tidemill.MemorySpec{Name: label + "_mean_8", Mean: label, Rows: 8},
+			tidemill.MemorySpec{Name: label + "_mean_64", Mean: label, Rows: 64})
+	}
+	clock, times := timeColumn(s, schema, log)
+	if delay.Rows > 0 || clock == "" {
+		return sets, nil
+	}
+	inTime := func(name string, by []string, gap int64) {
+		spans := windows()
+		within := spans[len(spans)-1]
+		if at := slices.IndexFunc(spans, func(w time.Duration) bool { return w.Milliseconds()/windowRows >= gap }); at >= 0 {
+			within = spans[at]
+		}
+		add(clock,
+			tidemill.MemorySpec{Name: name + "_last", Lag: label, By: by, Within: within},
+			tidemill.MemorySpec{Name: name + "_mean_" + windowed.Span(within), Mean: label, By: by, Within: within})
+	}
+	if delay.Time > 0 {
+		gap, _ := typicalGap(make([]uint64, len(times)), times)
+		inTime(label, nil, gap)
+	}
+	keys, err := labelKeys(s, schema, log, times)
+	for _, k := range keys {
+		inTime(label+"_by_"+k.column, []string{k.column}, k.gap)
+	}
+	return sets, err
+}
+
+// labelKey is a column whose values recur.
+type labelKey struct {
+	column string
+	values int
+	gap    int64 // the median time between two rows with the same value, in milliseconds
+}
+
+func labelKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) ([]labelKey, error) {
+	var (
+		keys   []labelKey
+		reader feature.Reader
+	)
+	for _, c := range s.Choice.Columns {
+		if !mayBeKey(s, schema, c) {
+			continue
+		}
+		ids := make([]uint64, len(times))
+		rest := ids
+		for _, rows := range log {
+			if err := reader.Keys(rest[:rows.NumRows()], 1, rows.Column(rows.Schema().FieldIndices(c.Name)[0])); err != nil {
+				return nil, err
+			}
+			rest = rest[rows.NumRows():]
+		}
+		if gap, values := typicalGap(ids, times); values > 1 && len(ids) >= leastAgain*values {
+			keys = append(keys, labelKey{c.Name, values, gap})
+		}
+	}
+	// Text names a thing more often than a number does, which may be a measurement.
+	text := func(k labelKey) int {
+		if slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == k.column && c.As == tidemill.AsCategory }) {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(keys, func(a, b labelKey) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
+	return keys[:min(len(keys), mostLabelKeys)], nil
+}
+
+// typicalGap returns the median time between a row and the one before it with the same id, and the number of different ids.
+func typicalGap(ids []uint64, times []int64) (gap int64, values int) {
+	last := map[uint64]int64{}
+	var gaps []int64
+	for i, t := range times {
+		if t == feature.NoTime {
+			continue
+		}
+		if before, ok := last[ids[i]]; ok && t > before {
+			gaps = append(gaps, t-before)
+		}
+		last[ids[i]] = t
+	}
+	if len(gaps) == 0 {
+		return 0, len(last)
+	}
+	slices.Sort(gaps)
+	return gaps[len(gaps)/2], len(last)
+}

@@ -1,0 +1,239 @@
+package windowed
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// Windows over the label differ from the others in two ways. A row reads them before its own label is added. And they end label.delay
+// before the row, so the pages that a row reads need not include the one that it is added to.
+//
+// A window in event time uses tiles, and ends with the newest tile that is entirely as old as the delay. All windows in rows share one
+// page, a ring of the last labels (ring.go).
+
+// OverLabel reports whether a column of s is a window over the label.
+func OverLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
+	return s.Label.Column != "" && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of == s.Label.Column })
+}
+
+// labels is the part of a plan that reads the label.
+type labels struct {
+	truth   *feature.Truth
+	sources []string // the topic's columns that the label is made of
+	meaning string   // describes how values become labels; it is part of the pages' ids
+	delay   tidemill.Delay
+	age     int64 // of the newest label that a window in event time may hold, in milliseconds
+}
+
+func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
+	own := *s
+	own.Weight, own.Where = "", ""
+	own.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Label.Column })
+	l := &labels{sources: []string{s.Label.Column}, delay: s.Label.Delay}
+	l.meaning = fmt.Sprintf("%q %q %q %q", s.Label.Column, s.Label.Type, s.Label.Positive, s.Label.Negative)
+	if s.Label.AtLeast != nil {
+		l.meaning += fmt.Sprint(" ", *s.Label.AtLeast)
+	}
+	for _, m := range own.Columns {
+		l.sources, l.meaning = expr.Names(m.Expr), l.meaning+" "+m.Expr
+	}
+	if l.delay.Time > 0 { // a label join also waits for late rows
+		l.age = (l.delay.Time + s.Time.MaxOutOfOrder).Milliseconds()
+	}
+	var err error
+	l.truth, err = feature.NewTruth(&own, schema)
+	return l, err
+}
+
+// read returns the label of each row. It is NaN where a row has none, and so for rows without the label's column, such as requests.
+func (l *labels) read(rows arrow.RecordBatch) ([]float64, error) {
+	if slices.ContainsFunc(l.sources, func(name string) bool { return !rows.Schema().HasField(name) }) {
+		return slices.Repeat([]float64{nothing}, int(rows.NumRows())), nil
+	}
+	values, _, err := l.truth.Read(rows)
+	return values, err
+}
+
+// setLabels gives the labels of a batch to each measure of a group.
+func (r *reading) setLabels(g *group, values []float64) {
+	r.labels = values
+	r.values, r.raws = resize(r.values, len(g.measures)), resize(r.raws, len(g.measures))
+	for k := range g.measures {
+		raw := &r.raws[k]
+		r.values[k], raw.bits, raw.null = resize(r.values[k], len(values)), resize(raw.bits, len(values)), resize(raw.null, len(values))
+		for i, y := range values {
+			r.values[k][i], raw.bits[i], raw.null[i] = y*units, math.Float64bits(y), math.IsNaN(y)
+		}
+	}
+}
+
+// labelSpan locates a row in a group over the label. It is zero for a ring.
+type labelSpan struct {
+	own, slot   int64 // the page that the row is added to, and its tile there
+	first, last int64 // the pages that it reads
+	tile        int64 // the newest tile that it reads
+}
+
+func (l *labels) span(g *group, ms int64) (x labelSpan) {
+	if g.ring > 0 {
+		return x
+	}
+	tile := floor(ms, g.tile)
+	x.own = floor(tile, pageTiles)
+	if x.slot = tile - x.own*pageTiles; l.age > 0 {
+		tile = floor(ms-l.age+1, g.tile) - 1
+	}
+	x.tile, x.first, x.last = g.span(tile * g.tile)
+	return x
+}
+
+// readLabels makes the columns of a group for row i. pages are those from x.first to x.last, nil where a page is missing. A ring is read
+// without its newest skip labels. It writes no part of m but those columns, so several groups can be read at the same time.
+func (p *Plan) readLabels(m *making, g *group, i int, x labelSpan, pages [][]float32, skip int) {
+	if p.labels.delay.Forever {
+		clear(pages)
+	}
+	for _, c := range g.columns {
+		col, to := &p.columns[c], &m.made[c]
+		switch {
+		case g.ring > 0:
+			readRing(to, i, col, pages[0], g.ring, skip)
+		case col.kind == kindKept:
+			of := &g.measures[col.measure]
+			to.keep(i, of, of.look(&g.windows[col.window], pages, x.first, x.tile), 0)
+		default:
+			to.set(i, col, g.total(&g.windows[col.window], pages, x.first, x.tile))
+		}
+	}
+}
+
+// addLabel adds row i to its own page, and returns how many of its numbers the page has no room for.
+func (g *group) addLabel(page []float32, x labelSpan, r *reading, i int) int64 {
+	if g.ring > 0 {
+		addToRing(page, g.ring, r.labels[i])
+		return 0
+	}
+	return g.add(page, int(x.slot), r, i)
+}
+
+// noteLabel is the step of note for row i and group k, which is over the label.
+func (p *Plan) noteLabel(m *Pages, k, i int) {
+	g := &p.groups[k]
+	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labels.span(g, m.times[i])
+	var pages [mostPages][]float32
+	for n := x.first; n <= x.last; n++ {
+		pages[n-x.first] = t.find(pageID(key, n))
+	}
+	p.readLabels(&m.making, g, i, x, pages[:x.last-x.first+1], int(p.labels.delay.Rows))
+	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
+		m.Beyond += g.addLabel(own, x, &m.groups[k], i)
+	} else {
+		m.Forgotten += int64(len(g.columns))
+	}
+}
+
+// lookLabel is the step of Look for row i and group k, which is over the label. It reads the first partition that has the row's key.
+func (p *Plan) lookLabel(l *Looker, of []*Pages, k, i int) {
+	g := &p.groups[k]
+	x, skip := p.labels.span(g, l.times[i]), int(p.labels.delay.Rows)
+	if l.Request { // the last row is a whole delay ahead of the newest label, and each row before it one less
+		skip = max(0, min(len(l.times), skip+1)-1-i)
+	}
+	var pages [mostPages][]float32
+	for _, m := range of {
+		found := false
+		for n := x.first; n <= x.last; n++ {
+			pages[n-x.first] = m.tables[g.table].find(pageID(l.groups[k].keys[i], n))
+			found = found || pages[n-x.first] != nil
+		}
+		if found {
+			break
+		}
+	}
+	p.readLabels(&l.making, g, i, x, pages[:x.last-x.first+1], skip)
+}
+
+// askLabels is askBefore for a group over the label. It lists all pages that each row reads.
+func (p *Plan) askLabels(a *Asked, k int, mix uint64) {
+	g := &p.groups[k]
+	for i, ms := range a.times {
+		x := p.labels.span(g, ms)
+		for n := x.first; n <= x.last; n++ {
+			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(a.groups[k].keys[i], n)^mix))
+		}
+	}
+}
+
+// answerLabels makes the columns of a group over the label from the pages that were asked for.
+func (p *Plan) answerLabels(a *Asked, w *answering, k int, all []float32) {
+	g := &p.groups[k]
+	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
+	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
+	for i, ms := range a.times {
+		x := p.labels.span(g, ms)
+		var pages [mostPages][]float32
+		n := int(x.last - x.first + 1)
+		for j, place := range places[:n] {
+			if begun(at(place)) {
+				pages[j] = at(place)
+			}
+		}
+		places = places[n:]
+		p.readLabels(&a.making, g, i, x, pages[:n], int(p.labels.delay.Rows))
+		own := at(a.last[k*len(a.times)+i])
+		if own[dim-1] == NoRoom {
+			w.Forgotten += int64(len(g.columns))
+			continue
+		}
+		if !begun(own) {
+			begin(own, g.until(x.own), a.partition)
+		}
+		w.Beyond += g.addLabel(own, x, &a.groups[k], i)
+	}
+}
+
+// LabelColumns returns the topic's columns that the plan reads labels from. Requests do not have them.
+func (p *Plan) LabelColumns() []string {
+	if p.labels == nil {
+		return nil
+	}
+	return p.labels.sources
+}
+
+// Split returns a plan for the windows over the label and one for the others. Each is nil if there are no such windows. Their pages are
+// those of p.
+func (p *Plan) Split() (overLabel, others *Plan, err error) {
+	part := func(label bool) (*Plan, error) {
+		s := *p.spec
+		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" && OverLabel(p.spec, &m) != label })
+		plan, err := Compile(&s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
+		if err != nil || len(plan.columns) == 0 {
+			return nil, err
+		}
+		return plan, nil
+	}
+	if overLabel, err = part(true); err == nil {
+		others, err = part(false)
+	}
+	return overLabel, others, err
+}
+
+// labelTable begins the names of the tables of windows over the label.
+const labelTable = "labels."
+
+// TakeLabels replaces the pages of the windows over the label in m by those in from, which must not be used afterwards.
+func (p *Plan) TakeLabels(m, from *Pages) {
+	for i, t := range p.tables {
+		if strings.HasPrefix(t.Name, labelTable) {
+			m.tables[i] = from.tables[i]
+		}
+	}
+}

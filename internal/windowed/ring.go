@@ -1,0 +1,65 @@
+package windowed
+
+import "math"
+
+// A ring is the page of all windows in rows. It holds the labels of the last rows, as many as label.delay and the longest window have
+// together:
+//
+//	the slot that is written next | the number of slots in use | three words for each slot, as putKept writes them
+//
+// A row without a label takes a slot too, since the delay counts rows.
+
+const (
+	// MaxRing bounds the slots of a ring. A worker pulls and pushes the whole page with each batch.
+	MaxRing  = 1024
+	ringHead = 2
+	// ringLasts is Table.Lasts for rings, which never expire.
+	ringLasts = maxCount
+	// mostRings bounds the pages of a table of rings. A plan has one, and a snapshot may have others from before a warm start.
+	mostRings = 8
+)
+
+func addToRing(page []float32, size int, label float64) {
+	slot := int(page[0]) % size
+	putKept(page[ringHead+3*slot:], math.Float64bits(label), math.IsNaN(label))
+	page[0], page[1] = float32((slot+1)%size), min(page[1]+1, float32(size))
+}
+
+// readRing makes the value of a column for row i, from the labels before the newest skip. page may be nil.
+func readRing(to *made, i int, c *column, page []float32, size, skip int) {
+	count, value := 0, 0.0
+	for back := skip; page != nil && back < min(skip+c.rows, int(page[1])); back++ { // newest first
+		bits, null := keptOf(page[ringHead+3*((int(page[0])+size-1-back)%size):])
+		if null {
+			continue
+		}
+		y := math.Float64frombits(bits)
+		switch count++; {
+		case count == 1, c.keep == keepFirst:
+			value = y
+		case c.keep == keepMin:
+			value = min(value, y)
+		case c.keep == keepMax:
+			value = max(value, y)
+		case c.keep == keepNone:
+			value += y
+		}
+	}
+	switch to.valid[i] = count > 0 || c.kind == kindCount; {
+	case c.kind == kindCount:
+		to.whole[i] = int64(count)
+	case c.kind == kindMean && count > 0:
+		to.real[i] = value / float64(count)
+	default:
+		to.real[i] = value
+	}
+}
+
+// RowsBack returns how many rows before a row its windows in rows reach.
+func (p *Plan) RowsBack() int64 {
+	most := 0
+	for i := range p.groups {
+		most = max(most, p.groups[i].ring)
+	}
+	return int64(most)
+}

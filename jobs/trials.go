@@ -1,0 +1,128 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// A job of architecture auto whose features were chosen also gets the columns that lower its loss in a trial on rows of its topic. Trials
+// are bounded by rows and bytes, never by time, so their outcome does not depend on the machine or its load.
+
+const (
+	// A trial learns up to trialRows rows of up to trialBytes, and up to trialWork rows times features times classes.
+	trialRows, trialBytes, trialWork = 50_000, 64 << 20, 4_000_000
+	// Windows over the label are tried on so many rows, or on fewer if the trial can only lead to a note.
+	earlierRows, earlierNoteRows = 15_000, 4000
+)
+
+// rowsForTrial returns how many rows a trial of s may learn.
+func rowsForTrial(s *tidemill.Spec) int64 {
+	return min(trialRows, trialWork/int64(max(1, len(s.Features))*max(1, len(s.Label.Classes))))
+}
+
+// tryColumns runs the trials, and adds their columns to s.
+func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
+	if s.Architecture.Kind != tidemill.Auto {
+		return nil
+	}
+	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || j.rules() < tidemill.RulesLanes {
+		return err
+	}
+	if j.info.Partitions > 1 && !merged.InTimeOrder(s) { // no order of all rows is known
+		return nil
+	}
+	if err := j.addTrend(ctx, s); err != nil {
+		return err
+	}
+	return j.addEarlier(ctx, s)
+}
+
+func hasTime(s *tidemill.Spec) bool {
+	return slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime })
+}
+
+func releaseAll(log []arrow.RecordBatch) {
+	for _, r := range log {
+		r.Release()
+	}
+}
+
+// addTrend gives a job the event time as a number, if the newest rows of a sample are predicted better with it.
+func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
+	if !hasTime(s) {
+		return nil
+	}
+	var sample []arrow.RecordBatch
+	defer func() { releaseAll(sample) }()
+	probed, size := 0, 0
+	err := j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probed, size = probed+int(rec.NumRows()), size+rows.Size(rec) })
+	if err != nil || size == 0 {
+		return err
+	}
+	err = j.sample(ctx, s, min(rowsForTrial(s), trialBytes*int64(probed)/int64(size)), func(_ int, rec arrow.RecordBatch) {
+		rec.Retain()
+		sample = append(sample, rec)
+	})
+	if err != nil {
+		return err
+	}
+	trend, err := autospec.TryTrend(ctx, s, j.info.Schema, sample)
+	if trend == nil {
+		return err
+	}
+	with := trend.With(s)
+	s.Columns, s.Features = with.Columns, with.Features
+	for i := range s.Choice.Columns {
+		if u := &s.Choice.Columns[i]; u.Name == trend.Time {
+			u.Why = autospec.WithTrend(u.Why, trend.Gain)
+		}
+	}
+	return nil
+}
+
+// addEarlier gives a job windows over its label, if they help and the job has a stated label delay. Without one it adds only a note: a
+// model that relies on labels which have not arrived yet is worse than one without them.
+func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
+	own := slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
+	if own || s.Label.Delay.Forever || s.Train.Lanes > 1 {
+		return nil
+	}
+	stated, most := j.doc.Says("label.delay") || !s.Label.Delay.IsZero(), int64(earlierRows)
+	if !stated {
+		most = earlierNoteRows
+	}
+	log, err := begin(ctx, s, j.topic, j.info, min(most, rowsForTrial(s)))
+	defer releaseAll(log)
+	if err != nil {
+		return err
+	}
+	earlier, err := autospec.TryEarlier(ctx, s, j.info.Schema, log)
+	if err != nil || len(earlier.Columns) == 0 {
+		return err
+	}
+	if !stated {
+		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("with the labels of earlier rows as inputs the loss was %.0f %% smaller. To use them, "+
+			"state in label.delay how late labels arrive: 0 if each is in the topic before the next request, or such as 1h or 50 rows", 100*earlier.Gain))
+		return nil
+	}
+	with := earlier.With(s)
+	s.Time.Column, s.Columns, s.Features = with.Time.Column, with.Columns, with.Features
+	var names []string
+	for _, m := range earlier.Columns {
+		names = append(names, m.Name)
+		s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsEarlier, Why: autospec.Describe(&m)})
+	}
+	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("the model reads earlier labels (%s), with which the loss was %.0f %% smaller. "+
+		"Requests get them from the topic, so append each labelled row within label.delay", strings.Join(names, ", "), 100*earlier.Gain))
+	return nil
+}
