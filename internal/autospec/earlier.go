@@ -23,6 +23,9 @@ const (
 	windowRows = 12
 	// mostLabelKeys is the number of keys that are tried, those with the most values first.
 	mostLabelKeys = 2
+	// A young model pays for each further input, so a trial understates the gain. A gain of youngGain therefore needs to be only
+	// youngSure standard errors.
+	youngGain, youngSure = 0.05, 0.5
 )
 
 // Earlier is a choice of windows over the label.
@@ -64,7 +67,7 @@ func Describe(m *tidemill.MemorySpec) string {
 	return text
 }
 
-// TryEarlier learns the rows of a log with and without windows over the label, and returns those that lower the loss beyond chance.
+// TryEarlier learns the rows of a log with and without windows over the label, and returns those that lower the loss.
 // The features of s were chosen. The result has no columns if none helps.
 func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (Earlier, error) {
 	sets, err := labelWindows(s, schema, log)
@@ -86,7 +89,7 @@ func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log
 				return Earlier{}, err
 			}
 		}
-		if helps(best, got) {
+		if less, sure := compare(best, got); helps(best, got) || less >= youngGain && sure >= youngSure {
 			chosen, best = with, got
 		}
 	}

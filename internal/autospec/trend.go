@@ -19,10 +19,10 @@ import (
 
 const (
 	minTrendRows = 1000
-	// The sample is cut into trendParts parts. A job that ends before the last part must predict it better by trendGain with the trend.
-	// One that ends before the last part but one must not predict that part worse by trendHarm.
+	// The sample is cut into trendParts parts. Each of the last two is predicted by a job that ends before it. The trend must lower
+	// their loss by trendGain, and raise that of neither by more than trendHarm.
 	trendParts           = 5
-	trendGain, trendHarm = 0.1, 0.25
+	trendGain, trendHarm = 0.01, 0.1
 )
 
 // Trend is the event time as a number.
@@ -62,24 +62,25 @@ func TryTrend(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, sampl
 		return nil, nil
 	}
 	both := []*tidemill.Spec{withDefaults(s), t.With(s)}
-	gainOn := func(part int64) (float64, error) {
+	var without, with float64
+	for _, part := range []int64{trendParts - 2, trendParts - 1} {
 		from, to := n*part/trendParts, n*(part+1)/trendParts
 		losses, err := inParallel(ctx, len(both), func(ctx context.Context, i int) ([]float64, error) {
 			return lossesUntil(ctx, both[i], schema, first(sample, to), from)
 		})
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		return 1 - total(losses[1][from:to])/total(losses[0][from:to]), nil
+		was, is := total(losses[0][from:to]), total(losses[1][from:to])
+		if is > (1+trendHarm)*was {
+			return nil, nil
+		}
+		without, with = without+was, with+is
 	}
-	var err error
-	if t.Gain, err = gainOn(trendParts - 1); err != nil || !(t.Gain >= trendGain) {
-		return nil, err
+	if t.Gain = 1 - with/without; t.Gain >= trendGain {
+		return t, nil
 	}
-	if older, err := gainOn(trendParts - 2); err != nil || older < -trendHarm {
-		return nil, err
-	}
-	return t, nil
+	return nil, nil
 }
 
 // trendOf returns the trend of the time by which the sample is in order. It is nil if there is no such time, or too few rows.

@@ -21,6 +21,9 @@ func (l *learned) end() {
 		by = l.plan.usual
 	}
 	g := l.newGrowth(s.seen, s.room, by)
+	if l.plan.renews { // from edition 3 on
+		g.effort.reach = min(g.effort.reach, s.reachInRuns())
+	}
 	g.run()
 	l.adopt(g.forests, false)
 	s.growth, s.begun, s.made = nil, 0, s.seen
@@ -33,6 +36,19 @@ func (l *learned) end() {
 		}
 	}
 }
+
+// reachInRuns bounds the reach of a job's last trees. Where residuals come in runs, each run is closer to one observation than to many.
+// Early stopping then goes too far, since its rows follow the trained ones at once, and the trees learn single runs by heart.
+func (s *seasons) reachInRuns() float64 {
+	lean := 0.0
+	for k := range s.echoes {
+		lean += s.echoes[k].lean() / float64(len(s.echoes))
+	}
+	return finalReach * (1 - lean) / (1 - leastLean)
+}
+
+// The bounds of echo.lean.
+const leastLean, mostLean = 0.1, 0.8
 
 // echo is the autocorrelation of the trees' residuals. It is 0 where rows are independent. Where they come in runs, the parts that learn
 // from every row follow each run. That helps them with the next row, by which the mix weighs them, and not with rows that come long after.
@@ -55,11 +71,10 @@ func (e *echo) add(miss float64) {
 // lean returns the share of the last version's mix that goes over to the trees. Some always does: the mix has only seen trees that
 // lacked the newest rows.
 func (e *echo) lean() float64 {
-	const least, most = 0.1, 0.8
 	if !(e.squares > 0 && e.cross > 0) {
-		return least
+		return leastLean
 	}
-	return min(least+3*e.cross/e.squares, most)
+	return min(leastLean+3*e.cross/e.squares, mostLean)
 }
 
 func (e *echo) walk(c *codec) {
