@@ -160,6 +160,7 @@ type found struct {
 	parts    []string // of a time
 	years    string   // the expression of a time as a number of years; "": it does not count as one
 	clock    bool     // text is of times of day
+	length   bool     // the length of a text is a number too
 }
 
 func (c *chooser) use(name, as, why string) {
@@ -250,6 +251,8 @@ func (c *chooser) text(name string, col *column, f facts, empty string) {
 		if 2*f.distinct <= f.n {
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d different in %d rows", why, f.distinct, f.n)
 		}
+		// A computed column cannot be made of another one.
+		found.length = found.as == tidemill.AsWords && cmp.Or(c.s.Rules, tidemill.RulesNow) >= tidemill.RulesLanes && !computed(c.s, name)
 		if most := c.words(); f.longest > most {
 			why += fmt.Sprintf("; the first %d of a text count, the longest has %d", most, f.longest)
 		}

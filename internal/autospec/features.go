@@ -39,6 +39,9 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 				b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
 			}
 			b.add(tidemill.FeatureSpec{Name: b.free(f.name + ".words"), Column: f.name, MultiHot: &tidemill.MultiHot{Max: mostWords}})
+			if f.length && b.auto {
+				c.made(&b, f.name+".length", "LENGTH("+quoted(f.name)+")")
+			}
 		case tidemill.AsTime, tidemill.AsDate:
 			if f.years != "" {
 				c.made(&b, f.name+".years", f.years)

@@ -187,3 +187,35 @@ func TestNewestRows(t *testing.T) {
 		}
 	}
 }
+
+// At the end of a table, a job with the delay forever is compared with a baseline that learns no more, if the accounts are against it.
+func TestLastVersionAgainstAFrozenBaseline(t *testing.T) {
+	const n = 1000
+	all := func(x float32) []float32 { return slices.Repeat([]float32{x}, n) }
+	labels := make([]float32, n)
+	for i := range labels {
+		labels[i] = float32(i % 2)
+	}
+	for frozen, want := range map[float32]string{0.7: tidemill.Published, 0.601: tidemill.Held} {
+		l := newTestLine(t, Config{Delay: tidemill.Delay{Forever: true}}, nil)
+		var last string
+		for _, e := range []Event{
+			Offer{Version: 1, Cut: tidemill.Cut{n}, Ready: tidemill.Cut{2 * n}, Mechanics: fine},
+			Answered{Range: tidemill.Range{First: n, Next: 2 * n}, By: 1, Labels: labels, Newest: all(0.6), Prior: all(0.5)},
+			Delayed{By: 1, Early: true, Loss: all(0.6), Prior: all(frozen)},
+			Offer{Version: 2, Cut: tidemill.Cut{2 * n}, Last: true, Mechanics: fine},
+			End{},
+		} {
+			out, err := l.Step(e)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, o := range out {
+				last = o.Decision.Decision
+			}
+		}
+		if last != want {
+			t.Errorf("against a frozen baseline with loss %v, the last version is %s, want %s", frozen, last, want)
+		}
+	}
+}

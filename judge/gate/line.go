@@ -291,6 +291,19 @@ func (l *Line) judgeWhole() {
 		check := l.wholeCheck(lead, without, p)
 		l.pending = &check
 		l.serve(byNewest)
+	} else if l.cfg.Delay.Forever && s.Serves == byConstant {
+		l.judgeFrozen()
+	}
+}
+
+// judgeFrozen lets the newest version of a job with the delay forever serve, if the versions lead in the headline figure. The accounts
+// compare a version with a baseline that learns from each row. A client of such a job would get a baseline that learns no more either.
+func (l *Line) judgeFrozen() {
+	m := l.s.Figures.Fresh.means()
+	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.baseLimit() {
+		check := l.frozenCheck(lead, m)
+		l.pending = &check
+		l.serve(byNewest)
 	}
 }
 

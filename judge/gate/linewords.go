@@ -89,6 +89,16 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Che
 	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.baseLimit()}}
 }
 
+// frozenCheck returns the evidence of judgeFrozen.
+func (l *Line) frozenCheck(lead float64, m means) tidemill.Check {
+	return tidemill.Check{
+		Name: CheckLine, Status: Passed,
+		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than the constant of the same age: mean loss %.4g against %.4g, or %.1f nats where %.1f decide",
+			number(m.Rows), m.Newest, m.Constant, lead, l.baseLimit()),
+		Values: map[string]float64{"rows": float64(m.Rows), "nats": lead, "nats_needed": l.baseLimit(), "loss": m.Newest, "constant_loss": m.Constant},
+	}
+}
+
 // missing says why the newest version does not serve.
 func (l *Line) missing() string {
 	s := &l.s

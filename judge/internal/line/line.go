@@ -163,10 +163,14 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 			return err
 		}
 	}
-	if !p.rows.Following() && v.CopyOf == 0 || !p.line.Caught() && !e.Elsewhere || skipped { // the baseline has not seen all rows so far
-		if err := p.rows.ResetBaseline(ctx, files); err != nil {
-			return err
-		}
+	switch existing := !p.line.Caught() && !e.Elsewhere; {
+	case existing && !e.Last:
+		err = p.rows.RewindBaseline(ctx, files)
+	case existing || !p.rows.Following() && v.CopyOf == 0 || skipped: // the baseline has not seen all rows so far
+		err = p.rows.ResetBaseline(ctx, files)
+	}
+	if err != nil {
+		return err
 	}
 	if err := p.apply(ctx, e); err != nil || e.Elsewhere {
 		return err

@@ -56,6 +56,28 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	return nil
 }
 
+// RewindBaseline is ResetBaseline for a version whose following rows are counted in hindsight. It takes the version's own baseline. That
+// of the newest snapshot has learned these rows, and as many of them as the job happens to have trained.
+func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) error {
+	if err := r.ResetBaseline(ctx, v); err != nil {
+		return err
+	}
+	own, weight := v.Version.Baseline, float64(v.Version.Examples)
+	if len(own) != max(1, len(r.Spec.Label.Classes)) {
+		return nil
+	}
+	if r.Spec.Weight != "" { // a version does not record the weight of its rows
+		m, err := r.snapshotOf(ctx, &v.Version)
+		if err != nil || m == nil || m.Examples == 0 {
+			return err
+		}
+		_, all := m.Prior(len(own))
+		weight *= all / float64(m.Examples)
+	}
+	r.Baseline, r.learned = predict.NewConstant(&r.Spec, own, weight), r.Floor.Clone()
+	return nil
+}
+
 // Learned returns the cut up to which the baseline has learned.
 func (r *Reader) Learned() tidemill.Cut { return r.learned.Clone() }
 
