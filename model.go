@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 )
@@ -76,9 +77,14 @@ func (s *Spec) Remembers() bool {
 }
 
 // SameTask reports whether two specs predict the same label on the same rows with the same weights, so that their losses can be compared.
+// If classes can be added to either, one may have further classes after those of the other.
 func (s *Spec) SameTask(o *Spec) bool {
 	label := o.Label
-	label.Missing, label.Delay = s.Label.Missing, s.Label.Delay
+	label.Missing, label.Delay, label.MaxClasses = s.Label.Missing, s.Label.Delay, s.Label.MaxClasses
+	n := min(len(s.Label.Classes), len(label.Classes))
+	if s.Label.MaxClasses+o.Label.MaxClasses > 0 && slices.Equal(s.Label.Classes[:n], label.Classes[:n]) {
+		label.Classes = s.Label.Classes
+	}
 	return s.Stream.Topic == o.Stream.Topic && reflect.DeepEqual(s.Stream.Kafka, o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
 		s.Weight == o.Weight && s.Where == o.Where
 }
@@ -137,6 +143,8 @@ type LabelSpec struct {
 	AtLeast  *float64 `json:"at_least,omitempty" yaml:"at_least"`
 	// Multiclass: the classes in output order.
 	Classes []string `json:"classes,omitempty" yaml:"classes"`
+	// MaxClasses lets new values of the label be appended to Classes while the job runs, until there are so many. With 0 they are bad rows.
+	MaxClasses int `json:"max_classes,omitempty" yaml:"max_classes"`
 	// Missing says what becomes of rows without a label: they are bad rows (default), or MissingSkip: passed over and counted,
 	// neither put aside nor held against the job. So are then those whose label is a word such as NA or ?.
 	Missing string `json:"missing,omitempty" yaml:"missing"`

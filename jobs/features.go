@@ -37,6 +37,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				delay := s.Label.Delay
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
 				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
+				j.keepWrittenClasses(s)
 				if s.Label.Delay = delay; delay.Time > 0 && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}

@@ -188,6 +188,7 @@ func importedSpec(name string, base *tidemill.Spec) *tidemill.Spec {
 		Optimizer: tidemill.OptimizerSpec{Sparse: rate, Dense: rate},
 	}
 	s.Train.Batch = max(1, base.Train.Batch)
+	s.Label.MaxClasses = 0 // an imported model does not learn
 	switch s.Label.Type {
 	case tidemill.Regression:
 		s.Architecture.Kind = tidemill.Linear

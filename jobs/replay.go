@@ -44,6 +44,12 @@ func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (
 			return out, tidemill.Invalid("limit %q", "give a number of rows of at least 1", limit)
 		}
 	}
+	return svc.replayLetters(ctx, job, most, func(l *deadletter.Letter) bool { return l.Cause == reason || strings.Contains(l.Reason, reason) })
+}
+
+// replayLetters is ReplayDead for the letters that match, up to most unless that is 0.
+func (svc *Service) replayLetters(ctx context.Context, job string, most int, matches func(*deadletter.Letter) bool) (out ReplayStatus, err error) {
+	out.Partition = -1
 	defer svc.replays.lock(job)()
 	a, err := svc.record(ctx, job)
 	if err != nil {
@@ -52,7 +58,7 @@ func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (
 	if tidemill.JobOver(a.State) {
 		return out, tidemill.Invalid("job %q is %s", "start it from its last snapshot with `tidemill submit --from`, then replay", job, a.State)
 	}
-	r := &replay{svc: svc, a: &a, reason: reason, most: most, out: &out}
+	r := &replay{svc: svc, a: &a, matches: matches, most: most, out: &out}
 	if r.lines, err = svc.ancestors(ctx, &a); err != nil {
 		return out, err
 	}
@@ -86,12 +92,12 @@ func (svc *Service) ancestors(ctx context.Context, a *tidemill.Assignment) ([]sn
 
 // replay copies letters of a job to the topic from which it reads them again.
 type replay struct {
-	svc    *Service
-	a      *tidemill.Assignment // the job's record when this began
-	lines  []snapshot.Line      // that its lineage goes back to
-	reason string
-	most   int // letters; 0: all
-	out    *ReplayStatus
+	svc     *Service
+	a       *tidemill.Assignment // the job's record when this began
+	lines   []snapshot.Line      // that its lineage goes back to
+	matches func(*deadletter.Letter) bool
+	most    int // letters; 0: all
+	out     *ReplayStatus
 }
 
 // copy copies them and returns where the topic ends; 0: there is nothing.
@@ -149,7 +155,7 @@ func (r *replay) one(ctx context.Context, to *deadletter.Box, row arrow.RecordBa
 		return err
 	}
 	l := all[0]
-	if !r.ours(l) || r.reason != "" && l.Cause != r.reason && !strings.Contains(l.Reason, r.reason) {
+	if !r.ours(l) || !r.matches(&l) {
 		return nil
 	}
 	r.out.Letters++

@@ -82,9 +82,9 @@ func (j *newJob) checkRival(ctx context.Context) error {
 		return nil
 	}
 	if j.hostLabel && s.Label.Type == host.Label.Type { // choosing features has completed it in its own way
-		delay := s.Label.Delay
+		own := s.Label
 		s.Label = host.Label
-		s.Label.Delay = delay
+		s.Label.Delay, s.Label.MaxClasses = own.Delay, own.MaxClasses
 	}
 	if !s.SameTask(host) {
 		return &tidemill.InputError{

@@ -76,6 +76,7 @@ func completing(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // validate makes every check and fills in the job's record. It writes nothing.
 func (j *newJob) validate(ctx context.Context) error {
+	j.writtenLabel = j.doc.Spec.Label
 	return runSteps(ctx,
 		j.lowerRules,
 		j.openTopic,
@@ -87,8 +88,10 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.chooseFeatures,
 		j.followEvents,
 		j.checkRules,
+		j.limitClasses,
 		j.check,
 		j.checkRival,
+		j.fitClasses,
 		j.setLanes,
 		j.findBegin,
 		j.readOrigin, // again: features may have taken long to choose, and only savepoints stay as long
@@ -131,6 +134,8 @@ type newJob struct {
 	doc  *spec.Document
 	from From
 	out  SubmitStatus
+
+	writtenLabel tidemill.LabelSpec // as the file has it
 
 	rivalOf   string         // the model that it competes with; "": none
 	host      *tidemill.Spec // of that model

@@ -361,7 +361,7 @@ func numbers(v int64, n int) arrow.Array {
 func (x *mind) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arrow.Array, error) {
 	m := x.v.model
 	list, several := t.(*arrow.FixedSizeListType)
-	if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n {
+	if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n && m.Spec().Label.MaxClasses == 0 {
 		return nil, tidemill.Invalid("version %d has another number of answers, %d, than the column", "submit the pipe again, into another topic", m.Version().Number, n)
 	}
 	ask := few
@@ -409,7 +409,10 @@ func column(answers []float32, offset float64, outputs, n int, bad []feature.Bad
 		switch b := b.(type) {
 		case *array.FixedSizeListBuilder:
 			b.Append(true)
-			b.ValueBuilder().(*array.Float32Builder).AppendValues(answers[:outputs], nil)
+			// The column has the classes that the model had when the pipe was submitted. A version may have more or fewer.
+			values, width := b.ValueBuilder().(*array.Float32Builder), int(t.(*arrow.FixedSizeListType).Len())
+			values.AppendValues(answers[:min(outputs, width)], nil)
+			values.AppendEmptyValues(max(0, width-outputs))
 		case *array.Float64Builder:
 			b.Append(offset + float64(answers[0]))
 		case *array.Float32Builder:

@@ -51,15 +51,15 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
 }
 
-// manifest composes the record of a snapshot from what was written for it.
-func (r *run) manifest(e *core.Effect) *snapshot.Manifest {
-	a := r.core.Assignment()
+// manifest composes the record of a snapshot from what was written for it. It also returns all bad rows, of which the record may list a part.
+func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
+	a, compiled := r.core.Assignment(), r.model.Load()
 	m := &snapshot.Manifest{
 		Job: r.job, Model: r.spec.Model, Lineage: a.Lineage, Number: e.Number, Generation: a.Generation, Ancestor: r.origin,
 		StreamTopic: r.spec.Stream.Topic, StreamIdentity: a.Identity, Origins: slices.Clone(a.Origins), Cut: e.Offsets.Clone(), Round: e.Round,
 		Lanes:    e.Cut[:len(a.Lanes)].Clone(),
-		SpecHash: r.spec.Hash(), Spec: r.spec, Profile: core.ProfileOf(&a, r.model.Engine.Profile()), Schema: a.Schema,
-		Layout: r.model.Layout, Metrics: map[string]float64{}, Created: time.Now().UTC(),
+		SpecHash: compiled.Spec.Hash(), Spec: *compiled.Spec, Profile: core.ProfileOf(&a, compiled.Engine.Profile()), Schema: a.Schema,
+		Layout: compiled.Layout, Metrics: map[string]float64{}, Created: time.Now().UTC(),
 	}
 	for _, run := range e.Schedule {
 		s := snapshot.Run{Round: run.Round, Rounds: run.Count}
@@ -84,7 +84,7 @@ func (r *run) manifest(e *core.Effect) *snapshot.Manifest {
 	})
 	m.Digest = snapshot.SumParts(m.Parts)
 	if home == nil {
-		return m
+		return m, nil
 	}
 	m.BadRows, m.BadCounts = home.Bad, home.BadCounts
 	if len(m.BadRows) > maxDead { // the home shard's notes have them all
@@ -97,10 +97,10 @@ func (r *run) manifest(e *core.Effect) *snapshot.Manifest {
 			"loss": rep.Loss, "prior_loss": rep.PriorLoss, "auc": rep.AUC, "accuracy": rep.Accuracy,
 			"no_change_accuracy": rep.NoChangeAccuracy, "normalized_entropy": rep.NE, "bad_rows": float64(m.Bad()),
 		}
-		m.SetPrior(s.Prior(r.model.Engine.Outputs()), s.Weight())
+		m.SetPrior(s.Prior(compiled.Engine.Outputs()), s.Weight())
 		r.ails(s, m.BadCounts)
 	}
-	return m
+	return m, home.Bad
 }
 
 // watermark returns up to when every event lies before cut, given the newest event times by part; 0: it is not known.
@@ -125,8 +125,9 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 func (r *run) setParent(m *snapshot.Manifest) {
 	var number int64
 	var summary *wire.SnapshotSummary
-	if m != nil {
+	if r.parentCut, r.waitingLabels = nil, nil; m != nil {
 		number, summary = m.Number, wire.Summarize(m)
+		r.parentCut, r.waitingLabels = m.Cut, m.WaitingLabels
 	}
 	r.parent.Store(number)
 	size := sizeOf(m)

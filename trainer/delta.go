@@ -168,6 +168,9 @@ func (r *run) changes(ctx context.Context, a *tidemill.Assignment, members map[s
 		return nil, began, tidemill.ErrConflict
 	}
 	d.Job, d.Lineage, d.From, d.Cut = r.job, a.Lineage, e.FromOffsets, e.Offsets
+	if a.Spec.Label.MaxClasses > 0 {
+		d.Classes = len(a.Spec.Label.Classes)
+	}
 	d.Watermark = r.watermark(a, d.Newest, d.Cut)
 	d.Newest = nil
 	return d, began, nil

@@ -57,10 +57,10 @@ func able(n need, workers map[string]int, ps []string, profiles map[string][]str
 	return slices.DeleteFunc(slices.Clone(ps), without), of
 }
 
-// compile compiles the job. While the store that has its files cannot be reached it waits.
-func (r *run) compile(ctx context.Context) (*model.Model, error) {
+// compile compiles a spec of the job. While the store that has its files cannot be reached it waits.
+func (r *run) compile(ctx context.Context, s *tidemill.Spec) (*model.Model, error) {
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 5 * time.Second}); ; wait.Wait(ctx) {
-		m, err := model.CompileIn(ctx, r.t.cfg.Bucket, &r.spec, r.schema, engine.Options{})
+		m, err := model.CompileIn(ctx, r.t.cfg.Bucket, s, r.schema, engine.Options{})
 		if !wire.Transient(err) || ctx.Err() != nil {
 			return m, err
 		}

@@ -38,6 +38,7 @@ func (r *run) own(ctx context.Context) (*snapshot.Manifest, error) {
 // changed tells how the record that has just been written differs from the one before. why is what made
 // the job go back to a cut, if it did.
 func (r *run) changed(ctx context.Context, was, now *tidemill.Assignment, why string) {
+	r.logClasses(ctx, was, now)
 	if now.Generation > was.Generation {
 		r.t.happened(ctx, r.job, "generation", fmt.Sprintf("generation %d begins at %d examples: %s", now.Generation, now.Examples, why))
 	}
@@ -70,6 +71,8 @@ func causeOf(ev *core.Event, owners []tidemill.Owner) string {
 		return "a worker was lost in the middle of a round"
 	case core.Lost:
 		return fmt.Sprintf("%s could not take part in snapshot %d", ev.Member, ev.Number)
+	case core.Repeat:
+		return "the label has new classes"
 	case core.Resume:
 		return "it is resumed"
 	case core.Beaten:

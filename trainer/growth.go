@@ -65,7 +65,7 @@ func availableMemory() int64 {
 
 // noticeGrowth adds to a new sample the notice of g, if there is one, and logs it.
 func (r *run) noticeGrowth(g *growth, s *sample) {
-	what := g.step(r.model.Layout.Tables, s.shards, availableMemory(), time.Now())
+	what := g.step(r.model.Load().Layout.Tables, s.shards, availableMemory(), time.Now())
 	if what != "" {
 		s.notices = []wire.Notice{{Kind: wire.NoticeMemory, What: what}}
 		if !g.told {

@@ -142,10 +142,10 @@ func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.C
 // census returns an empty one of the columns that the job reads.
 func (r *run) census() *columnstats.Census {
 	var names []string
-	for _, c := range r.model.Plan.Columns() {
+	for _, c := range r.model.Load().Plan.Columns() {
 		names = append(names, c.Name)
 	}
-	if memory := r.model.Memory; memory != nil { // whose columns no producer sends
+	if memory := r.model.Load().Memory; memory != nil { // whose columns no producer sends
 		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(memory.Made(), name) })
 		for _, f := range memory.Needs() {
 			if !slices.Contains(names, f.Name) {
@@ -157,14 +157,14 @@ func (r *run) census() *columnstats.Census {
 		if name == "" {
 			continue
 		}
-		for _, name := range r.model.Plan.Sources(name) {
+		for _, name := range r.model.Load().Plan.Sources(name) {
 			if !slices.Contains(names, name) {
 				names = append(names, name)
 			}
 		}
 	}
 	c := columnstats.New(names, r.spec.Time.Column)
-	if r.spec.Time.Zone == "" && r.model.Plan.TimeIsLocal() {
+	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
 		c.Near = func(ahead time.Duration) string { return zone.Near(ahead, time.Now()) }
 	}
 	return c
@@ -201,10 +201,10 @@ func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int
 		}
 		c.Count(p, b.Rows)
 		odd.rows += int(b.Rows.NumRows())
-		for name, n := range r.model.Plan.NotNumbers(b.Rows) {
+		for name, n := range r.model.Load().Plan.NotNumbers(b.Rows) {
 			odd.columns[name] += n
 		}
-		times = r.model.Plan.Times(times, b.Rows)
+		times = r.model.Load().Plan.Times(times, b.Rows)
 		for _, ms := range times {
 			if ms != feature.NoTime && !b.Appended.IsZero() {
 				c.Late(b.Appended.Sub(time.UnixMilli(ms)))

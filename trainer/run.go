@@ -30,10 +30,10 @@ type run struct {
 	t         *Trainer
 	log       *slog.Logger
 	job       string
-	spec      tidemill.Spec
-	line      string        // lineage
-	schema    *arrow.Schema // of the topic when the job was submitted
-	model     *model.Model
+	spec      tidemill.Spec               // as when the run began; model has the classes that were added since
+	line      string                      // lineage
+	schema    *arrow.Schema               // of the topic when the job was submitted
+	model     atomic.Pointer[model.Model] // the queue's goroutine replaces it before a rewind that adds classes
 	chain     *snapshot.Chain
 	left      leftover // of a job that is over
 	dead      *deadLetters
@@ -54,6 +54,7 @@ type run struct {
 	ordered chan *core.Event
 	advice  chan string    // what to do about damage; capacity 1
 	deltas  chan deltaTook // how the last one went
+	rewound chan struct{}  // wakes replayClasses; capacity 1
 	rested  chan struct{}  // closed once the core rests, or the job is over
 	done    chan struct{}  // closed at the end of main
 
@@ -85,6 +86,9 @@ type run struct {
 	from      int64                          // the snapshot that the job's record named when the run began; 0: none
 	origin    *snapshot.Ancestor             // what the lineage began from
 
+	parentCut     tidemill.Cut     // of the newest snapshot
+	waitingLabels map[string]int64 // of the same
+
 	// For those who ask; guarded by the trainer's mu.
 
 	asg          tidemill.Assignment // as last written
@@ -107,7 +111,7 @@ func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, program: a.Program, asg: a,
 		inbox: make(chan *core.Event, 1024), news: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
 		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaTook, 1), rested: make(chan struct{}),
-		ordered: make(chan *core.Event), stopSequencer: func() {},
+		ordered: make(chan *core.Event), stopSequencer: func() {}, rewound: make(chan struct{}, 1),
 		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
 	}
 	r.wrote.Store(rev)
@@ -178,7 +182,7 @@ func (r *run) main(ctx context.Context) {
 		r.dead.run(ctx)
 	})
 	if !over {
-		for _, watch := range []func(context.Context){r.notice, r.watchTopic, r.measure, r.lag, r.followDeltas} {
+		for _, watch := range []func(context.Context){r.notice, r.watchTopic, r.measure, r.lag, r.followDeltas, r.replayClasses} {
 			all.Go(func() { watch(ctx) })
 		}
 		if !r.lead(ctx) {
@@ -193,7 +197,7 @@ func (r *run) prepare(ctx context.Context) bool {
 	var err error
 	r.schema, err = model.DecodeSchema(r.asg.Schema)
 	if err == nil {
-		r.model, err = r.compile(ctx)
+		err = r.use(ctx, &r.spec)
 	}
 	if err == nil {
 		r.chain, err = snapshot.Snapshots(r.t.cfg.Bucket, r.job)
@@ -236,7 +240,7 @@ func (r *run) lead(ctx context.Context) bool {
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 		CutBacklogs: cutsBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
-		Dense: denseByShard(r.model.Layout.Tensors, r.spec.Shards), OneNode: onOneNode(&r.spec),
+		Dense: denseByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: onOneNode(&r.spec),
 	})
 	defer r.sequencers.Wait()
 	defer func() { r.stopSequencer() }()

@@ -90,12 +90,16 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 		case core.TakeDelta:
 			r.takeDelta(ctx, e)
 		case core.Commit:
-			m := r.manifest(&e)
+			m, bad := r.manifest(&e)
 			took, stall := time.Since(r.began[e.Number]), r.stall[e.Number]
 			delete(r.written, e.Number)
 			delete(r.began, e.Number)
 			delete(r.stall, e.Number)
-			r.queue(ctx, func(ctx context.Context) { r.commit(ctx, m, e.Order, took, stall) })
+			r.queue(ctx, func(ctx context.Context) {
+				if !r.addsClasses(ctx, m, bad) {
+					r.commit(ctx, m, e.Order, took, stall)
+				}
+			})
 		case core.Depose:
 		}
 	}
@@ -125,7 +129,7 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return
-		case errors.Is(err, tidemill.ErrExists): // another trainer took the number: read the chain again
+		case errors.Is(err, tidemill.ErrExists): // the number is taken: read the chain again
 		case wire.Transient(err):
 			r.log.Warn("will try again", "what", "rewind the job", "err", err)
 			wait.Wait(ctx)
@@ -168,6 +172,9 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 			generation = max(generation, top.Fence.Generation)
 		}
 	}
+	if err := r.matchClasses(ctx, m, snapshot.PartName{Job: r.job, Number: last + 1, Generation: generation}); err != nil {
+		return err
+	}
 	f := &snapshot.Manifest{
 		Format: snapshot.Format, Job: r.job, Number: last + 1, Generation: generation, Created: time.Now().UTC(),
 		Fence: &snapshot.Fence{Generation: generation + 1, Holder: r.t.cfg.Member.ID, Since: since},
@@ -176,6 +183,9 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 		return err
 	}
 	from := tidemill.Assignment{Generation: generation, Cut: r.start()}
+	if r.spec.Label.MaxClasses > 0 {
+		from.Spec = *r.model.Load().Spec
+	}
 	r.setParent(m)
 	r.program = jobrecord.ProgramFrom(r.program, m)
 	if m != nil {
@@ -183,6 +193,9 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 		from.Snapshot, from.Cut, from.Lanes, from.Round, from.Examples = m.Number, m.Cut, m.Lanes, m.Round, m.Examples
 		r.offer.committed(m)
 		r.dead.committed(m)
+		if mayHoldRowsBack(m) {
+			wake(r.rewound)
+		}
 	}
 	if f := r.t.cfg.Events.Rewound; f != nil {
 		f(r.job, generation+1)

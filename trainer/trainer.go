@@ -53,6 +53,8 @@ type Config struct {
 	Tables *snapshot.Cache
 	// Sequenced gets the rows that sequencers read, for a worker in this process; nil: there is none.
 	Sequenced *merged.Caches
+	// ReplayClasses has a job train its dead letters whose label has become one of label.Classes; nil: they stay dead letters.
+	ReplayClasses func(ctx context.Context, job string, label tidemill.LabelSpec) error
 	// Record, when given, is called with every event of a job's Core and what followed from
 	// it, in order; a recording replays on a new Core to the same effects.
 	Record func(job string, cfg core.Config, ev *core.Event, effects []core.Effect)

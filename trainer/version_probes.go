@@ -16,9 +16,9 @@ func (o *offerer) choose(ctx context.Context, cut tidemill.Cut) error {
 		return nil
 	}
 	err := retry.Read(ctx, o.log, "read rows to compare answers on", func() (err error) {
-		o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model, o.r.start(), cut)
+		o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.start(), cut)
 		if err == nil && o.probes == nil { // a warm start has trained no rows of its own yet
-			o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model, make(tidemill.Cut, len(cut)), cut)
+			o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), make(tidemill.Cut, len(cut)), cut)
 		}
 		return err
 	})

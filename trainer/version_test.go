@@ -128,7 +128,7 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 			a := ended(t, b, tidemill.JobRunning)
 			a.Spec.Gate.Every, a.Generation = time.Hour, taken
 			r := newRun(New(Config{Bucket: b, Source: stream, Logger: slog.New(slog.DiscardHandler)}), a, 0)
-			r.model, err = model.Compile(&a.Spec, predicttest.Schema())
+			err = r.use(t.Context(), &a.Spec)
 			must(t, err)
 			r.keep, err = newKeeper(r)
 			must(t, err)
@@ -197,7 +197,7 @@ func TestVersionsComeInOrder(t *testing.T) {
 		must(t, err)
 		a := ended(t, b, tidemill.JobRunning)
 		r := newRun(New(Config{Bucket: b, Source: stream, Sessions: sessions, Logger: slog.New(slog.DiscardHandler)}), a, 0)
-		r.model, err = model.Compile(&a.Spec, predicttest.Schema())
+		err = r.use(t.Context(), &a.Spec)
 		must(t, err)
 		r.keep, err = newKeeper(r)
 		must(t, err)

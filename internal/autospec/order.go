@@ -35,6 +35,9 @@ type sequence struct {
 	low, high       float64   // of numbers
 	trail           []float64 // every stride-th number or time
 	stride          int
+	usual           float64 // with usualText, the candidate of a majority vote (Boyer and Moore) on the values
+	usualText       string
+	lead            int // the candidate's votes: it has at least so many rows
 }
 
 const (
@@ -80,7 +83,7 @@ func (o *Order) Add(rec arrow.RecordBatch) {
 			}
 			m.add(x, s)
 		}
-		m.s, m.mostText = strings.Clone(m.s), strings.Clone(m.mostText) // the record's memory is its own
+		m.s, m.mostText, m.usualText = strings.Clone(m.s), strings.Clone(m.mostText), strings.Clone(m.usualText) // the record's memory is its own
 	}
 }
 
@@ -98,6 +101,14 @@ func (m *sequence) add(x float64, s string) {
 		m.most, m.mostText = x, s
 	} else {
 		m.behind++
+	}
+	switch {
+	case m.lead == 0:
+		m.usual, m.usualText, m.lead = x, s, 1
+	case x == m.usual && s == m.usualText:
+		m.lead++
+	default:
+		m.lead--
 	}
 	if m.kind == text && m.tried < readTimes {
 		m.tried++
@@ -230,9 +241,14 @@ func (o *Order) sequence(name string) *sequence {
 	return o.columns[slices.IndexFunc(o.columns, func(m *sequence) bool { return m.name == name })]
 }
 
-// ordered reports whether hardly any value goes against the order of the others, rising or falling.
+// ordered reports whether hardly any value goes against the order of the others, rising or falling. Equal neighbours are no evidence of
+// an order in a column that mostly has one value, so there only the steps that change count.
 func (m *sequence) ordered() bool {
-	return m.n >= leastRows && m.falls+m.rises >= 2 && float64(min(m.falls, m.rises)) <= fewOut*float64(m.n)
+	against, changes, steps := min(m.falls, m.rises), m.falls+m.rises, m.n
+	if 2*m.lead > m.n {
+		steps = changes
+	}
+	return m.n >= leastRows && changes >= 2 && 4*against <= changes && float64(against) <= fewOut*float64(steps)
 }
 
 // ascends reports whether nearly every value is no less than all before: rows may also come in order from month to month, and in blocks within.

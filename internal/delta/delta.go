@@ -20,6 +20,8 @@ type Delta struct {
 type Facts struct {
 	Job     string `json:"job,omitempty"`
 	Lineage string `json:"lineage,omitempty"`
+	// Classes is the number of classes of a job that can add some, and otherwise 0.
+	Classes int `json:"classes,omitempty"`
 	// Generation of the job. States of two generations have nothing to do with each other, unless they are committed.
 	Generation uint64 `json:"generation"`
 	// From and Cut are the offsets between which rows were trained, by the job's partitions.
@@ -31,6 +33,11 @@ type Facts struct {
 	Made      int64 `json:"made_ms"`
 	// Newest are the newest event times by partition, from the server that knows them.
 	Newest []int64 `json:"newest_ms,omitempty"`
+}
+
+// Fits reports whether the delta can update a version with that lineage and number of classes.
+func (f *Facts) Fits(lineage string, classes int) bool {
+	return f.Lineage == lineage && (f.Classes == 0 || f.Classes == classes)
 }
 
 // Table is what changed of a sparse table.

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/classes"
 )
 
 // BadRow is a row that cannot be used, and why.
@@ -182,6 +183,10 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 				reason = "the label is null"
 			} else if p.label.numeric() {
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", value(arr, i))
+			} else if p.label.open != nil {
+				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok { // read has left the raw ids there
+					reason = classes.Reason(p.label.open, v)
+				}
 			}
 			bad = append(bad, BadRow{Row: i, Column: p.columns[p.label.col].Name, Reason: reason, Cause: tidemill.BadLabel})
 		}

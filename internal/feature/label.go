@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/classes"
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
@@ -26,6 +27,9 @@ type label struct {
 	rest   float32   // label of every other value; NaN: there is none
 	other  string    // what such a value is, for people
 	skip   bool      // rows without a label are passed over
+	// open is the label's spec if classes can be added to it, and typ the type of its column.
+	open *tidemill.LabelSpec
+	typ  arrow.DataType
 }
 
 // canonLabel gives the canonical number of a label or vocabulary value as a column of
@@ -90,6 +94,9 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) label {
 	switch l.kind {
 	case tidemill.Multiclass:
 		l.other = "none of label.classes"
+		if s.MaxClasses > 0 {
+			l.open, l.typ = s, t
+		}
 		for k, v := range s.Classes {
 			add(v, float32(k))
 		}
@@ -218,17 +225,29 @@ func (l *label) none(arr arrow.Array, i int) bool {
 	return !valid(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
 }
 
+// newClass returns the value in row i of arr, which has a raw id and is of no class, if it could be added to the classes.
+func (l *label) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
+	v := textAt(arr, i)
+	listed, ok := labelID(v, l.seed, l.typ)
+	return v, ok && listed == id && classes.CanName(v)
+}
+
+// textAt returns row i of arr, which is not null, as text.
+func textAt(arr arrow.Array, i int) string {
+	if d, ok := arr.(*array.Dictionary); ok {
+		if t, err := textsOfData(d.Data().Dictionary()); err == nil && d.GetValueIndex(i) < t.n {
+			return string(t.at(d.GetValueIndex(i)))
+		}
+	}
+	return arr.ValueStr(i)
+}
+
 // value writes row i of arr for an error text, shortened.
 func value(arr arrow.Array, i int) string {
 	if bitmap, off := nulls(arr); bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 		return "null"
 	}
-	s := arr.ValueStr(i)
-	if d, ok := arr.(*array.Dictionary); ok {
-		if t, err := textsOfData(d.Data().Dictionary()); err == nil && d.GetValueIndex(i) < t.n {
-			s = string(t.at(d.GetValueIndex(i)))
-		}
-	}
+	s := textAt(arr, i)
 	const most = 40
 	if len(s) > most {
 		s = s[:most] + "…"

@@ -40,6 +40,7 @@ func (c *checker) label() {
 	if kind != tidemill.Multiclass && len(l.Classes) > 0 {
 		c.add("label.classes", "leave it out, or set type: multiclass", "classes has no meaning for a %s label", kind)
 	}
+	c.maxClasses(kind)
 	if kind != tidemill.Regression && l.Offset != 0 {
 		c.add("label.offset", "leave it out, or set type: regression", "offset has no meaning for a %s label", kind)
 	} else if !finite(l.Offset) {
@@ -73,6 +74,22 @@ func (c *checker) label() {
 		c.labelValues("label.classes", l.Classes, cl, ok, nil)
 	default:
 		c.add("label.type", nearest(kind, []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}), "unknown label type %q", kind)
+	}
+}
+
+// maxClasses checks label.max_classes of a label of a kind.
+func (c *checker) maxClasses(kind string) {
+	const path = "label.max_classes"
+	switch l := &c.s.Label; {
+	case l.MaxClasses == 0:
+	case kind != tidemill.Multiclass:
+		c.add(path, "leave it out, or set type: multiclass", "max_classes has no meaning for a %s label", kind)
+	case c.s.Rules < tidemill.RulesLanes:
+		c.add(path, fmt.Sprintf("leave it out, or write rules: %d", tidemill.RulesLanes), "edition %d cannot add classes", c.s.Rules)
+	case c.s.Architecture.Kind == tidemill.Graph:
+		c.add(path, "leave it out", "a graph has a fixed number of outputs, so classes cannot be added")
+	case l.MaxClasses < max(2, len(l.Classes)):
+		c.add(path, fmt.Sprintf("give at least %d", max(2, len(l.Classes))), "max_classes is %d, which is less than the number of classes", l.MaxClasses)
 	}
 }
 

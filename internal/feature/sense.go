@@ -206,8 +206,9 @@ func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []s
 			names = append(names, name)
 		}
 	}
-	if p.starts && old.starts && len(to.labels.counts) == len(from.labels.counts) {
-		to.labels = from.labels.clone()
+	if p.starts && old.starts && len(to.labels.counts) >= len(from.labels.counts) { // new classes come last, and have no rows
+		to.labels.moments = from.labels.moments
+		copy(to.labels.counts, from.labels.counts)
 	}
 	for i, name := range p.standardizedNames {
 		if k := slices.Index(old.standardizedNames, name); k >= 0 && same(name) {

@@ -176,15 +176,20 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 			},
 		})
 		g.Go(func() error { return pipes.Run(gctx) })
+		var svc *jobs.Service
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf,
 			Logger: n.log, Events: n.metrics.trainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
 			LeaseTTL: n.leaseTime.own, Protocols: n.cfg.Protocols, KeepPlacement: n.cfg.KeepPlacement, Isolator: n.isolators.trainer, Tables: &n.tables, Sequenced: sequenced,
+			ReplayClasses: func(ctx context.Context, job string, l tidemill.LabelSpec) error {
+				return svc.ReplayClasses(ctx, job, l)
+			},
 		})
-		n.local.jobs.Store(jobs.New(jobs.Config{
+		svc = jobs.New(jobs.Config{
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOf, Leader: t,
 			Logger: n.log, Judge: j, Pipes: pipes, TryGraph: n.cfg.TryGraph, Replayed: func(job string, rows int) { n.metrics.replayed.WithLabelValues(job).Add(float64(rows)) },
-		}))
+		})
+		n.local.jobs.Store(svc)
 		defer n.local.jobs.Store(nil)
 		n.local.trainer.Store(t)
 		defer n.local.trainer.Store(nil)

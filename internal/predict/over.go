@@ -45,7 +45,7 @@ func (m *Model) With(d *delta.Delta, stored *Model) (next *Model, err error) {
 		}
 	}()
 	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
-	if !m.TakesDeltas() || d.Lineage != m.version.Lineage || len(d.Tables) != len(tables) {
+	if !m.TakesDeltas() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
 		return nil, fmt.Errorf("%w: it is of lineage %q with %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
 	f := &snapshot.VersionFiles{Version: m.version, Transforms: d.Transforms, Probes: snapshot.Probes{Rows: m.probes.Rows, Expected: d.Expected}}

@@ -50,6 +50,8 @@ type Manifest struct {
 	BadRows []BadRow `json:"bad_rows,omitempty"`
 	// BadCounts counts the rows put aside so far, by cause.
 	BadCounts map[string]int64 `json:"bad_counts,omitempty"`
+	// WaitingLabels counts the rows put aside for each value of the label that needs more rows to become a class.
+	WaitingLabels map[string]int64 `json:"waiting_labels,omitempty"`
 
 	SpecHash string        `json:"spec_hash,omitempty"`
 	Spec     tidemill.Spec `json:"spec,omitzero"`
@@ -92,7 +94,8 @@ func BeforeFences(n, since int64) int64 {
 	return since - 1
 }
 
-// Ancestor is the snapshot, of another lineage, that a lineage began from.
+// Ancestor is the snapshot, of another lineage, that a lineage began from. Once classes were added to a running job, it is the
+// snapshot of the same lineage that was converted for them.
 type Ancestor struct {
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`

@@ -107,7 +107,7 @@ func left(s *tidemill.Spec, p problem) bool {
 	if k := s.Architecture.Kind; p.Path == "architecture.kind" && k != "" && !slices.Contains(kinds, k) {
 		return false
 	}
-	return slices.Contains([]string{"features", "architecture.kind", "label", "label.classes"}, p.Path)
+	return slices.Contains([]string{"features", "architecture.kind", "label", "label.classes", "label.max_classes"}, p.Path)
 }
 
 // Parse reads one YAML document. The error joins one *tidemill.InputError per problem, in the

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/classes"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
@@ -78,6 +79,8 @@ type Plan struct {
 	same       map[string]bool // features whose learned state stays
 	whole      bool            // all that was learned stays as it is: of an engine that learns
 	redated    bool            // of such an engine: only one of the jobs has a label delay, so table rows are converted
+	had        int             // the old number of classes if classes are added, and otherwise 0
+	places     map[int][]int   // by old table whose rows grow with the classes: the result of placesOf
 	retired    []snapshot.RetiredFeature
 	past
 }
@@ -90,7 +93,7 @@ type tensorMove struct {
 
 // New decides.
 func New(from Source, to Target) *Plan {
-	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}}
+	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}, places: map[int][]int{}}
 	p.position(from, to)
 	p.label()
 	p.features(from.Retired)
@@ -233,8 +236,10 @@ func (p *Plan) label() {
 		p.add(Carried, what, "values are known that were bad rows before")
 	case classOf(a.Label) != classOf(b.Label):
 		p.add(Refused, what, "other values are positive; %s", remedy)
+	case classes.Extends(b.Label.Classes, a.Label.Classes):
+		p.addClasses()
 	case !slices.Equal(a.Label.Classes, b.Label.Classes):
-		p.add(Refused, what, "its classes were %v and are %v; %s", a.Label.Classes, b.Label.Classes, remedy)
+		p.add(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
 	case loss(a) != loss(b):
 		p.add(Refused, what, "the loss was %s and is %s, so that a score means something else; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
 	}
@@ -408,12 +413,12 @@ func (p *Plan) layoutTables() {
 			continue
 		}
 		t := p.to.Layout.Tables[p.tables[i]]
-		if t.Dim != old.Dim && !p.converts(i) {
+		if p.places[i] = p.placesOf(i); t.Dim != old.Dim && !p.converts(i) && p.places[i] == nil {
 			p.add(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
 			continue
 		}
 		var notes []string
-		if t.Init != old.Init || p.from.Spec.Seed != p.to.Spec.Seed {
+		if t.Init != old.Init && p.places[i] == nil || p.from.Spec.Seed != p.to.Spec.Seed {
 			notes = append(notes, "rows that were never trained begin with other values")
 		}
 		if t.Admit.After > 0 {

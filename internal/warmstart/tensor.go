@@ -18,11 +18,12 @@ func (p *Plan) layoutTensors() {
 		what := "tensor " + t.Name
 		k := slices.IndexFunc(p.from.Layout.Tensors, func(o snapshot.TensorLayout) bool { return o.Name == t.Name })
 		move := tensorMove{from: k}
+		wider := k >= 0 && p.hasClasses(i, p.from.Layout.Tensors[k].Shape)
 		switch {
 		case k < 0:
 			p.add(Initialised, what, "the snapshot lacks it")
-		case now[i] != nil && was[k] != nil && slices.Equal(t.Shape[1:], p.from.Layout.Tensors[k].Shape[1:]):
-			if slices.Equal(now[i], was[k]) {
+		case now[i] != nil && was[k] != nil && (wider || slices.Equal(t.Shape[1:], p.from.Layout.Tensors[k].Shape[1:])):
+			if slices.Equal(now[i], was[k]) && !wider {
 				p.add(Carried, what, "")
 				break
 			}
@@ -35,6 +36,9 @@ func (p *Plan) layoutTensors() {
 				move.rows = append(move.rows, row)
 			}
 			p.add(Carried, what, "row by row: %d carried, %d initialised, %d gone with their features", len(now[i])-fresh, fresh, len(was[k])-(len(now[i])-fresh))
+		case wider:
+			move.rows = identity(min(p.from.Layout.Tensors[k].Shape[0], t.Shape[0]), t.Shape[0])
+			p.add(Carried, what, "with initial values for the new classes")
 		case wasColumns[k] != nowColumns[i]:
 			p.lose(what, "its columns belong to the inputs, which are others now")
 			p.add(Initialised, what, "for the inputs as they are")

@@ -80,6 +80,7 @@ type converter struct {
 	pass     int
 	shards   []shardRows // by number - lo
 	row      []float32
+	wide     []float32                  // the result of widen
 	seen     map[blockAt]snapshot.Block // old blocks; all of them after the first pass
 	aux      map[string][]byte          // of the old home shard
 	fresh    map[uint64]bool            // pages of the shards at hand that were made anew
@@ -132,15 +133,18 @@ func (c *converter) Rows(shard, table int, ids []uint64, rows []float32) error {
 		}
 		out := &c.shards[s-c.lo]
 		out.ids[to] = append(out.ids[to], id)
-		out.rows[to] = append(out.rows[to], c.convert(table, rows[i*width:(i+1)*width])...)
+		out.rows[to] = append(out.rows[to], c.convert(table, id, rows[i*width:(i+1)*width])...)
 	}
 	return nil
 }
 
 // convert returns a row in its new layout, in memory that the next call uses again.
-func (c *converter) convert(table int, row []float32) []float32 {
+func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 	to := c.p.tables[table]
 	old, now := c.p.from.Layout.Tables[table], c.p.to.Layout.Tables[to]
+	if c.p.places[table] != nil {
+		old, row = c.widen(table, id, row)
+	}
 	width := now.Width()
 	c.row = slices.Grow(c.row[:0], width)[:width]
 	out := c.row
@@ -362,13 +366,13 @@ func (c *converter) remap(t int) *values {
 			c.catchUp(averages[b], o)
 		}
 	}
-	width := now.Len() / now.Shape[0]
+	width, oldWidth := now.Len()/now.Shape[0], old.Len()/old.Shape[0] // new classes make rows longer
 	for row, from := range move.rows {
-		for k := range width {
+		for k := range oldWidth {
 			if from < 0 {
 				break
 			}
-			dst, src := row*width+k, from*width+k
+			dst, src := row*width+k, from*oldWidth+k
 			b, i := src/tidemill.BlockSize, src%tidemill.BlockSize
 			o, ok := c.seen[blockAt{move.from, b}]
 			if !ok {
@@ -391,7 +395,13 @@ const auxNotes = "notes"
 func (c *converter) home() (map[string][]byte, error) {
 	out := map[string][]byte{}
 	state := c.p.to.NewLearned()
-	if data, ok := c.aux[snapshot.AuxTransforms]; ok && c.p.whole {
+	data, ok := c.aux[snapshot.AuxTransforms]
+	if adder, adds := c.p.to.Engine.(engine.ClassAdder); ok && adds && c.p.whole && c.p.had > 0 {
+		var err error
+		if state, err = c.learnedWithClasses(adder, out); err != nil {
+			return nil, err
+		}
+	} else if ok && c.p.whole {
 		var err error
 		if state, err = c.p.to.LoadLearned(data); err != nil {
 			return nil, err

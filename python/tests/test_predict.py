@@ -3,7 +3,8 @@ from __future__ import annotations
 import pyarrow as pa
 import pytest
 
-from tidemill.predict import Tensor
+from tidemill._pb import inference_pb2
+from tidemill.predict import Question, Tensor
 
 
 @pytest.mark.parametrize("lists", [[[], []], [["a"], ["b"]], [["a", "b"], ["c", "d"]]])
@@ -23,3 +24,14 @@ def test_times_may_be_text(text: str) -> None:
 def test_a_number_that_is_none_is_missing() -> None:
     t = Tensor("x", "FP64", pa.array([1.0, float("nan"), None]))
     assert (t.missing(0, 3), t.missing(2, 1), len(t.rows(0, 3))) == ("1,2", "0", 24)
+
+
+def test_an_answer_names_its_own_classes() -> None:
+    """A version with a new class may have taken over since the metadata was read."""
+    meta, answer = inference_pb2.ModelMetadataResponse(), inference_pb2.ModelInferResponse()
+    meta.outputs.add(name="prediction", shape=[-1, 2]).parameters["classes"].string_param = '["a", "b"]'
+    answer.outputs.add(name="prediction", datatype="FP32", shape=[1, 3]).parameters["classes"].string_param = '["a", "b", "c"]'
+    answer.raw_output_contents.append(bytes(12))
+    q = Question("m", None, [], 1)
+    assert q.answer(meta, [answer], 2).classes == ("a", "b", "c")
+    assert q.answer(meta, [], 1).classes == ("a", "b")

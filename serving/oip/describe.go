@@ -30,7 +30,7 @@ type tensorMetadata struct {
 	Name     string  `json:"name"`
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`
-	// Parameters of a time say in which unit its numbers are.
+	// Parameters of a time say in which unit its numbers are, and those of a multiclass prediction name its classes.
 	Parameters map[string]string `json:"parameters,omitempty"`
 }
 
@@ -58,6 +58,9 @@ func (e *edge) modelMetadata(ctx context.Context, name, version string) (*modelM
 		meta.Optional = append(meta.Optional, tensorOf(f))
 	}
 	meta.Outputs = []tensorMetadata{tensorOf(d.Output)}
+	if len(d.Output.Shape) > 1 {
+		meta.Outputs[0].Parameters = map[string]string{paramClassNames: jsonList(d.Classes)}
+	}
 	for _, f := range d.Made {
 		meta.Made = append(meta.Made, tensorOf(f))
 	}

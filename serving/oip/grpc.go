@@ -186,11 +186,11 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 			if made.Nulls != "" {
 				out.Parameters = map[string]*pb.InferParameter{paramNulls: {ParameterChoice: &pb.InferParameter_StringParam{StringParam: made.Nulls}}}
 			}
-			if made.Columns != nil {
-				out.Parameters = map[string]*pb.InferParameter{}
-				for _, p := range contributionParameters(made) {
-					out.Parameters[p[0]] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_StringParam{StringParam: p[1]}}
-				}
+		}
+		if parameters := resp.outputParameters(made); parameters != nil {
+			out.Parameters = map[string]*pb.InferParameter{}
+			for _, p := range parameters {
+				out.Parameters[p[0]] = &pb.InferParameter{ParameterChoice: &pb.InferParameter_StringParam{StringParam: p[1]}}
 			}
 		}
 		answer.Outputs = append(answer.Outputs, out)

@@ -293,6 +293,10 @@ func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 			b = appendShape(b, a.shape())
 		}
 		b = append(b, ']')
+		parameters := a.outputParameters(made)
+		if parameters != nil && !req.binary(i) {
+			b = append(appendParameters(append(b, `,"parameters":{`...), parameters), '}')
+		}
 		switch {
 		case req.binary(i):
 			if made == nil {
@@ -303,16 +307,12 @@ func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 			if nulls != "" {
 				b = append(b, `,"nulls":"`+nulls+`"`...)
 			}
-			if made != nil && made.Columns != nil {
-				b = appendParameters(append(b, ','), made)
+			if parameters != nil {
+				b = appendParameters(append(b, ','), parameters)
 			}
 			b = append(b, `}}`...)
 			tail = append(tail, raw...)
 		case made != nil:
-			if made.Columns != nil {
-				b = appendParameters(append(b, `,"parameters":{`...), made)
-				b = append(b, '}')
-			}
 			b = append(b, `,"data":[`...)
 			if b, err = appendMade(b, made, a.Rows); err != nil {
 				return nil, nil, err
@@ -335,18 +335,26 @@ func appendShape(b []byte, shape []int64) []byte {
 	return b
 }
 
-// contributionParameters returns the names and values of the parameters of the output contributions.
-func contributionParameters(m *serving.Made) [][2]string {
-	list := func(names []string) string {
-		b, err := json.Marshal(names)
-		if err != nil { // strings always marshal
-			panic(err)
-		}
-		return string(b)
+// jsonList returns names as a JSON array.
+func jsonList(names []string) string {
+	b, err := json.Marshal(names)
+	if err != nil { // strings always marshal
+		panic(err)
 	}
-	all := [][2]string{{paramColumns, list(m.Columns)}}
+	return string(b)
+}
+
+// outputParameters returns the names and values of the parameters that name the elements of an output. m is nil for the prediction.
+func (r *answer) outputParameters(m *serving.Made) [][2]string {
+	switch {
+	case m == nil && r.Outputs > 1 && r.labels == nil:
+		return [][2]string{{paramClassNames, jsonList(r.Classes)}}
+	case m == nil || m.Columns == nil:
+		return nil
+	}
+	all := [][2]string{{paramColumns, jsonList(m.Columns)}}
 	if m.Classes != nil {
-		all = append(all, [2]string{paramClassNames, list(m.Classes)})
+		all = append(all, [2]string{paramClassNames, jsonList(m.Classes)})
 	}
 	if m.Background != "" {
 		all = append(all, [2]string{paramBackground, m.Background})
@@ -355,8 +363,8 @@ func contributionParameters(m *serving.Made) [][2]string {
 }
 
 // appendParameters appends them as members of a JSON object.
-func appendParameters(b []byte, m *serving.Made) []byte {
-	for i, p := range contributionParameters(m) {
+func appendParameters(b []byte, all [][2]string) []byte {
+	for i, p := range all {
 		if i > 0 {
 			b = append(b, ',')
 		}

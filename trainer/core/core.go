@@ -123,7 +123,8 @@ const (
 	Lead EventKind = iota + 1
 	// Recovered: the fence record is appended; Number is the next free number, and
 	// Assignment's Snapshot, Cut, Lanes, Round, Examples and Generation say where to go back to and
-	// the largest generation found anywhere; Bad and Read as in Committed.
+	// the largest generation found anywhere; Bad and Read as in Committed. Its Spec, if it has
+	// classes, replaces the job's.
 	Recovered
 	// Members: who holds a session lease now: Workers (with slots), PS, and those of either
 	// that are Leaving.
@@ -173,6 +174,9 @@ const (
 	// Ordered: sequencer Number has given a rank to the offsets of Picks. Ranks below Due no longer wait for a full round.
 	// CaughtUp: the topic has no further rows.
 	Ordered
+	// Repeat: snapshot Number is not committed, because its rows have to be trained with more classes. The job rewinds, and takes a cut
+	// at the same place again.
+	Repeat
 )
 
 // Event is one input of the core. Fields that a kind does not name are ignored.
@@ -329,6 +333,12 @@ func (c *Core) Step(ev *Event) []Effect {
 		if c.bar != nil && c.bar.number == ev.Number {
 			c.rewind()
 		}
+	case Repeat:
+		if c.bar != nil && c.bar.number == ev.Number {
+			c.cfg.Proofs = append(slices.Clone(c.cfg.Proofs), c.bar.cut.Rows())
+			slices.Sort(c.cfg.Proofs)
+			c.rewind()
+		}
 	case Due:
 		c.tickBacklog()
 		c.wanted = c.wanted || c.rows > 0
@@ -393,6 +403,9 @@ func (c *Core) recovered(ev *Event) {
 	}
 	r := &ev.Assignment
 	c.number, c.base = ev.Number, r.Snapshot
+	if len(r.Spec.Label.Classes) > 0 {
+		c.asg.Spec = r.Spec
+	}
 	c.counted(ev)
 	c.asg.Generation = max(c.asg.Generation, r.Generation) + 1
 	n := c.partitions()

@@ -244,7 +244,7 @@ func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 		if s == nil || w.From[b.Partition] >= b.Range.Next || len(e.Offsets) == 0 {
 			continue
 		}
-		losses, err := s.Losses(nil, b.Rows)
+		losses, err := p.rows.Losses(s, b.Rows)
 		if err == nil && e.Prior == nil {
 			err = p.addLabels(s, b, &e)
 		}
@@ -260,7 +260,7 @@ func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 
 // addLabels fills in the labels, the weights and the baseline's losses of a batch.
 func (p *Policy) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) error {
-	labels, weights, err := s.Truth(b.Rows)
+	labels, weights, err := p.rows.Truth(s, b.Rows)
 	if err != nil {
 		return err
 	}

@@ -71,11 +71,11 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 func (p *Policy) lead(s *predict.Scorer, batches []tidemill.Batch) (float64, error) {
 	var l gate.Lead
 	for _, b := range batches {
-		losses, err := s.Losses(nil, b.Rows)
+		losses, err := p.rows.Losses(s, b.Rows)
 		if err != nil {
 			return 0, err
 		}
-		labels, weights, err := s.Truth(b.Rows)
+		labels, weights, err := p.rows.Truth(s, b.Rows)
 		if err != nil {
 			return 0, err
 		}

@@ -151,7 +151,7 @@ func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position fu
 // lossesOf fills in the losses of a version and of its baseline on a batch, and releases the batch.
 func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) error {
 	defer b.Rows.Release()
-	labels, weights, err := s.Truth(b.Rows)
+	labels, weights, err := p.rows.Truth(s, b.Rows)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) 
 		e.Weights = nil
 	}
 	e.Prior = baseline.Losses(labels, weights, len(labels))
-	e.Loss, err = s.Losses(nil, b.Rows)
+	e.Loss, err = p.rows.Losses(s, b.Rows)
 	return err
 }
 

@@ -159,7 +159,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		if err != nil {
 			return err
 		}
-		if err := p.recent.compare(p.line, s, b, &e); err != nil {
+		if err := p.recent.compare(p.line, p.rows, s, b, &e); err != nil {
 			return err
 		}
 	}

@@ -187,15 +187,15 @@ func (p *Policy) predictRecent(f followed) {
 		trained := sort.Search(len(b.labels), func(i int) bool { return b.Offset(i) >= rows.At(f.cut, b.Partition) })
 		if trained < len(b.labels) {
 			rec := b.Rows.NewSlice(int64(trained), b.Rows.NumRows())
-			b.answers[key] = predictions(s, rec)
+			b.answers[key] = predictions(p.rows, s, rec)
 			rec.Release()
 		}
 	}
 }
 
 // predictions returns the predictions of s, or nil if it refuses the rows or a prediction is not finite.
-func predictions(s *predict.Scorer, rec arrow.RecordBatch) []float32 {
-	answers, err := s.Predict(nil, rec)
+func predictions(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []float32 {
+	answers, err := r.Predict(s, rec)
 	if err != nil || slices.ContainsFunc(answers, func(a float32) bool { return a-a != 0 }) {
 		return nil
 	}

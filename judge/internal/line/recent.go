@@ -5,6 +5,7 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/judge/gate"
+	judged "github.com/tidemill/tidemill/judge/internal/rows"
 )
 
 const (
@@ -65,7 +66,7 @@ func (r *recent) trim(keep int) {
 }
 
 // compare fills in the losses of a version and of its predecessor on the newest rows.
-func (r *recent) compare(line *gate.Line, version, predecessor *predict.Scorer, e *gate.Offer) error {
+func (r *recent) compare(line *gate.Line, reader *judged.Reader, version, predecessor *predict.Scorer, e *gate.Offer) error {
 	var n, events int
 	from := len(r.batches)
 	for from > 0 && n < maxRecent && (n < compareRows || events < compareEvents) {
@@ -75,11 +76,11 @@ func (r *recent) compare(line *gate.Line, version, predecessor *predict.Scorer, 
 	}
 	weight := 0.0
 	for _, b := range r.batches[from:] {
-		now, err := version.Losses(nil, b.Rows)
+		now, err := reader.Losses(version, b.Rows)
 		if err != nil {
 			return err
 		}
-		was, err := predecessor.Losses(nil, b.Rows)
+		was, err := reader.Losses(predecessor, b.Rows)
 		if err != nil {
 			return err
 		}

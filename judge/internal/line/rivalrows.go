@@ -19,13 +19,14 @@ type inputs struct {
 	tidemill.Batch // has the windowed columns of the model's own job
 	// rivals has the same rows with a rival's windowed columns, by the hash of its spec. An entry is nil if the rival cannot use all rows.
 	rivals map[string]arrow.RecordBatch
+	reader *rows.Reader
 }
 
 // inputsOf takes over the rows of b. The caller releases the result, also after an error.
 func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*inputs, error) {
 	b.Rows.Retain() // windows count unusable rows too
 	defer b.Rows.Release()
-	in := &inputs{Batch: p.rows.Usable(b), rivals: map[string]arrow.RecordBatch{}}
+	in := &inputs{Batch: p.rows.Usable(b), rivals: map[string]arrow.RecordBatch{}, reader: p.rows}
 	for _, m := range p.windowedRivals() {
 		hash := m.Version().SpecHash
 		if _, done := in.rivals[hash]; done {
@@ -99,7 +100,7 @@ func (in *inputs) losses(s *predict.Scorer) ([]float32, error) {
 	if rec == nil {
 		return nil, nil
 	}
-	losses, err := s.Losses(nil, rec)
+	losses, err := in.reader.Losses(s, rec)
 	if errors.Is(err, tidemill.ErrInvalid) {
 		return nil, nil
 	}
@@ -109,7 +110,7 @@ func (in *inputs) losses(s *predict.Scorer) ([]float32, error) {
 // predict returns the predictions of s, or nil if it cannot use the rows.
 func (in *inputs) predict(s *predict.Scorer) []float32 {
 	if rec := in.rowsFor(s); rec != nil {
-		return predictions(s, rec)
+		return predictions(in.reader, s, rec)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (p *Policy) keepAgain(b tidemill.Batch) error {
 	if b.Rows.NumRows() == 0 || s == nil {
 		return nil
 	}
-	labels, weights, err := s.Truth(b.Rows)
+	labels, weights, err := p.rows.Truth(s, b.Rows)
 	if err == nil {
 		p.keep(scored{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
 	}
@@ -78,7 +78,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	if stored == nil || b.Rows.NumRows() == 0 {
 		return e, nil // the gate skips the range
 	}
-	if e.Labels, e.Weights, err = stored.Truth(b.Rows); err != nil {
+	if e.Labels, e.Weights, err = p.rows.Truth(stored, b.Rows); err != nil {
 		return e, err
 	}
 	if len(e.Weights) == 0 {
@@ -86,7 +86,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	}
 	answers := map[contender][]float32{}
 	scoreNewest := func(s *predict.Scorer) {
-		if e.Newest, err = s.Losses(nil, b.Rows); live && p.contested() {
+		if e.Newest, err = p.rows.Losses(s, b.Rows); live && p.contested() {
 			answers[contender{job: p.rows.Job}] = in.predict(s)
 		}
 	}

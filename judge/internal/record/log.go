@@ -53,7 +53,7 @@ func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, ba
 		}
 		if c := o.Champion; c != nil {
 			if c.Kind == gate.KindWithdraw {
-				c.Constant = baseline.Values()
+				c.Constant = l.constantFor(ctx, c.Version, baseline)
 			}
 			if err := l.appendChampion(ctx, c); err != nil {
 				return err
@@ -91,6 +91,30 @@ func (l *Log) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome
 	}
 	l.Logger.Log(ctx, level, "version is decided on", "version", d.Version, "decision", d.Decision, "by", d.By, "why", d.Reason)
 	return nil
+}
+
+// constantFor returns the baseline's prediction in the shape of a withdrawn version, which may lack classes that were added later.
+func (l *Log) constantFor(ctx context.Context, version int64, baseline *predict.Constant) []float32 {
+	values := baseline.Values()
+	if len(values) == 1 {
+		return values
+	}
+	var m *snapshot.VersionManifest
+	err := retry.Read(ctx, l.Logger, "read a withdrawn version", func() (err error) {
+		m, err = snapshot.ReadVersionManifest(ctx, l.Bucket, l.Model, version)
+		return err
+	})
+	if err != nil || len(m.Spec.Label.Classes) == 0 || len(m.Spec.Label.Classes) >= len(values) {
+		return values
+	}
+	values, total := values[:len(m.Spec.Label.Classes)], float32(0)
+	for _, v := range values {
+		total += v
+	}
+	for k := range values {
+		values[k] /= total
+	}
+	return values
 }
 
 // withServed adds the served loss since the previous decision to the evidence. A model's history is made of these entries.

@@ -58,7 +58,7 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	r.mu.Unlock()
 	b := &r.base
 	switch {
-	case d.Lineage != b.lineage || !b.serves && !b.shadow:
+	case !d.Fits(b.lineage, b.classes) || !b.serves && !b.shadow:
 		return r.setGap(nil)
 	case len(pieces) == 0: // d itself was too large
 		return r.setGap(b.tooLarge())

@@ -72,6 +72,7 @@ type base struct {
 	snapshot int64  // the snapshot that the version was made of
 	limit    int64  // the bound on the buffered deltas, in bytes
 	lineage  string // empty if the version is an import or a rival's copy
+	classes  int    // the length of its label.classes
 	shadow   bool   // the version is Judging.Shadow
 	cut      tidemill.Cut
 	before   tidemill.Cut // the cut of the previous base
@@ -144,7 +145,7 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 			return err
 		}
 		v := &m.Version
-		b.limit = limit(m)
+		b.limit, b.classes = limit(m), len(m.Spec.Label.Classes)
 		if b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut; v.Outside() {
 			b.lineage = ""
 		}
@@ -209,7 +210,7 @@ func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
 	if continues {
 		next, err = r.state.With(d, r.newerBase(ctx))
-	} else if d.Lineage == r.base.lineage {
+	} else if d.Fits(r.base.lineage, r.base.classes) {
 		next, err = r.load(ctx)
 	}
 	if next != nil {

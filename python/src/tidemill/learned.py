@@ -130,9 +130,14 @@ class Learned:
             raise InvalidError(
                 f"model {self.model!r} predicts {'numbers' if self.task == 'regression' else 'no named classes'} (use predict)"
             )
-        values = self.predict(rows).values
+        answer = self.predict(rows)
+        values, classes = answer.values, self.classes
+        if added := list(answer.classes[len(classes) :]):  # a job that went on from this one has found them
+            with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # else they stay text
+                added = pa.array(added, pa.string()).cast(pa.array(classes).type).to_pylist()
+            classes = [*classes, *added]
         index = (values > 0.5).astype(np.intp) if values.ndim == 1 else values.argmax(axis=1)
-        out: npt.NDArray[Any] = np.asarray(self.classes)[index]
+        out: npt.NDArray[Any] = np.asarray(classes)[index]
         return out
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import json
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 import numpy as np
@@ -42,6 +43,8 @@ class Predictions:
     """When the newest row was appended that those columns remember; None where none do."""
     contributions: Contributions | None = None
     """What each column adds, where that was asked for."""
+    classes: tuple[str, ...] = field(default=(), kw_only=True)
+    """The classes along the last axis of `values`, of a multiclass model. A later version may have further ones after these."""
 
     def __len__(self) -> int:
         return len(self.values)
@@ -164,7 +167,9 @@ class Question:
         memory = datetime.datetime.fromtimestamp(through[-1] / 1000, datetime.timezone.utc) if through else None
         words = [w for a, p in zip(answers, parts, strict=True) for w in column(a, 1, len(p)).to_pylist()] if self.words else []
         adds = contributed(self.model, version, answers, index, words=words) if self.contributions else None
-        return Predictions(self.model, version, values, index, made, memory, adds)
+        outputs = answers[0].outputs if answers else meta.outputs
+        named = outputs[0].parameters["classes"].string_param if outputs and "classes" in outputs[0].parameters else "[]"
+        return Predictions(self.model, version, values, index, made, memory, adds, classes=tuple(json.loads(named)))
 
 
 def is_pandas(rows: Rows) -> bool:

@@ -56,6 +56,8 @@ class Label:
     """regression: a number near labels that lie far from 0; the model learns their difference from it"""
     delay: str | int | None = None
     """how late labels arrive: 0, a duration such as 7d, a number of rows such as 50 rows, or forever"""
+    max_classes: int | None = None
+    """multiclass: new values of the label become further classes until there are so many"""
 
 
 @dataclass

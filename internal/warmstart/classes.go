@@ -1,0 +1,164 @@
+package warmstart
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// This file is about a new spec that appends classes. All values of the old classes are carried, and those of the new ones initialised.
+
+// AddClasses writes the parts of snapshot m for the model to, whose spec differs only in further classes. It returns the manifest, which
+// continues m's lineage at the same cut under name.Number.
+func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *model.Model, name snapshot.PartName) (*snapshot.Manifest, error) {
+	from, err := Compile(ctx, b, m)
+	if err != nil {
+		return nil, err
+	}
+	defer from.Close()
+	parts, err := New(Source{Model: from}, Target{Model: to}).Write(ctx, b, m, name)
+	if err != nil {
+		return nil, err
+	}
+	out := *m
+	out.Ancestor = &snapshot.Ancestor{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
+	if m.Ancestor != nil {
+		out.Ancestor.Retired, out.Ancestor.Lines = m.Ancestor.Retired, m.Ancestor.Lines
+	}
+	out.Number, out.Generation, out.Parent, out.Schedule, out.Order, out.Created = name.Number, name.Generation, 0, nil, nil, time.Now().UTC()
+	out.Spec, out.SpecHash, out.Layout, out.Parts, out.Digest = *to.Spec, to.Spec.Hash(), to.Layout, parts, snapshot.SumParts(parts)
+	return &out, nil
+}
+
+// addClasses decides on a list of classes that begins with the old one.
+func (p *Plan) addClasses() {
+	a, b := p.from.Spec, p.to.Spec
+	added := b.Label.Classes[len(a.Label.Classes):]
+	switch {
+	case b.Rules < tidemill.RulesLanes:
+		p.add(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, tidemill.RulesLanes)
+	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
+		p.add(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
+	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
+		p.add(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
+	default:
+		p.had = len(a.Label.Classes)
+		p.add(Initialised, "new classes", "%q follow the %d that keep their positions", added, p.had)
+	}
+}
+
+// scales reports whether a size has changed from was to now only because there are more classes.
+func (p *Plan) scales(was, now int) bool {
+	return p.had > 0 && was*len(p.to.Spec.Label.Classes) == now*p.had
+}
+
+// placesOf returns, for each value in a row of an old table, its position in a row of the new one. It returns nil if the rows do not
+// grow with the classes, or differ in another way too.
+func (p *Plan) placesOf(table int) []int {
+	old, now := &p.from.Layout.Tables[table], &p.to.Layout.Tables[p.tables[table]]
+	if p.had == 0 || old.Lasts > 0 {
+		return nil
+	}
+	if adder, ok := p.to.Engine.(engine.ClassAdder); ok {
+		return adder.Places(p.tables[table], p.had)
+	}
+	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
+	if err != nil || !p.scales(old.Dim, now.Dim) {
+		return nil
+	}
+	places := identity(old.Dim, old.Dim)
+	switch {
+	case plan.Wide != nil && plan.Wide.Table == p.tables[table]:
+	case plan.FM != nil && plan.FM.Table == p.tables[table]: // a weight for each class, and then the factors of each
+		for i := p.had; i < len(places); i++ {
+			places[i] += plan.Outputs - p.had
+		}
+	default:
+		return nil
+	}
+	return places
+}
+
+// hasClasses reports whether new tensor t, whose shape was old, has grown only by values for the new classes. They are its last rows in
+// architecture auto, and the end of each row otherwise. The number of rows that belong to inputs may differ.
+func (p *Plan) hasClasses(t int, old []int) bool {
+	now := p.to.Layout.Tensors[t].Shape
+	if p.had == 0 || len(old) != len(now) {
+		return false
+	}
+	if p.to.Solves() {
+		return p.scales(old[0], now[0]) && slices.Equal(old[1:], now[1:])
+	}
+	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
+	if err != nil {
+		return false
+	}
+	var byInput bool
+	if plan.Wide != nil {
+		byInput = t == plan.Wide.Dense
+	}
+	if plan.FM != nil {
+		byInput = t == plan.FM.Dense || t == plan.FM.DenseFactors
+	}
+	byInput = byInput || plan.Cross != nil && t == plan.Cross.Head
+	return p.scales(old[len(old)-1], now[len(now)-1]) && (byInput || t == plan.Bias || plan.Deep != nil && t == plan.Deep.Head && old[0] == now[0])
+}
+
+// identity returns 0, 1, … for the first known of n positions, and -1 for the others.
+func identity(known, n int) []int {
+	out := slices.Repeat([]int{-1}, n)
+	for i := range known {
+		out[i] = i
+	}
+	return out
+}
+
+// widen returns a row of an old table with initial values for the new classes, and its layout. The next call reuses the row's memory.
+func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLayout, []float32) {
+	old, now, rule := c.p.from.Layout.Tables[table], &c.p.to.Layout.Tables[c.p.tables[table]], c.p.from.Sparse[table]
+	wide := old
+	wide.Dim, wide.State = now.Dim, rule.StateLen(now.Dim)
+	c.wide = slices.Grow(c.wide[:0], wide.Width())[:wide.Width()]
+	out := c.wide
+	clear(out)
+	spread := func(dst, src []float32) {
+		for i, at := range c.p.places[table] {
+			dst[at] = src[i]
+		}
+	}
+	w, state, was := wide.Weight(out), wide.StateOf(out), old.StateOf(row)
+	now.Init.Fill(w, c.p.to.Spec.Seed, tidemill.Hash(now.Name), id, 0)
+	spread(w, old.Weight(row))
+	rule.Init(state, w)
+	groups := rule.StateLen(2) - rule.StateLen(1) // numbers of state per value; those per row follow
+	for g := range groups {
+		spread(state[g*wide.Dim:], was[g*old.Dim:])
+	}
+	copy(state[groups*wide.Dim:], was[groups*old.Dim:])
+	if old.Average {
+		copy(wide.AverageOf(out), w)
+		spread(wide.AverageOf(out), old.AverageOf(row))
+		wide.PutAt(out, old.At(row))
+	}
+	if old.Uses {
+		wide.PutUses(out, old.UsesOf(row))
+	}
+	return wide, out
+}
+
+// learnedWithClasses returns the engine's learned state with the new classes, and adds its recent rows to aux.
+func (c *converter) learnedWithClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.Learned, error) {
+	recent := c.aux[snapshot.AuxRecent]
+	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.had)
+	if err == nil && len(recent) > 0 {
+		aux[snapshot.AuxRecent], err = state.AppendRecent(nil)
+	}
+	return state, err
+}

@@ -1,0 +1,87 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/classes"
+	"github.com/tidemill/tidemill/internal/deadletter"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/model"
+)
+
+// An inferred list of classes may grow to usualMaxClasses, or to twice its length if that is more.
+const usualMaxClasses = 100
+
+// limitClasses sets label.max_classes of a job whose file neither states it nor lists the classes. A job that continues another one, or
+// is its rival, has that job's limit.
+func (j *newJob) limitClasses(context.Context) error {
+	s, written := j.doc.Spec, &j.writtenLabel
+	l := &s.Label
+	var other *tidemill.LabelSpec
+	if j.hostLabel {
+		other = &j.host.Label
+	} else if j.origin != nil && j.origin.Spec.Label.Column == l.Column {
+		other = &j.origin.Spec.Label
+	}
+	switch {
+	case written.MaxClasses != 0 || j.doc.Says("label.max_classes"):
+		l.MaxClasses = written.MaxClasses
+	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || s.Rules < tidemill.RulesLanes || s.Architecture.Kind == tidemill.Graph:
+		l.MaxClasses = 0
+	case other == nil:
+		l.MaxClasses = max(usualMaxClasses, 2*len(l.Classes))
+	case other.MaxClasses > 0:
+		l.MaxClasses = max(other.MaxClasses, len(l.Classes))
+	}
+	return nil
+}
+
+// fitClasses lowers label.max_classes to the number of classes that the architecture can have, and refuses a file that asks for more.
+func (j *newJob) fitClasses(ctx context.Context) error {
+	s := j.doc.Spec
+	l := &s.Label
+	if l.MaxClasses == 0 {
+		return nil
+	}
+	m, err := model.CompileIn(ctx, j.svc.cfg.Bucket, s, j.info.Schema, engine.Options{})
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	most := len(l.Classes) + sort.Search(l.MaxClasses-len(l.Classes), func(i int) bool { return m.CheckClasses(len(l.Classes)+i+1) != nil })
+	if most < j.writtenLabel.MaxClasses {
+		return &tidemill.InputError{
+			Place:  j.doc.Place("label.max_classes"),
+			What:   fmt.Sprintf("architecture %s takes up to %d classes with these features", s.Architecture.Kind, most),
+			Remedy: "lower label.max_classes, or choose another architecture",
+		}
+	}
+	l.MaxClasses = most
+	return nil
+}
+
+// keepWrittenClasses applies what the file says about classes to s, which has taken the label of the job's origin.
+func (j *newJob) keepWrittenClasses(s *tidemill.Spec) {
+	if listed := j.writtenLabel.Classes; classes.Extends(listed, s.Label.Classes) {
+		*s = *autospec.WithClasses(s, listed[len(s.Label.Classes):])
+	}
+	s.Label.MaxClasses = 0 // limitClasses sets it
+}
+
+// ReplayClasses is ReplayDead for the rows that were set aside before their label became one of label.Classes.
+func (svc *Service) ReplayClasses(ctx context.Context, job string, label tidemill.LabelSpec) error {
+	_, err := svc.replayLetters(ctx, job, 0, func(l *deadletter.Letter) bool {
+		v, ok := classes.Value(&label, l.Reason)
+		return ok && slices.Contains(label.Classes, v)
+	})
+	if errors.Is(err, tidemill.ErrInvalid) { // the job is over, and the rows stay dead letters
+		return nil
+	}
+	return err
+}

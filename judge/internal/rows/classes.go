@@ -1,0 +1,83 @@
+package rows
+
+import (
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/classes"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/predict"
+)
+
+// This file scores versions that have fewer or more classes than the job, because classes were added in between. A version is given the
+// baseline's probability for each class that it lacks, and its own probabilities share the rest. It then neither gains from leaving a
+// class out, nor has an infinite loss on the rows of that class.
+
+// otherClasses reports whether the classes of s are the first ones of the job's, or the job's with further ones.
+func (r *Reader) otherClasses(s *predict.Scorer) bool {
+	own, job := &s.Model().Spec().Label, &r.Spec.Label
+	return r.plan != nil && own.Column == job.Column && (classes.Extends(job.Classes, own.Classes) || classes.Extends(own.Classes, job.Classes))
+}
+
+// Truth is s.Truth for rows that are usable for the job.
+func (r *Reader) Truth(s *predict.Scorer, rec arrow.RecordBatch) (labels, weights []float32, err error) {
+	if !r.otherClasses(s) {
+		return s.Truth(rec)
+	}
+	var in engine.Inputs
+	if err := r.plan.Labels(&in, rec); err != nil {
+		return nil, nil, err
+	}
+	return in.Labels[:rec.NumRows()], in.Weights, nil
+}
+
+// Predict returns the predictions of s, for the job's classes.
+func (r *Reader) Predict(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, error) {
+	own, err := s.Predict(nil, rec)
+	if err != nil || !r.otherClasses(s) {
+		return own, err
+	}
+	return fitClasses(own, s.Model().Outputs(), r.Baseline.Values()), nil
+}
+
+// Losses returns the loss of s on each of some rows that are usable for the job.
+func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, error) {
+	if !r.otherClasses(s) {
+		return s.Losses(nil, rec)
+	}
+	labels, _, err := r.Truth(s, rec)
+	if err != nil {
+		return nil, err
+	}
+	predictions, err := r.Predict(s, rec)
+	if err != nil {
+		return nil, err
+	}
+	losses := make([]float32, len(labels))
+	for i, y := range labels {
+		losses[i] = float32(-math.Log(float64(max(predictions[i*len(r.Spec.Label.Classes)+int(y)], math.SmallestNonzeroFloat32))))
+	}
+	return losses, nil
+}
+
+// fitClasses turns predictions of width classes per row into predictions of len(baseline) classes.
+func fitClasses(predictions []float32, width int, baseline []float32) (out []float32) {
+	shared := min(width, len(baseline))
+	for row := range slices.Chunk(predictions, width) {
+		scale := sum(baseline[:shared]) / max(sum(row[:shared]), math.SmallestNonzeroFloat32)
+		for _, p := range row[:shared] {
+			out = append(out, float32(scale*float64(p)))
+		}
+		out = append(out, baseline[shared:]...)
+	}
+	return out
+}
+
+func sum(values []float32) (total float64) {
+	for _, v := range values {
+		total += float64(v)
+	}
+	return total
+}

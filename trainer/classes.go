@@ -1,0 +1,119 @@
+package trainer
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/classes"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/warmstart"
+	"github.com/tidemill/tidemill/trainer/core"
+)
+
+// This file adds classes to a running job (docs/design/rows.md#new-classes). A snapshot that lacks rows of a new class is not committed.
+// The job rewinds instead, and its last snapshot is converted for the longer list.
+
+// addsClasses is called instead of commit if it returns true: the rows that snapshot m has set aside, bad, show new classes. Otherwise
+// it notes the values that wait for more rows in m.
+func (r *run) addsClasses(ctx context.Context, m *snapshot.Manifest, bad []snapshot.BadRow) bool {
+	label := &m.Spec.Label
+	if label.MaxClasses == 0 {
+		return false
+	}
+	bad = slices.DeleteFunc(slices.Clone(bad), func(b snapshot.BadRow) bool { return r.parentCut.Covers(b.Partition, b.Offset) })
+	slices.SortStableFunc(bad, func(a, b snapshot.BadRow) int { return cmp.Compare(a.Offset, b.Offset) })
+	var values []string
+	for _, b := range bad {
+		if v, ok := classes.Value(label, b.Reason); ok {
+			values = append(values, v)
+		}
+	}
+	// A bounded job could end before the rows that had to wait are replayed.
+	added, waiting := classes.Admit(label, values, r.waitingLabels, m.Spec.Train.End == nil)
+	if m.WaitingLabels = waiting; len(added) == 0 {
+		return false
+	}
+	err := r.use(ctx, autospec.WithClasses(&m.Spec, added))
+	if errors.Is(err, tidemill.ErrInvalid) { // two of them may be the same number, written differently
+		err = r.use(ctx, autospec.WithClasses(&m.Spec, added[:1]))
+	}
+	if err != nil && ctx.Err() == nil {
+		r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("the classes %q cannot be added: %v", added, err)})
+		return true
+	}
+	r.reply(core.Event{Kind: core.Repeat, Number: m.Number})
+	return true
+}
+
+// use makes s the spec of the job's next generation.
+func (r *run) use(ctx context.Context, s *tidemill.Spec) error {
+	m, err := r.compile(ctx, s)
+	if err == nil {
+		r.model.Store(m)
+	}
+	return err
+}
+
+// matchClasses makes the run's model agree with m, the snapshot that the job rewinds to. If m lacks the model's last classes, it commits
+// a conversion of m under name, and returns tidemill.ErrExists so that the chain is read again. If their classes differ otherwise, those
+// of m count: a trainer has converted it, and has failed before it wrote the job's record.
+func (r *run) matchClasses(ctx context.Context, m *snapshot.Manifest, name snapshot.PartName) error {
+	to := r.model.Load()
+	if m == nil || r.spec.Label.MaxClasses == 0 || slices.Equal(m.Spec.Label.Classes, to.Spec.Label.Classes) {
+		return nil
+	}
+	if !classes.Extends(to.Spec.Label.Classes, m.Spec.Label.Classes) {
+		s := m.Spec
+		return r.use(ctx, &s)
+	}
+	name.Member = "classes-" + rand.Text()[:8] // an earlier attempt may have left files
+	wide, err := warmstart.AddClasses(ctx, r.t.cfg.Bucket, m, to, name)
+	if err == nil {
+		wide.Format = r.format()
+		err = snapshot.Commit(ctx, r.chain, wide)
+	}
+	return cmp.Or(err, tidemill.ErrExists)
+}
+
+// logClasses logs the classes that a job's record has gained.
+func (r *run) logClasses(ctx context.Context, was, now *tidemill.Assignment) {
+	if l := &now.Spec.Label; classes.Extends(l.Classes, was.Spec.Label.Classes) {
+		r.t.happened(ctx, r.job, "classes", fmt.Sprintf("added %q at %d examples; the job has %d of at most %d classes",
+			l.Classes[len(was.Spec.Label.Classes):], now.Examples, len(l.Classes), l.MaxClasses))
+	}
+}
+
+// mayHoldRowsBack reports whether the dead-letter topic may have rows of classes that were added to m's job later.
+func mayHoldRowsBack(m *snapshot.Manifest) bool {
+	return m.Ancestor != nil && m.Ancestor.Lineage == m.Lineage && m.BadCounts[tidemill.BadLabel] > 0 && m.Spec.Train.End == nil
+}
+
+// replayClasses has those rows trained after each signal on r.rewound, until ctx ends. A replay trains no row twice, so it is repeated
+// after every rewind and needs no state of its own.
+func (r *run) replayClasses(ctx context.Context) {
+	for replay := r.t.cfg.ReplayClasses; replay != nil; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.rewound:
+		}
+		for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: time.Minute}); wait.Wait(ctx); {
+			if rows, _ := r.dead.waiting(); rows > 0 {
+				continue
+			}
+			err := replay(ctx, r.job, r.model.Load().Spec.Label)
+			if err == nil || ctx.Err() != nil {
+				break
+			}
+			r.log.Warn("will try again", "what", "replay the first rows of new classes", "err", err)
+		}
+	}
+}
