@@ -15,3 +15,13 @@ func TestScoresHaveTheLabelsOffset(t *testing.T) {
 		t.Errorf("the column is %v", col)
 	}
 }
+
+func TestAListKeepsItsClasses(t *testing.T) {
+	for width, want := range map[int32]string{2: "[[0.5 0.25]]", 4: "[[0.5 0.25 0.25 0]]"} {
+		col := column([]float32{0.5, 0.25, 0.25}, 0, 3, 1, nil, arrow.FixedSizeListOf(width, arrow.PrimitiveTypes.Float32))
+		if col.String() != want {
+			t.Errorf("three classes in a list of %d: %v", width, col)
+		}
+		col.Release()
+	}
+}

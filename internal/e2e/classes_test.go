@@ -153,7 +153,7 @@ func TestNewClassesAcrossCrashes(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
-			rows, some := deviceRows(r, 450, 3)+deviceRows(r, 400, 4)+deviceRows(r, 350, 5), someDevices(t, deviceRows(r, 20, 5))
+			rows, some := deviceRows(r, 450, 3)+deviceRows(r, 400, 4)+deviceRows(r, 350, 5), someDevices(t, deviceRows(r, 20, 3))
 			begin := func(s *system) {
 				s.addDevices(c.partitions, "all", rows)
 				doc := deviceJob(t, "m", ", type: multiclass, classes: [laptop, phone, tablet], max_classes: 9"+c.label,

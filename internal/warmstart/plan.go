@@ -418,7 +418,7 @@ func (p *Plan) layoutTables() {
 			continue
 		}
 		var notes []string
-		if t.Init != old.Init && p.places[i] == nil || p.from.Spec.Seed != p.to.Spec.Seed {
+		if t.Init != old.Init || p.from.Spec.Seed != p.to.Spec.Seed {
 			notes = append(notes, "rows that were never trained begin with other values")
 		}
 		if t.Admit.After > 0 {
