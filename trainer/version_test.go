@@ -18,7 +18,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -128,6 +127,7 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 			a := ended(t, b, tidemill.JobRunning)
 			a.Spec.Gate.Every, a.Generation = time.Hour, taken
 			r := newRun(New(Config{Bucket: b, Source: stream, Logger: slog.New(slog.DiscardHandler)}), a, 0)
+			r.schema = predicttest.Schema()
 			err = r.use(t.Context(), &a.Spec)
 			must(t, err)
 			r.keep, err = newKeeper(r)
@@ -197,6 +197,7 @@ func TestVersionsComeInOrder(t *testing.T) {
 		must(t, err)
 		a := ended(t, b, tidemill.JobRunning)
 		r := newRun(New(Config{Bucket: b, Source: stream, Sessions: sessions, Logger: slog.New(slog.DiscardHandler)}), a, 0)
+		r.schema = predicttest.Schema()
 		err = r.use(t.Context(), &a.Spec)
 		must(t, err)
 		r.keep, err = newKeeper(r)

@@ -319,7 +319,7 @@ var refusals = []struct {
 	{"label lists", "positive: 1", "positive: [1], negative: [0, 1]", []string{`value "1" is listed twice`}},
 	{"classes", "positive: 1", "classes: [a, b]", []string{`classes has no meaning for a binary label`}},
 	{"max_classes", "positive: 1", "max_classes: 5", []string{`max_classes has no meaning for a binary label`}},
-	{"few max_classes", "positive: 1", "type: multiclass, classes: [0, 1, 2], max_classes: 2", []string{`less than the number of classes`}},
+	{"few max_classes", "positive: 1", "type: multiclass, classes: [0, 1, 2], max_classes: 2", []string{`less than the number of classes`, `needs loss logistic`}},
 	{"from", "earliest", "earlyest", []string{`unknown start "earlyest" (did you mean earliest?)`}},
 	{"offset", "from: earliest", "offsets: [-1]", []string{`3:34: an offset is negative: -1`}},
 	{"shards", "model: elec2", "model: elec2\nshards: -1", []string{`shards must be`}},

@@ -26,6 +26,7 @@ const (
 
 	fieldName, fieldDatatype, fieldShape = 1, 2, 3
 
+	fieldOutputParameters = 4
 	fieldAnswerParameters = 4
 	fieldKey, fieldValue  = 1, 2 // of an entry
 	fieldText             = 3    // of an InferParameter
@@ -140,7 +141,21 @@ func (r *answer) message(id string) []byte {
 	texts := func(b []byte, field protowire.Number, v string) []byte {
 		return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), v)
 	}
-	size := 2 + len(serving.OutputName) + 2 + len(r.datatype()) + 2 + len(dims) // each length takes one byte
+	// parameter appends an entry of a map: its key, and a parameter that has a text.
+	parameter := func(b []byte, field protowire.Number, key, v string) []byte {
+		text := protowire.SizeTag(fieldText) + protowire.SizeBytes(len(v))
+		b = protowire.AppendTag(b, field, protowire.BytesType)
+		b = protowire.AppendVarint(b, uint64(2+len(key)+1+protowire.SizeBytes(text)))
+		b = texts(b, fieldKey, key)
+		b = protowire.AppendTag(b, fieldValue, protowire.BytesType)
+		b = protowire.AppendVarint(b, uint64(text))
+		return texts(b, fieldText, v)
+	}
+	var classes []byte
+	for _, p := range r.outputParameters(nil) {
+		classes = parameter(classes, fieldOutputParameters, p[0], p[1])
+	}
+	size := 2 + len(serving.OutputName) + 2 + len(r.datatype()) + 2 + len(dims) + len(classes) // each length takes one byte
 	b := make([]byte, 0, 64+len(r.Model)+len(id)+size+4*len(r.Values))
 	b = texts(b, fieldModel, r.Model)
 	b = protowire.AppendTag(b, fieldVersion, protowire.BytesType)
@@ -149,21 +164,14 @@ func (r *answer) message(id string) []byte {
 		b = texts(b, fieldID, id)
 	}
 	if r.Cut != "" {
-		// An entry of the map: its key, and a parameter that has a text.
-		text := protowire.SizeTag(fieldText) + protowire.SizeBytes(len(r.Cut))
-		b = protowire.AppendTag(b, fieldAnswerParameters, protowire.BytesType)
-		b = protowire.AppendVarint(b, uint64(2+len(paramCut)+1+protowire.SizeBytes(text)))
-		b = texts(b, fieldKey, paramCut)
-		b = protowire.AppendTag(b, fieldValue, protowire.BytesType)
-		b = protowire.AppendVarint(b, uint64(text))
-		b = texts(b, fieldText, r.Cut)
+		b = parameter(b, fieldAnswerParameters, paramCut, r.Cut)
 	}
 	b = protowire.AppendTag(b, fieldTensors, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(size))
 	b = texts(b, fieldName, serving.OutputName)
 	b = texts(b, fieldDatatype, r.datatype())
 	b = protowire.AppendTag(b, fieldShape, protowire.BytesType)
-	b = protowire.AppendBytes(b, dims)
+	b = append(protowire.AppendBytes(b, dims), classes...)
 	b = protowire.AppendTag(b, fieldAnswerRaw, protowire.BytesType)
 	if r.Offset != 0 {
 		return protowire.AppendBytes(b, r.raw())

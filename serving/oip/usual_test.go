@@ -78,6 +78,7 @@ func TestAnswerIsTheMessage(t *testing.T) {
 		for i := range rows * outputs {
 			a.Values = append(a.Values, float32(i)/7)
 		}
+		a.Classes = rapid.SliceOfN(rapid.String(), outputs, outputs).Draw(r, "classes")
 		id := rapid.String().Draw(r, "id")
 		got := new(pb.ModelInferResponse)
 		if err := proto.Unmarshal(a.message(id), got); err != nil {
