@@ -26,8 +26,17 @@ const Unlabelled = "unlabelled"
 // rows.
 const Excluded = "excluded"
 
+// Deleted and Updated count, among the causes, the records of a Kafka topic that a job skips: deletes and tombstones
+// (KafkaSpec.Deletes), and updates (KafkaSpec.Updates). They are no bad rows either.
+const (
+	Deleted = "deleted"
+	Updated = "updated"
+)
+
 // PassedOver reports whether rows of a cause are no bad rows: they are counted, and that is all.
-func PassedOver(cause string) bool { return cause == Unlabelled || cause == Excluded }
+func PassedOver(cause string) bool {
+	return cause == Unlabelled || cause == Excluded || cause == Deleted || cause == Updated
+}
 
 // NoLabel reports whether a label written as text stands for none.
 func NoLabel(text string) bool {

@@ -1,11 +1,23 @@
 package tidemill
 
-// What the messages of a Kafka topic are.
+import (
+	"cmp"
+	"reflect"
+)
+
+// Formats of the records of a Kafka topic.
 const (
-	KafkaArrow = "arrow" // Tidemill's own, as `tidemill produce --kafka` writes them
-	KafkaJSON  = "json"  // one flat object per record
-	KafkaCSV   = "csv"   // one line per record, without a header
-	KafkaAvro  = "avro"  // one value of a record schema per record
+	KafkaArrow    = "arrow"    // Tidemill's own, as `tidemill produce --kafka` writes them
+	KafkaJSON     = "json"     // one object per record
+	KafkaCSV      = "csv"      // one line per record, without a header
+	KafkaAvro     = "avro"     // one value of a record schema per record
+	KafkaProtobuf = "protobuf" // one message per record
+)
+
+// Values of KafkaSpec.Updates and KafkaSpec.Deletes.
+const (
+	ChangeKeep = "keep" // the record is a row
+	ChangeSkip = "skip" // the record is skipped and counted
 )
 
 // SASL mechanisms.
@@ -18,15 +30,24 @@ const (
 // KafkaSpec says that a topic lives in Kafka, and how it is read. Secrets are in files, which
 // every node that runs the job has.
 type KafkaSpec struct {
-	Brokers []string     `json:"brokers" yaml:"brokers"`         // HOST:PORT of some; the others are found
-	Format  string       `json:"format,omitempty" yaml:"format"` // arrow (default), json, csv, avro
-	Schema  []ColumnSpec `json:"schema,omitempty" yaml:"schema"` // json, csv: the columns, of csv in order; avro: the fields to take, all by default
-	Avro    string       `json:"avro,omitempty" yaml:"avro"`     // avro: the schema that records are written with, as JSON; with a registry it may be left out where Schema is given
-	// Confluent says that Avro records begin with the five bytes of a schema registry. Without one to
-	// ask they are skipped.
+	Brokers []string `json:"brokers" yaml:"brokers"`         // HOST:PORT of some; the others are found
+	Format  string   `json:"format,omitempty" yaml:"format"` // arrow (default), json, csv, avro, protobuf
+	// Schema lists the columns; for csv, all fields in order. If it is empty, submit fills it in from the records' own schema.
+	Schema []ColumnSpec `json:"schema,omitempty" yaml:"schema"`
+	// Avro is the schema of the records as JSON, and Proto the text of their .proto file. Neither is needed with a registry.
+	Avro  string `json:"avro,omitempty" yaml:"avro"`
+	Proto string `json:"proto,omitempty" yaml:"proto"`
+	// Message names the records' message type in Proto. The default is the first one.
+	Message string `json:"message,omitempty" yaml:"message"`
+	// Updates says whether a change record of an update is a row: ChangeKeep (default) or ChangeSkip.
+	Updates string `json:"updates,omitempty" yaml:"updates"`
+	// Deletes says the same of a delete. Submit sets it to ChangeSkip from RulesLanes on. If it is empty, a delete is skipped only
+	// if the job reads a column of the changed row.
+	Deletes string `json:"deletes,omitempty" yaml:"deletes"`
+	// Confluent says that records begin with the prefix of a schema registry. Without a registry to ask, the prefix is skipped.
 	Confluent bool `json:"confluent,omitempty" yaml:"confluent"`
-	// Registry is the URL of the schema registry that knows what each Avro record was written with: its
-	// fields become the columns of their names, those of Schema or Avro.
+	// Registry is the URL of the schema registry that has the schema of each Avro or Protobuf record. Fields are matched to
+	// columns by name.
 	Registry             string `json:"registry,omitempty" yaml:"registry"`
 	RegistryUser         string `json:"registry_user,omitempty" yaml:"registry_user"`
 	RegistryPasswordFile string `json:"registry_password_file,omitempty" yaml:"registry_password_file"`
@@ -38,10 +59,24 @@ type KafkaSpec struct {
 	SASL      *KafkaSASL `json:"sasl,omitempty" yaml:"sasl"`
 }
 
+// sameRows reports whether k and o, which may be nil, read the same rows.
+func (k *KafkaSpec) sameRows(o *KafkaSpec) bool {
+	if k == nil || o == nil {
+		return k == o
+	}
+	a, b := *k, *o
+	for _, s := range []*KafkaSpec{&a, &b} {
+		s.Updates, s.Deletes = cmp.Or(s.Updates, ChangeKeep), cmp.Or(s.Deletes, ChangeSkip)
+	}
+	return reflect.DeepEqual(a, b)
+}
+
 // ColumnSpec is one column of plain records.
 type ColumnSpec struct {
 	Name string `json:"name" yaml:"name"`
-	Type string `json:"type" yaml:"type"` // int64, int32, float64, float32, bool, text, timestamp
+	Type string `json:"type" yaml:"type"` // int64, int32, float64, float32, bool, text, timestamp, bytes, int64_list, float64_list, text_list
+	// Unit is that of plain numbers in a timestamp column: days, s, ms, us or ns since 1970. If it is empty, a number's size decides.
+	Unit string `json:"unit,omitempty" yaml:"unit"`
 }
 
 // KafkaTLS encrypts the connection to the brokers. All fields may be empty: the system's

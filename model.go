@@ -79,7 +79,7 @@ func (s *Spec) Remembers() bool {
 func (s *Spec) SameTask(o *Spec) bool {
 	label := o.Label
 	label.Missing, label.Delay = s.Label.Missing, s.Label.Delay
-	return s.Stream.Topic == o.Stream.Topic && reflect.DeepEqual(s.Stream.Kafka, o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
+	return s.Stream.Topic == o.Stream.Topic && s.Stream.Kafka.sameRows(o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
 		s.Weight == o.Weight && s.Where == o.Where
 }
 

@@ -85,6 +85,8 @@ type BadRecord struct {
 	Offset int64
 	Reason string // what is wrong with it and where, one clause
 	Raw    []byte // as it is stored; not to be changed
+	// Cause is Deleted or Updated for a record that is skipped on purpose, and "" for one that cannot be read.
+	Cause string
 }
 
 // Slice returns the part of b in r, which lies within b.Range. It shares b's rows; the caller

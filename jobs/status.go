@@ -250,6 +250,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 	}
 	st.Notices = withDrift(st.Notices, drift)
+	if st.State == tidemill.JobRunning && st.Examples == 0 && len(st.Bad.Counts) > 0 {
+		st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeUnusable, What: progress.NoUsableRow(&a.Spec, st.Bad.Counts)})
+	}
 	if st.Validation == nil && newest != nil {
 		if m == nil {
 			m, err = snapshot.ReadManifest(ctx, chain, newest.Number)

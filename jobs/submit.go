@@ -78,10 +78,11 @@ func completing(ctx context.Context) (context.Context, context.CancelFunc) {
 func (j *newJob) validate(ctx context.Context) error {
 	return runSteps(ctx,
 		j.lowerRules,
-		j.openTopic,
-		j.readFiles,
 		j.readOrigin,
 		j.findHost,
+		j.completeKafka,
+		j.openTopic,
+		j.readFiles,
 		j.completeLabel,
 		j.implyDelay,
 		j.chooseFeatures,

@@ -88,7 +88,13 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := free(ctx, s.rec.Name); err != nil {
 		return err
 	}
-	if s.from, err = source.OpenSpec(ctx, s.t.cfg.Source, &s.spec.Stream); err != nil {
+	// A pipe has no edition, so it keeps the defaults of the first one.
+	kafka, notes, err := source.Complete(ctx, s.t.cfg.Source, &tidemill.Spec{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where})
+	if err == nil {
+		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
+		s.from, err = source.OpenSpec(ctx, s.t.cfg.Source, &s.spec.Stream)
+	}
+	if err != nil {
 		remedy := ""
 		if errors.Is(err, tidemill.ErrNotFound) {
 			remedy = "produce rows into the topic first"

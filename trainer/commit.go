@@ -179,5 +179,13 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 	r.t.mu.Lock()
 	r.t.signal()
 	r.t.mu.Unlock()
-	r.reply(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooMany(m)})
+	r.reply(core.Event{Kind: core.Committed, Number: m.Number, Bad: m.Bad(), Read: m.Examples + m.Bad(), Reason: r.dead.tooMany(m), NoExamples: noExamples(&r.spec, m)})
+}
+
+// noExamples returns the reason for which a job fails if m is its last snapshot: it has trained on no row. Otherwise it returns "".
+func noExamples(s *tidemill.Spec, m *snapshot.Manifest) string {
+	if m.Examples > 0 || m.Ancestor != nil || s.Rules < tidemill.RulesLanes {
+		return ""
+	}
+	return progress.NoUsableRow(s, m.BadCounts)
 }

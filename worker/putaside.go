@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"cmp"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -11,7 +13,7 @@ func (b *batcher) undecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {
 		for _, r := range p.Bad {
-			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: tidemill.BadDecode, Reason: r.Reason})
+			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: cmp.Or(r.Cause, tidemill.BadDecode), Reason: r.Reason})
 		}
 	}
 	b.tellBad(b.bad[from:])

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,8 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/kafka"
-	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/judge"
@@ -86,6 +83,8 @@ func (in *backtestInputs) resolve(ctx context.Context, given []string, cfg *back
 		return tidemill.Invalid("--label is for model files alone; here they predict the label of %s", "leave it out", first.Name)
 	case joined == nil && in.flags.labels != "":
 		return tidemill.Invalid("--labels is for a statement with a label join, and no JOB is one", "leave it out")
+	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !isFile(rows)):
+		cfg.Rows, err = in.kafkaTopic(ctx, first.Draft())
 	case rows == "":
 		cfg.Rows, err = in.topic(ctx, first.Stream)
 	default:
@@ -288,21 +287,26 @@ func (in *backtestInputs) source(ctx context.Context, name string, format file.F
 	return backtest.File(name, opts, func(warning string) { in.a.say("%s: %s", name, warning) }), checkInputs([]string{name})
 }
 
-// topic returns the rows of a topic, in the cluster's stream or in Kafka.
+// kafkaTopic returns the rows of a job's topic in Kafka.
+func (in *backtestInputs) kafkaTopic(ctx context.Context, job *tidemill.Spec) (*backtest.Source, error) {
+	topic, hangUp, err := in.a.openKafkaTopic(ctx, in.peer, job)
+	if err != nil {
+		return nil, err
+	}
+	in.closers = append(in.closers, hangUp)
+	return backtest.Topic(ctx, topic)
+}
+
+// topic returns the rows of a topic in the cluster's stream.
 func (in *backtestInputs) topic(ctx context.Context, s *tidemill.StreamSpec) (*backtest.Source, error) {
-	if in.stream == nil && s.Kafka == nil {
+	if in.stream == nil {
 		stream, hangUp, err := in.peer.openStream(ctx, in.streamURL)
 		if err != nil {
 			return nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
 		}
 		in.stream, in.closers = stream, append(in.closers, hangUp)
 	}
-	stream := in.stream
-	if s.Kafka != nil {
-		router := kafka.NewRouter(mem.New(mem.Config{}), kafka.Config{Logger: slog.New(slog.DiscardHandler)})
-		stream, in.closers = router, append(in.closers, func() { _ = router.Close() })
-	}
-	topic, err := source.OpenSpec(ctx, stream, s)
+	topic, err := in.stream.Open(ctx, s.Topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
 	}

@@ -88,7 +88,7 @@ same name.`,
 				if err != nil {
 					return err
 				}
-			} else if l, err = topicLog(cmd.Context(), &p, url, name, doc); err != nil {
+			} else if l, err = a.topicLog(cmd.Context(), &p, url, name, doc); err != nil {
 				return err
 			}
 			defer l.close()

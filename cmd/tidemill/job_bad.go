@@ -8,9 +8,12 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// showBad shows what became of a job's bad rows, if it had any.
+// showBad shows the rows that a job has skipped, and what became of its bad rows.
 func showBad(row func(name, format string, args ...any), st jobs.Status) {
 	b := st.Bad
+	if deleted, updated := b.Counts[tidemill.Deleted], b.Counts[tidemill.Updated]; deleted+updated > 0 {
+		row("skipped", "%s deletes and tombstones, %s updates", count(deleted), count(updated))
+	}
 	if st.BadRows == 0 {
 		return
 	}

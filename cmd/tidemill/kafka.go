@@ -31,12 +31,11 @@ func (f *kafkaFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&f.sasl.Mechanism, "kafka-sasl", "", "SASL mechanism: plain, scram-sha-256 or scram-sha-512")
 	fl.StringVar(&f.sasl.User, "kafka-user", "", "SASL user name")
 	fl.StringVar(&f.sasl.PasswordFile, "kafka-password-file", "", "file that holds the SASL password")
-	fl.IntVar(&f.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
 	_ = cmd.RegisterFlagCompletionFunc("kafka-sasl", cobra.FixedCompletions([]string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// open returns the stream in Kafka, or nil when no broker was named.
-func (f *kafkaFlags) open() (*kafka.Stream, error) {
+// check returns the settings of the flags, or nil if no broker was named.
+func (f *kafkaFlags) check() (*tidemill.KafkaSpec, error) {
 	if f.useTLS || f.tls != (tidemill.KafkaTLS{}) {
 		f.spec.TLS = &f.tls
 	}
@@ -52,19 +51,22 @@ func (f *kafkaFlags) open() (*kafka.Stream, error) {
 	if err := spec.CheckKafka(&f.spec); err != nil {
 		return nil, fmt.Errorf("--kafka: %w", err)
 	}
-	return kafka.New(kafka.Config{Spec: &f.spec, Replicas: f.replicas})
+	return &f.spec, nil
 }
 
 // openProduce opens the stream that produce writes to.
 func openProduce(ctx context.Context, p *peer, url string, f *kafkaFlags) (stream source.Stream, closeStream func(), err error) {
-	k, err := f.open()
+	settings, err := f.check()
 	if err != nil {
 		return nil, nil, err
 	}
-	if k != nil {
+	if settings != nil {
 		if url != "" {
-			k.Close()
 			return nil, nil, tidemill.Invalid("--kafka and --stream-url at once", "give one or the other")
+		}
+		k, err := kafka.New(kafka.Config{Spec: settings, Replicas: f.replicas})
+		if err != nil {
+			return nil, nil, err
 		}
 		return k, func() { _ = k.Close() }, nil
 	}

@@ -143,6 +143,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	securityFlags(cmd, &p.security)
 	fl.StringVar(&p.server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
 	kafka.add(cmd)
+	cmd.Flags().IntVar(&kafka.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
 	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions if the topic has to be created (default 1; tidemill topic adds partitions to an existing one)")
 	fl.StringVar(&cfg.KeyColumn, "key", "", "column to partition by (default: round robin)")
 	fl.Float64Var(&cfg.Rate, "rate", 0, "rows per second (default: as fast as the stream takes them)")

@@ -94,7 +94,7 @@ role stream.`,
 				return err
 			}
 			defer stream.Close()
-			router := kafka.NewRouter(stream, kafka.Config{Logger: cfg.Logger})
+			router := kafka.NewRouter(stream, kafka.Config{Logger: cfg.Logger, Registry: p.defaultRegistry()})
 			defer router.Close()
 			cfg.Source = router
 			dir, err := os.MkdirTemp("", "tidemill-rebuild-")

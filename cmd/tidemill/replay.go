@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/judge"
 )
 
@@ -79,7 +78,7 @@ func (p *peer) newReplay(ctx context.Context, c *cluster, url string, v judge.Ex
 	if err == nil {
 		stream, hangUp, dialErr := p.openStream(ctx, url)
 		if err = dialErr; err == nil {
-			router := kafka.NewRouter(stream, kafka.Config{})
+			router := p.kafkaRouter(stream)
 			r.Stream, r.Store = router, remoteblob.Open(c.conn)
 			return r, func() { _ = r.Store.Close(); _ = router.Close(); hangUp() }, nil
 		}

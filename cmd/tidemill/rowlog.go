@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -111,28 +111,23 @@ func columnsOf(s *tidemill.Spec) []string {
 }
 
 // topicLog opens a topic as far as it has come; "" is the job's own, which may be in Kafka.
-func topicLog(ctx context.Context, p *peer, url, name string, doc *spec.Document) (*rowLog, error) {
+func (a *app) topicLog(ctx context.Context, p *peer, url, name string, doc *spec.Document) (*rowLog, error) {
 	var (
-		stream source.Stream
+		t      source.Topic
 		hangUp func()
 		err    error
 	)
-	own := &doc.Spec.Stream
-	if name == "" {
-		name = own.Topic
-	}
-	if own.Kafka != nil && name == own.Topic {
-		k, kerr := kafka.New(kafka.Config{Spec: own.Kafka})
-		stream, hangUp, err = k, func() { _ = k.Close() }, kerr
+	if name = cmp.Or(name, doc.Spec.Stream.Topic); doc.Spec.Stream.Kafka != nil && name == doc.Spec.Stream.Topic {
+		t, hangUp, err = a.openKafkaTopic(ctx, p, doc.Spec)
 	} else {
-		stream, hangUp, err = p.openStream(ctx, url)
+		var stream source.Stream
+		if stream, hangUp, err = p.openStream(ctx, url); err == nil {
+			if t, err = stream.Open(ctx, name); err != nil {
+				hangUp()
+			}
+		}
 	}
 	if err != nil {
-		return nil, err
-	}
-	t, err := stream.Open(ctx, name)
-	if err != nil {
-		hangUp()
 		return nil, err
 	}
 	info, err := t.Info(ctx)

@@ -93,7 +93,7 @@ or --insecure.`,
 	fl.StringVar(&c.StreamURL, "stream", "", "nats://HOST:PORT of an external NATS server to use instead of the embedded one; separate several with commas")
 	accessFlags(cmd, &c.StreamAccess)
 	fl.IntVar(&c.StreamReplicas, "stream-replicas", 0, "with --stream: replicas of each topic in the NATS cluster (default 3, or 1 if the cluster has fewer servers)")
-	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry for Avro records in Kafka, for jobs that do not name one")
+	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry for Avro and Protobuf records in Kafka, for jobs that do not name one")
 	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLs(), ", ")+"; with role stream, - means that a node with role store hosts it")
 	fl.StringVar(&c.BeginAnew, "begin-anew", "", "name of a cluster whose stream or store is permanently lost: accept empty ones in their place (the startup error gives the name)")
 	dataDirFlag(cmd, &c.DataDir, "directory for all of the node's data, created if missing")

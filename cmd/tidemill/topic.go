@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -87,12 +88,16 @@ func newTopic(a *app) *cobra.Command {
 		partitions int
 		head       int
 		kept       string
+		inKafka    kafkaTopicFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "topic NAME",
 		Short: "Show a topic or its first rows, add partitions, or set its retention",
 		Long: `Show a topic's partitions, offsets and columns. --head N prints its first N rows as stored, taken
 from the partitions in turn; with --json each row is one object.
+
+A topic in Kafka is found if a job of the cluster reads it. Otherwise name its brokers with --kafka,
+or a job file with --job. Its partitions and retention are changed with Kafka's own tools.
 
 Use --partitions N to raise the number of partitions; it cannot be lowered. Running unbounded jobs
 read the new partitions from their beginning. An input that produce has already begun stays on its
@@ -110,6 +115,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
   all       remove these settings`,
 		Example: `  tidemill topic clicks
   tidemill topic clicks --head 3 --json
+  tidemill topic shop.orders --kafka broker:9092 --registry http://registry:8081 --head 3
   tidemill topic clicks --partitions 8
   tidemill topic clicks --keep 7d,10GiB
   tidemill topic clicks --keep room`,
@@ -129,13 +135,34 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 				}
 				keep = &k
 			}
-			return a.topic(cmd.Context(), &p, url, given[0], partitions, head, keep)
+			ctx, changes := cmd.Context(), partitions > 0 || keep != nil
+			job, err := inKafka.reader(ctx, a, &p, given[0])
+			if job == nil && err == nil {
+				err = a.topic(ctx, &p, url, given[0], partitions, head, keep)
+				if errors.Is(err, tidemill.ErrNotFound) && url == "" {
+					job, err = a.kafkaReader(ctx, &p, given[0], err)
+				}
+			}
+			if job == nil {
+				return err
+			}
+			if changes {
+				return tidemill.Invalid("topic %q is in Kafka", "change its partitions and retention with Kafka's own tools", given[0])
+			}
+			job.Stream.From = "latest" // so that a topic without a usable row is shown too, with notes that say why
+			t, hangUp, err := a.openKafkaTopic(ctx, &p, job)
+			if err != nil {
+				return err
+			}
+			defer hangUp()
+			return a.describeTopic(ctx, t, head, source.Keep{})
 		},
 	}
 	fl := cmd.Flags()
 	p.streamFlags(cmd, &url)
 	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
 	securityFlags(cmd, &p.security)
+	inKafka.add(cmd)
 	fl.IntVar(&partitions, "partitions", 0, "raise the number of partitions to this")
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
 	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
@@ -166,6 +193,11 @@ func (a *app) topic(ctx context.Context, p *peer, url, name string, partitions, 
 			return err
 		}
 	}
+	return a.describeTopic(ctx, t, head, kept)
+}
+
+// describeTopic shows a topic, or its first rows when head is above 0.
+func (a *app) describeTopic(ctx context.Context, t source.Topic, head int, kept source.Keep) error {
 	info, err := t.Info(ctx)
 	if err != nil {
 		return err
@@ -174,7 +206,7 @@ func (a *app) topic(ctx context.Context, p *peer, url, name string, partitions, 
 		return a.head(ctx, t, info, head)
 	}
 	return a.result(topicInfo{
-		Topic: name, Partitions: info.Partitions, Former: info.Former, Identity: info.Identity,
+		Topic: info.Name, Partitions: info.Partitions, Former: info.Former, Identity: info.Identity,
 		First: info.First, Next: info.Next, Schema: columns(info.Schema), Keep: showKeep(kept),
 	}, func(w io.Writer) { showTopic(w, info, kept) })
 }

@@ -205,6 +205,14 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 		// The job says it all.
 	case s.Type == tidemill.Multiclass:
 		return c.classes(k, values, l)
+	case !said && k == number && len(values) == 0 && c.s.Rules >= tidemill.RulesLanes:
+		if s.Type = tidemill.Regression; arrow.IsInteger(f.Type.ID()) {
+			s.Type = tidemill.Binary
+		}
+		c.note("no row has a label yet, so column %q is assumed to be a %s label by its type; label.type says otherwise", f.Name, s.Type)
+		if s.Type == tidemill.Binary {
+			return c.binary(k, values, l)
+		}
 	case s.Type == tidemill.Binary || !said && (k == boolean || len(values) <= 2 && !l.many && !c.sparse(k, values, l)):
 		return c.binary(k, values, l)
 	case k == number && !c.classed(values, l):

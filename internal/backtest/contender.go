@@ -51,6 +51,9 @@ func Job(name, file string, text []byte) (*Contender, error) {
 	return c, err
 }
 
+// Draft returns a job as it is written, or nil for a model file. The caller does not change it.
+func (c *Contender) Draft() *tidemill.Spec { return c.draft }
+
 // Attach gives a job a model file that its columns name, or with the name "" its graph file.
 func (c *Contender) Attach(name string, data []byte) {
 	if c.files = append(c.files, data); name == "" {

@@ -279,6 +279,8 @@ type Info struct {
 	RPC    string   `json:"rpc"`
 	Gossip string   `json:"gossip,omitempty"`
 	Stream string   `json:"stream,omitempty"` // URL
+	// Registry is the URL of the node's default schema registry.
+	Registry string `json:"registry,omitempty"`
 }
 
 const infoName = "node.json"

@@ -186,7 +186,7 @@ func (n *Node) Run(ctx context.Context) error {
 		return err
 	}
 	down.add(func() { rpcLis.Close() })
-	n.info = Info{ID: n.cfg.ID, PID: os.Getpid(), Roles: n.cfg.Roles, RPC: n.cfg.advertised(rpcLis.Addr())}
+	n.info = Info{ID: n.cfg.ID, PID: os.Getpid(), Roles: n.cfg.Roles, RPC: n.cfg.advertised(rpcLis.Addr()), Registry: n.cfg.Registry}
 	if n.cfg.AdvertiseRPC != "" {
 		n.info.RPC = n.cfg.AdvertiseRPC
 	}

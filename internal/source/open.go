@@ -24,6 +24,22 @@ func OpenSpec(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, 
 	return nil, tidemill.Invalid("topic %q is in Kafka, which this stream does not reach", "leave out stream.kafka", spec.Topic)
 }
 
+// A Completer is a Stream that can inspect a topic in Kafka before a job starts.
+type Completer interface {
+	// Complete returns job.Stream.Kafka with its columns and defaults filled in, and notes for the job's author: fields that are left
+	// out, columns without values, records that cannot be read. The result belongs into the stored spec, so that the job keeps its
+	// columns when the records' schema changes. If a large sample has no usable row, the error is tidemill.ErrInvalid.
+	Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error)
+}
+
+// Complete is Completer.Complete for any stream and job. It returns job.Stream.Kafka if there is nothing to complete.
+func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+	if c, ok := s.(Completer); ok && job.Stream.Kafka != nil {
+		return c.Complete(ctx, job)
+	}
+	return job.Stream.Kafka, nil, nil
+}
+
 // OpenLog opens a topic that a job reads by name: the one of its spec, wherever that is, or else
 // one of s, such as the job's dead letters.
 func OpenLog(ctx context.Context, s Stream, spec *tidemill.StreamSpec, topic string) (Topic, error) {

@@ -12,10 +12,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// kafka checks where and how a topic is read. What an Avro schema means is the driver's to say,
+// kafka checks where and how a topic is read. The driver checks an Avro or Protobuf schema
 // when the job is submitted.
 func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
-	formats := []string{tidemill.KafkaArrow, tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro}
+	formats := []string{tidemill.KafkaArrow, tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro, tidemill.KafkaProtobuf}
 	if len(k.Brokers) == 0 {
 		c.add(path+".brokers", "add brokers: [HOST:PORT]", "no Kafka broker is named")
 	}
@@ -35,18 +35,32 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 			c.add(path+"."+key, "leave it out", "%s has no meaning for format %s", key, format)
 		}
 	}
-	only("schema", k.Schema != nil, tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro)
-	only("compacted", k.Compacted, tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro)
+	structured := []string{tidemill.KafkaJSON, tidemill.KafkaAvro, tidemill.KafkaProtobuf}
+	only("schema", k.Schema != nil, formats[1:]...)
+	only("compacted", k.Compacted, formats[1:]...)
 	only("avro", k.Avro != "", tidemill.KafkaAvro)
-	only("confluent", k.Confluent, tidemill.KafkaAvro)
-	only("registry", k.Registry != "", tidemill.KafkaAvro)
+	only("proto", k.Proto != "", tidemill.KafkaProtobuf)
+	only("confluent", k.Confluent, structured...)
+	only("registry", k.Registry != "", structured...)
+	for _, setting := range [][2]string{{"updates", k.Updates}, {"deletes", k.Deletes}} {
+		key, value := setting[0], setting[1]
+		only(key, value != "", structured...)
+		if value != "" && value != tidemill.ChangeKeep && value != tidemill.ChangeSkip {
+			c.add(path+"."+key, "use keep or skip", "unknown value %q of %s", value, key)
+		}
+	}
+	if k.Message != "" && k.Proto == "" {
+		c.add(path+".message", "leave it out: with a registry, each record names its message", "message has no meaning without proto")
+	}
 	if u, err := url.Parse(k.Registry); k.Registry != "" && (err != nil || u.Host == "" || u.User != nil) {
 		c.add(path+".registry", "write http://HOST:8081; who signs in belongs into registry_user and registry_password_file", "this is no schema registry's URL")
 	}
-	if format == tidemill.KafkaAvro && k.Avro == "" && (len(k.Schema) == 0 || k.Registry == "" && !k.Confluent) {
-		c.add(path+".avro", "add avro: with the record schema that the producers use, as JSON", "format avro needs its schema")
-	}
-	if (format == tidemill.KafkaJSON || format == tidemill.KafkaCSV) && len(k.Schema) == 0 {
+	switch registered := k.Registry != "" || k.Confluent; {
+	case format == tidemill.KafkaAvro && k.Avro == "" && !registered:
+		c.add(path+".avro", "add registry: URL, or avro: with the record schema that the producers use, as JSON", "format avro needs its schema")
+	case format == tidemill.KafkaProtobuf && k.Proto == "" && !registered:
+		c.add(path+".proto", "add registry: URL, or proto: with the text of the producers' .proto file", "format protobuf needs its schema")
+	case format == tidemill.KafkaCSV && len(k.Schema) == 0:
 		c.add(path+".schema", "add schema: [{name: NAME, type: TYPE}, …]", "format %s needs the columns' names and types", format)
 	}
 	c.columns(path+".schema", k.Schema)
@@ -78,8 +92,15 @@ func (c *checker) columns(path string, columns []tidemill.ColumnSpec) {
 			c.add(at+".name", "rename or remove one", "column %q is listed twice", col.Name)
 		}
 		seen[col.Name] = true
-		if rows.TypeOf(col.Type) == nil {
-			c.add(at+".type", suggest(col.Type, rows.TypeNames()), "unknown column type %q", col.Type)
+		if rows.RecordTypeOf(col.Type) == nil {
+			c.add(at+".type", suggest(col.Type, rows.RecordTypeNames()), "unknown column type %q", col.Type)
+		}
+		switch {
+		case col.Unit == "":
+		case col.Type != "timestamp":
+			c.add(at+".unit", "leave it out", "unit has no meaning for type %s", col.Type)
+		case rows.UnitOf(col.Unit) == 0:
+			c.add(at+".unit", "use days, s, ms, us or ns", "unknown unit %q", col.Unit)
 		}
 	}
 }

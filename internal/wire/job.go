@@ -145,6 +145,8 @@ const (
 	NoticeMemory = "memory" // the job's tables are large and grow without a limit
 	NoticeGap    = "gap"    // live updates do not reach the replicas
 	NoticeDrift  = "drift"  // a column's newest values are unlike those before; without a column: predictions have become worse
+
+	NoticeUnusable = "unusable" // the job has read rows, and could train on none of them
 )
 
 // ShardRate is one shard as it was measured last.

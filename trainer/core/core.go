@@ -190,6 +190,7 @@ type Event struct {
 	Final      string
 	Reason     string // Committed, Pause, Stop: why, for people
 	Bad, Read  int64
+	NoExamples string // Committed: why a bounded job fails if it ends with this snapshot; "" if it does not
 	MaxBadRows tidemill.BadBudget
 	Written    *wire.Written // Written: kept by the runner
 	Routes     uint64

@@ -222,7 +222,9 @@ func (c *Core) committed(ev *Event) {
 	// A bounded job with too many bad rows does not end: they may be mended and replayed first.
 	// A paused job does not end by itself: somebody has to say first that it is all right.
 	if spent := c.spent(ev); !spent && c.end() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.granted()) {
-		c.asg.State = c.end()
+		if c.asg.State = c.end(); c.ending == "" && ev.NoExamples != "" {
+			c.asg.State, c.asg.Reason = tidemill.JobFailed, ev.NoExamples
+		}
 		c.write()
 	}
 }

@@ -378,6 +378,12 @@ func (d *Decision) types(name string, text []byte, opts *Options) error {
 	if vw, ok := sc.(*vwScanner); ok {
 		vw.settle(in)
 	}
+	if js, ok := sc.(*jsonScanner); ok {
+		if js.nulls > 0 {
+			d.Warnings = append(d.Warnings, "lines that are null are skipped")
+		}
+		in.settleObjects(d.part || in.rows >= opts.InferRows)
+	}
 	if opts.Schema == nil && in.rows == 0 {
 		if bad != nil {
 			return bad

@@ -27,6 +27,9 @@ type jsonScanner struct {
 	text  []byte          // strings whose escapes were undone
 	skip  map[string]bool // members that are left out, whatever they hold
 	inner map[string]bool // members that hold columns: a, if there is a column a.b
+	layer Layer           // of a record in an envelope, the object that is being read
+	nulls int             // lines that were null, as the tombstones in a dump of a Kafka topic are
+	outer bool            // another layer follows
 
 	list   bool // the objects are not one a line
 	part   bool // of a text, which goes on elsewhere
@@ -58,8 +61,13 @@ func (s *jsonScanner) scan() error {
 		return s.element()
 	}
 	for {
-		if err := scanLine(s.l, &s.raw, &s.line, 0); err != nil || s.raw[0] == '{' || !remark(bytes.TrimLeft(s.raw, " \t")) {
+		if err := scanLine(s.l, &s.raw, &s.line, 0); err != nil || s.raw[0] == '{' {
 			return err
+		}
+		if string(bytes.TrimSpace(s.raw)) == "null" {
+			s.nulls++
+		} else if !remark(bytes.TrimLeft(s.raw, " \t")) {
+			return nil
 		}
 	}
 }
@@ -129,8 +137,13 @@ func (s *jsonScanner) fill(cells []cell) *fault {
 	for i := range cells {
 		cells[i].reset()
 		cells[i].null = true
-		s.set[i] = false
 	}
+	return s.fillMissing(cells)
+}
+
+// fillMissing reads the record into those cells that are still null.
+func (s *jsonScanner) fillMissing(cells []cell) *fault {
+	clear(s.set)
 	s.next = 0
 	return s.object(func(name []byte, at int, v jsonValue) *fault {
 		i, ok := s.next, true
@@ -138,6 +151,12 @@ func (s *jsonScanner) fill(cells []cell) *fault {
 			i, ok = s.at[str(name)]
 		}
 		s.next = i + 1
+		if !ok && s.inner[str(name)] {
+			if v.kind == jsonNull || s.outer {
+				return nil // all columns within the object are missing
+			}
+			return &fault{at: v.at, what: fmt.Sprintf("field %s: object expected, found %s", clip(name), v.kind)}
+		}
 		if !ok {
 			names := make([]string, len(s.cols))
 			for k, c := range s.cols {
@@ -153,7 +172,7 @@ func (s *jsonScanner) fill(cells []cell) *fault {
 			return &fault{at: at, what: fmt.Sprintf("field %s is there twice", clip(name))}
 		}
 		s.set[i] = true
-		if v.kind == jsonNull || v.kind == jsonString && !s.rest && (len(v.text) == 0 || !isText(s.cols[i].typ) && noValue(v.text)) {
+		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && !s.rest && (len(v.text) == 0 || !isText(s.cols[i].typ) && noValue(v.text)) {
 			return nil // an empty text in a file is no value, as in a csv, nor is NA among numbers
 		}
 		if what := s.value(&s.cols[i], v, &cells[i]); what != "" {
@@ -201,6 +220,12 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 	}
 	if v.kind == jsonString && want != jsonString && (!s.rest || want == jsonBool || numeric(v.text)) {
 		return col.parse(v.text, c) // so is a number, or a boolean
+	}
+	if t, ok := col.typ.(*arrow.TimestampType); ok && v.kind == jsonNumber {
+		if s.rest {
+			return col.parse(v.text, c) // it knows the column's unit
+		}
+		return parseUnix(v.text, 0, t.Unit, c)
 	}
 	if v.kind != want {
 		return fmt.Sprintf("%s expected, found %s", want, v.kind)
@@ -291,10 +316,16 @@ func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, 
 			return p.want("':'")
 		}
 		p.space()
-		switch {
+		switch object := p.i < len(p.b) && p.b[p.i] == '{'; {
 		case len(s.skip) > 0 && s.skip[str(name)] || s.rest && !s.known(name) && !s.inner[str(name)]:
 			bad = p.skip()
-		case p.i < len(p.b) && p.b[p.i] == '{' && !s.known(name):
+		case !s.rest && str(name) == "schema.fields" && s.connectFields(p):
+			bad = p.skip()
+		case s.layer.Convert[str(name)] != nil:
+			bad = s.converted(p, name, at, f)
+		case object && s.outer && !s.inner[str(name)]:
+			bad = p.skip() // the column of this name is in a later layer
+		case object && (!s.known(name) || s.inner[str(name)]):
 			p.i++
 			if bad = s.deeper(p); bad == nil {
 				bad = s.members(p, name, f)
@@ -379,7 +410,7 @@ func (p *jsonParser) value(lists bool) (jsonValue, *fault) {
 	case c == '[' && lists:
 		return p.list()
 	case c == '{' && lists:
-		return v, &fault{at: p.i, what: "an object stands where other rows have a value"}
+		return v, &fault{at: p.i, what: "an object stands where other rows have a value", remedy: "name its members as columns, such as a.b; if the other rows have null, look at more rows to infer from"}
 	case c == '[' || c == '{':
 		return v, &fault{at: p.i, what: "a list of lists or objects is no value", remedy: "write it as a string, or leave it out with a schema that has its name and skip"}
 	}

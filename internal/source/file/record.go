@@ -1,7 +1,9 @@
 package file
 
 import (
+	"bytes"
 	"fmt"
+	"time"
 	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -19,6 +21,7 @@ type Records struct {
 	js     *jsonScanner // format JSONL
 	cs     *csvScanner  // format CSV
 	schema *arrow.Schema
+	units  []time.Duration // by column: of numbers that are times; 0 lets their size decide
 	cells  []cell
 	build  *array.RecordBuilder
 	add    []func(*cell)
@@ -33,7 +36,7 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 	if err != nil {
 		return nil, err
 	}
-	d := &Records{schema: schema, cells: make([]cell, schema.NumFields())}
+	d := &Records{schema: schema, cells: make([]cell, schema.NumFields()), units: make([]time.Duration, schema.NumFields())}
 	cols := make([]column, schema.NumFields())
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
@@ -44,6 +47,15 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 		parse := parserOf(f.Type, r)
 		if parse == nil {
 			return nil, tidemill.Invalid("column %q has type %s, which text cannot be read as", "use a number, bool, text or timestamp", f.Name, f.Type)
+		}
+		if t, ok := f.Type.(*arrow.TimestampType); ok {
+			written := parse
+			parse = func(b []byte, c *cell) string {
+				if problem := written(b, c); problem == "" || !isPlainNumber(b) {
+					return problem
+				}
+				return parseUnix(b, d.units[i], t.Unit, c)
+			}
 		}
 		cols[i], names[i] = column{f.Name, f.Type, parse}, f.Name
 	}
@@ -67,11 +79,15 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 	return d, nil
 }
 
+// SetUnit sets the unit of the numbers in a timestamp column.
+func (d *Records) SetUnit(column int, unit time.Duration) { d.units[column] = unit }
+
 // Add adds a record's row. A *tidemill.InputError says what is wrong with it, and where; then
-// nothing is added.
-func (d *Records) Add(record []byte) error {
+// nothing is added. If layers of a JSON record are given, only they are read, and a column takes
+// its value from the first one that has a value for it.
+func (d *Records) Add(record []byte, layers ...Layer) error {
 	record = trim(record)
-	if f := d.fill(record); f != nil {
+	if f := d.fill(record, layers); f != nil {
 		return f.place("", record, 1)
 	}
 	for i := range d.cells {
@@ -80,16 +96,31 @@ func (d *Records) Add(record []byte) error {
 	return nil
 }
 
-func (d *Records) fill(record []byte) *fault {
+func (d *Records) fill(record []byte, layers []Layer) *fault {
 	if len(record) == 0 {
 		return &fault{what: "the record is empty"}
 	}
 	if !utf8.Valid(record) {
 		return &fault{what: "not UTF-8", remedy: "convert it"}
 	}
-	if d.js != nil {
-		d.js.raw = record
+	if d.js != nil && len(layers) == 0 {
+		d.js.raw, d.js.layer, d.js.outer = record, Layer{}, false
 		return d.js.fill(d.cells)
+	}
+	if d.js != nil {
+		fill := d.js.fill
+		for i, l := range layers {
+			d.js.raw, d.js.layer, d.js.outer = l.Object, l, i < len(layers)-1
+			if f := fill(d.cells); f != nil {
+				f.at += max(0, bytes.Index(record, l.Object))
+				return f
+			}
+			fill = d.js.fillMissing
+			if len(d.js.text) > 0 {
+				d.js.text = nil // cells refer to these unescaped strings, so the next layer must not overwrite them
+			}
+		}
+		return nil
 	}
 	d.cs.raw = record
 	f, more := d.cs.fieldsOf(record)

@@ -265,5 +265,5 @@ func release(batches []decoded, err error) ([]decoded, error) {
 	return nil, err
 }
 
-// hollow reports a record without a value, which deletes in compacted topics and holds no row.
+// hollow reports whether r is a tombstone: a record without a value, which says that its key was deleted.
 func hollow(r *kgo.Record) bool { return r.Value == nil }

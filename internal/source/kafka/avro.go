@@ -1,35 +1,39 @@
 package kafka
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // avroType is a type of Avro's specification (1.12), as far as its binary encoding goes.
 type avroType struct {
 	kind    string // null, boolean, int, long, float, double, bytes, string, enum, fixed, array, map, record, union
 	logical string
+	connect string      // the name of Kafka Connect's or Debezium's logical type
+	scale   int         // of a decimal
 	size    int64       // fixed
 	symbols []string    // enum
 	elem    *avroType   // array, map
 	fields  []avroField // record
 	of      []*avroType // union
+	shape   *shape      // set by describe
 }
 
 type avroField struct {
-	name string
-	t    *avroType
-	col  int // column of the schema bound; -1: read over
+	name    string
+	aliases []string
+	t       *avroType
 }
 
-// avroSchema is the schema that records are written with.
+// avroSchema implements writerSchema and recordType for an Avro record.
 type avroSchema struct{ root *avroType }
+
+func (s *avroSchema) pick([]byte) (recordType, int, error) { return s, 0, nil }
+func (s *avroSchema) describe() *shape                     { return s.root.shape }
 
 // Bounds on a schema, far above any that people write.
 const (
@@ -38,11 +42,9 @@ const (
 	maxAvroDepth = 32
 )
 
-// avroParser reads a schema. Named types are known from where they stand on; a type that names
-// itself is not a row's.
+// avroParser reads a schema. A named type is known from its definition on, also within itself.
 type avroParser struct {
 	names map[string]*avroType
-	open  map[string]bool
 	types int
 }
 
@@ -63,7 +65,7 @@ func parseAvro(text string) (*avroSchema, error) {
 }
 
 func newAvroParser() *avroParser {
-	return &avroParser{names: map[string]*avroType{}, open: map[string]bool{}}
+	return &avroParser{names: map[string]*avroType{}}
 }
 
 // record reads the schema of a record.
@@ -75,6 +77,7 @@ func (p *avroParser) record(text string) (*avroSchema, error) {
 	if t.kind != "record" {
 		return nil, fmt.Errorf("it is that of a %s, not of a record", t.kind)
 	}
+	t.describe()
 	return &avroSchema{t}, nil
 }
 
@@ -104,9 +107,6 @@ func (p *avroParser) parse(v any, space string, depth int) (*avroType, error) {
 			return &avroType{kind: v}, nil
 		}
 		for _, full := range []string{v, space + "." + v} {
-			if p.open[full] {
-				return nil, fmt.Errorf("type %q holds itself", v)
-			}
 			if t := p.names[full]; t != nil {
 				return t, nil
 			}
@@ -144,7 +144,10 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		}
 		return p.parse(m["type"], space, depth+1)
 	}
-	t := &avroType{kind: kind, logical: text(m, "logicalType")}
+	t := &avroType{kind: kind, logical: text(m, "logicalType"), connect: text(m, "connect.name")}
+	if scale, ok := m["scale"].(float64); ok {
+		t.scale = int(max(-maxDecimal-1, min(scale, maxDecimal+1)))
+	}
 	full := ""
 	if kind == "record" || kind == "error" || kind == "enum" || kind == "fixed" {
 		name := text(m, "name")
@@ -158,10 +161,13 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		if space != "" && !slices.Contains([]rune(name), '.') {
 			full = space + "." + name
 		}
-		if p.names[full] != nil || p.open[full] {
+		if p.names[full] != nil {
 			return nil, fmt.Errorf("type %q is defined twice", full)
 		}
-		p.open[full] = true
+		p.names[full] = t
+		if full == variableDecimal {
+			t.connect = full
+		}
 	}
 	switch kind {
 	case "record", "error":
@@ -179,7 +185,17 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			if err != nil {
 				return nil, fmt.Errorf("field %q: %w", name, err)
 			}
-			t.fields = append(t.fields, avroField{name, ft, -1})
+			if ft == t {
+				return nil, fmt.Errorf("type %q holds itself", full)
+			}
+			field := avroField{name: name, t: ft}
+			aliases, _ := fm["aliases"].([]any)
+			for _, alias := range aliases {
+				if s, ok := alias.(string); ok {
+					field.aliases = append(field.aliases, s)
+				}
+			}
+			t.fields = append(t.fields, field)
 		}
 	case "enum":
 		list, _ := m["symbols"].([]any)
@@ -216,135 +232,106 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		}
 		return named, nil
 	}
-	if full != "" {
-		delete(p.open, full)
-		p.names[full] = t
-	}
 	return t, nil
 }
 
-// value returns the type of a field's value: that of the one branch of a union that is not null.
-// ok is false where a row has no column for it.
-func (t *avroType) value() (v *avroType, ok bool) {
-	v = t
-	if t.kind == "union" {
-		v = nil
-		for _, b := range t.of {
-			if b.kind == "null" {
-				continue
-			}
-			if v != nil {
-				return nil, false
-			}
-			v = b
-		}
-		if v == nil {
-			return nil, false
-		}
+// branches returns the types that a value of t can have, other than null.
+func (t *avroType) branches() []*avroType {
+	if t.kind != "union" {
+		return []*avroType{t}
 	}
-	return v, v.natural() != nil
+	return slices.DeleteFunc(slices.Clone(t.of), func(b *avroType) bool { return b.kind == "null" })
 }
 
-// natural returns the column type that holds every value of t, or nil.
-func (t *avroType) natural() arrow.DataType {
-	switch t.kind {
-	case "boolean":
-		return arrow.FixedWidthTypes.Boolean
-	case "int":
-		return arrow.PrimitiveTypes.Int32
-	case "long":
-		if t.logical == "timestamp-millis" || t.logical == "timestamp-micros" {
-			return arrow.FixedWidthTypes.Timestamp_us
-		}
-		return arrow.PrimitiveTypes.Int64
-	case "float":
-		return arrow.PrimitiveTypes.Float32
-	case "double":
-		return arrow.PrimitiveTypes.Float64
-	case "string", "enum":
-		return arrow.BinaryTypes.String
-	case "bytes", "fixed":
-		if t.logical != "" {
-			return nil // a decimal's digits are not its value
-		}
-		return arrow.BinaryTypes.Binary
-	case "array":
-		e := t.elem
-		switch {
-		case e.kind == "int" || e.kind == "long" && e.logical == "":
-			return arrow.ListOf(arrow.PrimitiveTypes.Int64)
-		case e.kind == "float" || e.kind == "double":
-			return arrow.ListOf(arrow.PrimitiveTypes.Float64)
-		case e.kind == "string" || e.kind == "enum":
-			return arrow.ListOf(arrow.BinaryTypes.String)
-		}
-	}
-	return nil
+var avroKinds = map[string]kind{
+	"boolean": kindBool, "int": kindInt32, "long": kindInt64, "float": kindFloat32, "double": kindFloat64, "string": kindText, "enum": kindText,
+	"bytes": kindBytes, "fixed": kindBytes, "record": kindRecord,
 }
 
-// fits reports whether every value of t can be one of column type c.
-func (t *avroType) fits(c arrow.DataType) bool {
-	n := t.natural()
-	if n == nil {
-		return false
+// describe returns the shape of t. The first call makes it, with those of the types within t.
+func (t *avroType) describe() *shape {
+	if t.shape != nil {
+		return t.shape
 	}
-	if arrow.TypeEqual(n, c) {
-		return true
+	if of := t.branches(); t.kind == "union" && len(of) == 1 {
+		t.shape = of[0].describe()
+		return t.shape
 	}
-	switch t.kind {
-	case "int":
-		return c.ID() == arrow.INT64 || c.ID() == arrow.FLOAT64
-	case "long":
-		// A stamp is its number where a number is asked for; whole numbers up to 2^53 are exact.
-		return c.ID() == arrow.INT64 || c.ID() == arrow.FLOAT64 && t.logical == ""
-	case "float":
-		return c.ID() == arrow.FLOAT64
+	s := &shape{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind)}
+	t.shape = s
+	switch unit := cmp.Or(timeUnit(t.logical), timeUnit(t.connect)); {
+	case t.kind == "union":
+		s.kind, s.name = numberKind(t.branches()), "union of several types"
+	case t.kind == "array":
+		item := t.elem.describe()
+		if s.name = "array of " + item.name; len(t.elem.branches()) == 1 {
+			s.kind = listOf(item.kind)
+		}
+		if t.elem.kind == "string" {
+			s.kind = kindTexts
+		}
+		if t.elem.kind == "int" || t.elem.kind == "long" { // times too, as their numbers
+			s.kind = kindInts
+		}
+	case t.isVariableDecimal() || t.kind == "bytes" && t.logical == "big-decimal":
+		s.kind, s.scale = kindDecimal, anyScale
+	case s.kind == kindRecord:
+		for _, f := range t.fields {
+			s.fields = append(s.fields, field{f.name, f.aliases, f.t.describe()})
+		}
+	case s.kind == kindBytes && t.logical == "decimal":
+		s.kind, s.scale = kindDecimal, t.scale
+	case t.kind == "fixed" && t.logical == "uuid" && t.size == 16:
+		s.kind = kindText
+	case t.kind == "fixed" && t.logical == "duration":
+		s.kind = kindNone
+	case unit > 0 && (t.kind == "int" || t.kind == "long"):
+		s.kind, s.unit = kindTime, unit
+	case t.kind == "string" && isTimeText(t.connect):
+		s.kind = kindTime
 	}
-	return false
+	return s
 }
 
-// bind says which fields become which columns: those of want, or, where want is nil, every field
-// that a row can hold. It returns the rows' schema.
-func (s *avroSchema) bind(want *arrow.Schema) (*arrow.Schema, error) {
-	if want == nil {
-		var fields []arrow.Field
-		for i := range s.root.fields {
-			f := &s.root.fields[i]
-			v, ok := f.t.value()
-			if !ok {
-				continue
-			}
-			f.col = len(fields)
-			fields = append(fields, arrow.Field{Name: f.name, Type: v.natural(), Nullable: true})
+func (t *avroType) isVariableDecimal() bool {
+	return t.connect == variableDecimal && len(t.fields) == 2 && t.fields[0].t.kind == "int" && t.fields[1].t.kind == "bytes"
+}
+
+// numberKind returns the kind that holds the values of all types if they are plain numbers, and kindNone otherwise.
+func numberKind(types []*avroType) (k kind) {
+	for _, t := range types {
+		switch t.describe().kind {
+		case kindInt32, kindInt64:
+			k = max(k, kindInt64)
+		case kindFloat32, kindFloat64:
+			k = kindFloat64
+		default:
+			return kindNone
 		}
-		if len(fields) == 0 {
-			return nil, tidemill.Invalid("no field of the Avro schema can be a column", "columns are numbers, text, booleans, timestamps, bytes and lists of numbers or text")
-		}
-		return rows.Check(arrow.NewSchema(fields, nil))
 	}
-	var names []string
+	return k
+}
+
+// flatColumns returns the columns of a job or pipe whose stored spec lists none: the top-level fields of simple types. Their number
+// and types must not change, since such jobs have been trained on them.
+func (s *avroSchema) flatColumns() (columns []tidemill.ColumnSpec) {
 	for _, f := range s.root.fields {
-		names = append(names, f.name)
-	}
-	for col, w := range want.Fields() {
-		at := slices.Index(names, w.Name)
-		if at < 0 {
-			remedy := "name one of its fields"
-			if near := tidemill.Nearest(w.Name, names); near != "" {
-				remedy = fmt.Sprintf("did you mean %q?", near)
-			}
-			return nil, tidemill.Invalid("the Avro schema has no field %q", remedy, w.Name)
+		of := f.t.branches()
+		if len(of) != 1 {
+			continue
 		}
-		f := &s.root.fields[at]
-		v, ok := f.t.value()
-		if !ok || !v.fits(w.Type) {
-			remedy := "leave it out"
-			if ok {
-				remedy = "declare it as " + rows.TypeName(v.natural())
-			}
-			return nil, tidemill.Invalid("field %q of the Avro schema, %s, cannot be a column of type %s", remedy, w.Name, f.t.kind, rows.TypeName(w.Type))
+		t, k := of[0], avroKinds[of[0].kind]
+		switch {
+		case k == kindInt64 && (t.logical == "timestamp-millis" || t.logical == "timestamp-micros"):
+			k = kindTime
+		case k == kindBytes && t.logical != "":
+			k = kindNone
+		case t.kind == "array" && (t.elem.kind != "long" || t.elem.logical == ""):
+			k = listOf(avroKinds[t.elem.kind])
 		}
-		f.col = col
+		if name := (&shape{kind: k}).columnType(); name != "" {
+			columns = append(columns, tidemill.ColumnSpec{Name: f.name, Type: name})
+		}
 	}
-	return want, nil
+	return columns
 }

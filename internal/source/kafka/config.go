@@ -3,13 +3,11 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
@@ -35,7 +33,7 @@ type Config struct {
 	TransactionTimeout time.Duration
 	// Replicas of a topic that has to be made; 0 means the brokers' default.
 	Replicas int
-	// Registry is the URL of the schema registry of Avro records whose spec names none; "": there is none.
+	// Registry is the URL of the schema registry for a spec that names none; "": there is none.
 	Registry string
 	// Dial connects to a broker; nil means TCP, with TLS where the spec says so.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -76,17 +74,4 @@ func (c *Config) format() string {
 		return tidemill.KafkaArrow
 	}
 	return c.Spec.Format
-}
-
-// schema returns the declared schema of plain records; every column may be null.
-func schemaOf(columns []tidemill.ColumnSpec) (*arrow.Schema, error) {
-	fields := make([]arrow.Field, len(columns))
-	for i, c := range columns {
-		t := rows.TypeOf(c.Type)
-		if t == nil {
-			return nil, tidemill.Invalid("column %q has the unknown type %q", "use one of "+fmt.Sprint(rows.TypeNames()), c.Name, c.Type)
-		}
-		fields[i] = arrow.Field{Name: c.Name, Type: t, Nullable: true}
-	}
-	return rows.Check(arrow.NewSchema(fields, nil))
 }

@@ -1,5 +1,5 @@
 // Package kafka is the stream on Apache Kafka: topics whose messages are Tidemill's own (format
-// arrow), and topics of plain JSON, CSV or Avro records that somebody else produces.
+// arrow), and topics of plain JSON, CSV, Avro or Protobuf records that other programs produce.
 //
 // A topic of format arrow is a Kafka topic whose messages are frames (package frame), and a
 // second, compacted one beside it, its index, with the topic's schemas and the last append under
@@ -13,6 +13,9 @@
 // have gaps where Kafka has markers. A record that cannot be decoded is a bad record of its
 // batch. Rows that vanish from the middle of the log, by compaction, are an error unless the
 // configuration accepts them.
+//
+// Each schema of Avro, Protobuf or Kafka Connect is reduced to a shape (shape.go), in which columns are found by name. The rules for
+// Debezium's change records are in change.go. Router.Complete fills in a spec's columns and tries them on a sample of the topic.
 //
 // Positions are the reader's: partitions are assigned by hand, reading is read-committed, an
 // offset that the log no longer holds is an error, never a reset. A consumer group's offsets are

@@ -7,74 +7,11 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
-
-// recordFormat is how plain records become rows.
-type recordFormat struct {
-	schema *arrow.Schema
-	format file.Format
-	avro   *avroSchema // format avro
-	header bool        // Avro records begin with a registry's five bytes
-	names  *registry   // of which it is asked; nil: all have the schema avro
-}
-
-// newRecordFormat reads what spec says of records. address is the schema registry's where spec names none.
-func newRecordFormat(spec *tidemill.KafkaSpec, address string) (*recordFormat, error) {
-	f := &recordFormat{header: spec.Confluent || spec.Registry != ""}
-	if spec.Registry != "" {
-		address = spec.Registry
-	}
-	var err error
-	if len(spec.Schema) > 0 {
-		if f.schema, err = schemaOf(spec.Schema); err != nil {
-			return nil, err
-		}
-	}
-	switch spec.Format {
-	case tidemill.KafkaJSON:
-		f.format = file.JSONL
-	case tidemill.KafkaCSV:
-		f.format = file.CSV
-	case tidemill.KafkaAvro:
-		if spec.Avro != "" || f.schema == nil {
-			if f.avro, err = parseAvro(spec.Avro); err != nil {
-				return nil, err
-			}
-			if f.schema, err = f.avro.bind(f.schema); err != nil {
-				return nil, err
-			}
-		}
-		switch {
-		case f.header && address != "":
-			if f.names, err = newRegistry(spec, address, f.schema); err != nil {
-				return nil, err
-			}
-		case f.avro == nil:
-			return nil, tidemill.Invalid("nobody says what the Avro records are", "name the schema registry with stream.kafka.registry, or write avro: with the record schema")
-		}
-	default:
-		return nil, tidemill.Invalid("unknown record format %q", "use arrow, json, csv or avro", spec.Format)
-	}
-	if f.schema == nil {
-		return nil, tidemill.Invalid("records of format %s need a schema", "list name and type of each column under stream.kafka.schema", spec.Format)
-	}
-	return f, nil
-}
-
-func (f *recordFormat) decoder(mem memory.Allocator) (recordDecoder, error) {
-	if f.avro != nil || f.names != nil {
-		d := newAvroDecoder(f.avro, f.schema, f.header, mem)
-		d.names = f.names
-		return d, nil
-	}
-	return file.NewRecords(f.format, f.schema, mem)
-}
 
 // plainTopic implements source.Topic for plain records, whose offsets are Kafka's.
 type plainTopic struct {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -145,15 +144,6 @@ func (r *arrowReader) Close() error {
 	return nil
 }
 
-// recordDecoder turns records into rows of one schema. It belongs to one goroutine.
-type recordDecoder interface {
-	// Add adds the row of a record's value. An error says what is wrong with it; then nothing is added.
-	Add(value []byte) error
-	// Take returns the rows added since the last call; the caller releases them.
-	Take() arrow.RecordBatch
-	Release()
-}
-
 // plainReader implements source.Reader over plain records.
 type plainReader struct {
 	p     int
@@ -164,6 +154,8 @@ type plainReader struct {
 	last  []int64 // the timestamps of the rows that Next returned last
 	pos   int64
 	name  string
+	// quiet says that tombstones are not counted, as in jobs on compacted topics before KafkaSpec.Deletes.
+	quiet bool
 }
 
 func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, error) {
@@ -173,6 +165,7 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 	}
 	a := t.s.newAhead(t.name, t.id, p, t.s.cfg.Spec.Compacted, offset, max(offset, end))
 	r := &plainReader{p: p, a: a, dec: dec, names: t.s.plain.names, pos: offset, name: t.name}
+	r.quiet = t.s.cfg.Spec.Compacted && t.s.cfg.Spec.Deletes == ""
 	a.decode, a.free = r.decode, dec.Release
 	a.start()
 	return r, nil
@@ -190,14 +183,17 @@ func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]de
 	times := make([]int64, 0, len(got.records))
 	for _, rec := range got.records {
 		b.Appended = rec.Timestamp
-		if hollow(rec) && r.a.fetch.holes {
-			continue // a compacted topic's way to say that a key is gone
+		var err error = skippedError(tidemill.Deleted)
+		if !hollow(rec) {
+			err = r.dec.Add(rec)
+		} else if r.quiet {
+			continue
 		}
-		add := func() error { return r.dec.Add(rec.Value) }
-		if d, ok := r.dec.(*avroDecoder); ok {
-			add = func() error { return d.add(rec) }
+		if cause, ok := errors.AsType[skippedError](err); ok {
+			b.Bad = append(b.Bad, tidemill.BadRecord{Offset: rec.Offset, Cause: string(cause)})
+			continue
 		}
-		if err := add(); err != nil {
+		if err != nil {
 			b.Bad = append(b.Bad, tidemill.BadRecord{
 				Offset: rec.Offset, Reason: fmt.Sprintf("topic %q partition %d offset %d: %v", r.name, r.p, rec.Offset, err), Raw: rec.Value,
 			})

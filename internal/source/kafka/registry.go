@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -9,26 +10,23 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// registry knows the schemas that records name, and which fields of each are columns. What a name stands for never changes, so each is
+// registry fetches the schemas that records name. The schema of a name never changes, so each is
 // asked for once. One that is not in the registry is asked for again: registries lag behind each other.
 type registry struct {
 	url    string
 	user   string
 	secret string // file of the password
-	want   *arrow.Schema
+	format string // of the records
 	http   *http.Client
 
 	patience time.Duration // how long rows wait for a schema that is not in the registry
@@ -46,12 +44,13 @@ const lagOfRegistries = 10 * time.Second
 
 // written is the schema that a record was written with, or why its records are no rows.
 type written struct {
-	root *avroType
-	why  error
-	gone bool // it was not in the registry when it was asked for last
+	schema writerSchema
+	format string // of the schema; "" if it was not found
+	why    error
+	gone   bool // it was not in the registry when it was asked for last
 }
 
-func newRegistry(spec *tidemill.KafkaSpec, address string, want *arrow.Schema) (*registry, error) {
+func newRegistry(spec *tidemill.KafkaSpec, address string) (*registry, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, tidemill.Invalid("the schema registry's address is no URL", "write stream.kafka.registry: http://HOST:8081")
@@ -67,7 +66,7 @@ func newRegistry(spec *tidemill.KafkaSpec, address string, want *arrow.Schema) (
 		t.TLSClientConfig.ServerName = "" // that is the brokers'
 	}
 	g := &registry{
-		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, secret: spec.RegistryPasswordFile, want: want,
+		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, secret: spec.RegistryPasswordFile, format: spec.Format,
 		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[schemaName]written{}, patience: lagOfRegistries,
 	}
 	if g.secret != "" {
@@ -83,15 +82,20 @@ func (g *registry) close() { g.http.CloseIdleConnections() }
 // valueSchemaHeader is the header of a record that names the schema of its value. Without it the value begins with the name.
 const valueSchemaHeader = "__value_schema_id"
 
-// named returns the schema that a record names, and where its value begins.
-func named(r *kgo.Record) (name schemaName, at int, ok bool) {
+// registryHeader is the size of the prefix that names a schema by its number.
+const registryHeader = 5
+
+// named returns the schema that a record names, and the bytes after that name: the rest of the header if inHeader, and else of the value.
+func named(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok bool) {
+	rest = r.Value
 	for _, h := range r.Headers {
 		if h.Key == valueSchemaHeader {
-			name, _, ok = nameIn(h.Value)
-			return name, 0, ok
+			rest, inHeader = h.Value, true
+			break
 		}
 	}
-	return nameIn(r.Value)
+	name, n, ok := nameIn(rest)
+	return name, rest[n:], inHeader, ok
 }
 
 // nameIn reads the name that b begins with: a zero and a number, or a one and a GUID.
@@ -114,7 +118,7 @@ func (n schemaName) String() string {
 func (g *registry) learn(ctx context.Context, records []*kgo.Record) error {
 	asked := map[schemaName]bool{}
 	for _, r := range records {
-		name, _, ok := named(r)
+		name, _, _, ok := named(r)
 		if !ok || asked[name] {
 			continue
 		}
@@ -146,11 +150,14 @@ func (g *registry) await(ctx context.Context, name schemaName, patience time.Dur
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		text, err := g.get(ctx, string(name))
 		if err == nil {
-			w.root, w.why = g.bind(ctx, name, text)
+			w.format = text.format()
+			if w.schema, w.why = g.parse(ctx, text); w.why != nil {
+				w.why = fmt.Errorf("%s: %w", name, w.why)
+			}
 			err = w.why
 		}
 		switch {
-		case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, tidemill.ErrDenied):
+		case err != nil && ctx.Err() != nil, errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, tidemill.ErrDenied):
 			return w, err
 		case !errors.Is(err, tidemill.ErrNotFound):
 			if w.why == nil && err != nil {
@@ -168,11 +175,27 @@ func (g *registry) await(ctx context.Context, name schemaName, patience time.Dur
 }
 
 // of returns a schema that was learnt.
-func (g *registry) of(name schemaName) (*avroType, error) {
+func (g *registry) of(name schemaName) (writerSchema, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.known[name]
-	return w.root, w.why
+	return w.schema, w.why
+}
+
+// formatOf returns the format of a schema that was learnt, or "".
+func (g *registry) formatOf(name schemaName) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.known[name].format
+}
+
+// latest returns the newest schema of a subject.
+func (g *registry) latest(ctx context.Context, subject string) (writerSchema, error) {
+	r, err := g.get(ctx, "/subjects/"+url.PathEscape(subject)+"/versions/latest")
+	if err != nil {
+		return nil, err
+	}
+	return g.parse(ctx, r)
 }
 
 // registered is a schema as a registry answers.
@@ -185,6 +208,9 @@ type registered struct {
 		Version int    `json:"version"`
 	} `json:"references"`
 }
+
+// format returns the value of KafkaSpec.Format for records of this schema.
+func (r *registered) format() string { return cmp.Or(strings.ToLower(r.Type), tidemill.KafkaAvro) }
 
 func (g *registry) get(ctx context.Context, path string) (out registered, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, g.url+path, nil)
@@ -227,28 +253,28 @@ func (g *registry) get(ctx context.Context, path string) (out registered, err er
 	return out, fmt.Errorf("the schema registry answers %s to %s: %w", resp.Status, path, kind)
 }
 
-// bind reads a schema and finds its fields' columns, by name. What is wrong with it makes bad rows of its
-// records.
-func (g *registry) bind(ctx context.Context, name schemaName, r registered) (*avroType, error) {
-	if r.Type != "" && r.Type != "AVRO" {
-		return nil, fmt.Errorf("%s is of type %s, not Avro", name, r.Type)
+// parse reads a schema with those that it refers to. A fault in it makes bad rows of its records.
+func (g *registry) parse(ctx context.Context, r registered) (writerSchema, error) {
+	if format := r.format(); format != g.format {
+		return nil, fmt.Errorf("it is a schema for %s, and stream.kafka.format is %s", format, g.format)
+	}
+	if g.format == tidemill.KafkaProtobuf {
+		imports := map[string]string{}
+		if err := g.refer(ctx, r, func(name, text string) error { imports[name] = text; return nil }, map[string]bool{}, 0); err != nil {
+			return nil, err
+		}
+		return compileProto(ctx, r.Schema, imports)
 	}
 	p := newAvroParser()
-	if err := g.refer(ctx, p, r, map[string]bool{}, 0); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+	if err := g.refer(ctx, r, func(_, text string) error { return p.know(text) }, map[string]bool{}, 0); err != nil {
+		return nil, err
 	}
-	s, err := p.record(r.Schema)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	if err := s.resolve(g.want); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return s.root, nil
+	return p.record(r.Schema)
 }
 
-// refer reads the schemas whose types r uses, each once: references may lead to one by several ways, and to one that was deleted since.
-func (g *registry) refer(ctx context.Context, p *avroParser, r registered, seen map[string]bool, depth int) error {
+// refer calls add with each schema that r uses, once and after those that it uses itself. References may lead to a schema by several
+// ways, and to one that was deleted since.
+func (g *registry) refer(ctx context.Context, r registered, add func(name, text string) error, seen map[string]bool, depth int) error {
 	if depth > maxAvroDepth {
 		return errors.New("its references nest too deeply")
 	}
@@ -262,32 +288,12 @@ func (g *registry) refer(ctx context.Context, p *avroParser, r registered, seen 
 		if err != nil {
 			return err
 		}
-		if err := g.refer(ctx, p, other, seen, depth+1); err != nil {
+		if err := g.refer(ctx, other, add, seen, depth+1); err != nil {
 			return err
 		}
-		if err := p.know(other.Schema); err != nil {
+		if err := add(ref.Name, other.Schema); err != nil {
 			return fmt.Errorf("subject %s: %w", ref.Subject, err)
 		}
-	}
-	return nil
-}
-
-// resolve says which fields become which columns of want. A column that records lack is null in them.
-func (s *avroSchema) resolve(want *arrow.Schema) error {
-	found := false
-	for i := range s.root.fields {
-		f := &s.root.fields[i]
-		col := slices.IndexFunc(want.Fields(), func(w arrow.Field) bool { return w.Name == f.name })
-		if col < 0 {
-			continue
-		}
-		if v, ok := f.t.value(); !ok || !v.fits(want.Field(col).Type) {
-			return fmt.Errorf("its field %q, %s, cannot be a column of type %s", f.name, f.t.kind, rows.TypeName(want.Field(col).Type))
-		}
-		f.col, found = col, true
-	}
-	if !found {
-		return errors.New("it has none of the columns")
 	}
 	return nil
 }

@@ -22,7 +22,10 @@ type Router struct {
 	closed bool               // guarded by mu
 }
 
-var _ source.SpecOpener = (*Router)(nil)
+var (
+	_ source.SpecOpener = (*Router)(nil)
+	_ source.Completer  = (*Router)(nil)
+)
 
 // NewRouter returns a Router over own, which stays the caller's. cfg.Spec is not used.
 func NewRouter(own source.Stream, cfg Config) *Router {

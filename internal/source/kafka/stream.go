@@ -33,6 +33,19 @@ var _ source.Stream = (*Stream)(nil)
 
 // New returns a Stream that has not dialled yet. It reads the files that cfg.Spec names.
 func New(cfg Config) (*Stream, error) {
+	s, err := newStream(cfg)
+	if err != nil || s.plain == nil {
+		return s, err
+	}
+	if err := s.plain.setColumns(cfg.Spec.Schema); err != nil {
+		_ = s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// newStream is New without the columns of plain records.
+func newStream(cfg Config) (*Stream, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,10 @@
 package rows
 
-import "github.com/apache/arrow-go/v18/arrow"
+import (
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
 
 // named lists the types that people write in schema files and specs.
 func named() []struct {
@@ -53,4 +57,29 @@ func TypeName(t arrow.DataType) string {
 		return "timestamp"
 	}
 	return t.String()
+}
+
+// RecordTypeNames lists the names that RecordTypeOf knows.
+func RecordTypeNames() []string {
+	return append(TypeNames(), "bytes", "int64_list", "float64_list", "text_list")
+}
+
+// RecordTypeOf is TypeOf for the columns of Kafka records, which may also be bytes and lists.
+func RecordTypeOf(name string) arrow.DataType {
+	switch name {
+	case "bytes":
+		return arrow.BinaryTypes.Binary
+	case "int64_list":
+		return arrow.ListOf(arrow.PrimitiveTypes.Int64)
+	case "float64_list":
+		return arrow.ListOf(arrow.PrimitiveTypes.Float64)
+	case "text_list":
+		return arrow.ListOf(arrow.BinaryTypes.String)
+	}
+	return TypeOf(name)
+}
+
+// UnitOf returns the length of a unit of Unix times: days, s, ms, us or ns. It returns 0 for any other name.
+func UnitOf(name string) time.Duration {
+	return map[string]time.Duration{"days": 24 * time.Hour, "s": time.Second, "ms": time.Millisecond, "us": time.Microsecond, "ns": time.Nanosecond}[name]
 }

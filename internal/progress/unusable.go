@@ -1,0 +1,29 @@
+package progress
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+)
+
+// NoUsableRow says why a job has trained on no row. counts holds the rows that it has read, by the cause for which they were left out.
+func NoUsableRow(s *tidemill.Spec, counts map[string]int64) string {
+	var parts []string
+	add := func(n int64, why string) {
+		if n > 0 {
+			parts = append(parts, grouped(n)+" "+why)
+		}
+	}
+	add(counts[tidemill.Unlabelled], fmt.Sprintf("without a label in column %q", s.Label.Column))
+	add(counts[tidemill.Excluded], "excluded by where: "+s.Where)
+	add(counts[tidemill.Deleted], "skipped as deletes or tombstones")
+	add(counts[tidemill.Updated], "skipped as updates")
+	for _, cause := range tidemill.BadCauses() {
+		add(counts[cause], fmt.Sprintf("bad (%s)", cause))
+	}
+	if len(parts) == 0 {
+		return fmt.Sprintf("no usable row: topic %s has no rows between the job's start and its end. Produce rows, or change stream.from, and submit the job again", s.Stream.Topic)
+	}
+	return fmt.Sprintf("no usable row in topic %s: %s. `tidemill topic %[1]s --head 5` shows how its rows are read", s.Stream.Topic, strings.Join(parts, ", "))
+}

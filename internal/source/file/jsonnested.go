@@ -1,0 +1,122 @@
+package file
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file handles JSON objects within objects: those that are sometimes null, and the envelopes of Kafka Connect and Debezium.
+
+// A Layer is an object within a JSON record whose members are columns.
+type Layer struct {
+	Object []byte
+	// Convert has, by column name, functions that replace the JSON text of a value before it is read. They are not called for null.
+	Convert map[string]func(value []byte) ([]byte, error)
+}
+
+// Members calls f with the name and the JSON text of each member of an object, in order. It reports whether object is one.
+// The slices must not be changed.
+func Members(object []byte, f func(name, value []byte)) bool {
+	var unescaped []byte
+	p := jsonParser{b: object, text: &unescaped}
+	if p.space(); !p.take('{') {
+		return false
+	}
+	p.space()
+	for more := !p.take('}'); more; {
+		if p.space(); p.i >= len(p.b) || p.b[p.i] != '"' {
+			return false
+		}
+		name, bad := p.str()
+		if p.space(); bad != nil || !p.take(':') {
+			return false
+		}
+		p.space()
+		from := p.i
+		if p.skip() != nil {
+			return false
+		}
+		f(name, bytes.TrimSpace(p.b[from:p.i]))
+		p.space()
+		if more = p.take(','); !more && !p.take('}') {
+			return false
+		}
+	}
+	p.space()
+	return p.i == len(p.b)
+}
+
+// converted reads the value at p through the layer's function for its column, and passes the result to f.
+func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name []byte, at int, v jsonValue) *fault) *fault {
+	from := p.i
+	if bad := p.skip(); bad != nil {
+		return bad
+	}
+	text := bytes.TrimSpace(p.b[from:p.i])
+	if string(text) != "null" {
+		var err error
+		if text, err = s.layer.Convert[str(name)](text); err != nil {
+			return &fault{at: from, what: fmt.Sprintf("field %s: %v", clip(name), err)}
+		}
+	}
+	v, bad := (&jsonParser{b: text, text: p.text}).value(true)
+	if bad != nil {
+		bad.at = from
+		return bad
+	}
+	v.at = from
+	return f(name, at, v)
+}
+
+// connectFields reports whether p stands at the list of field descriptions that Kafka Connect writes beside each payload.
+func (s *jsonScanner) connectFields(p *jsonParser) bool {
+	ahead := *p
+	list := ahead.take('[')
+	ahead.space()
+	return list && ahead.take('{') && bytes.Contains(s.raw, []byte(`"payload"`))
+}
+
+// settleObjects removes the columns that were only seen as null and are objects in other rows.
+//
+// A dump of change records often begins with many inserts, whose "before" is null. If rows follow the sample, the columns of "after"
+// are therefore also expected in "before".
+func (in *inference) settleObjects(rowsFollow bool) {
+	objects := map[string]bool{}
+	for _, name := range in.names {
+		for k := range len(name) {
+			if name[k] == '.' {
+				objects[name[:k]] = true
+			}
+		}
+	}
+	onlyNull := func(name string) bool {
+		i, ok := in.at[name]
+		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].empty
+	}
+	var names []string
+	var cols []evidence
+	for i, name := range in.names {
+		if !objects[name] || !onlyNull(name) {
+			names, cols = append(names, name), append(cols, in.cols[i])
+		}
+	}
+	for _, within := range []string{"", "payload."} {
+		if _, isChange := in.at[within+"op"]; !rowsFollow || !isChange || !onlyNull(within+"before") || objects[within+"before"] {
+			continue
+		}
+		for i, name := range slices.Clone(names) {
+			if member, ok := strings.CutPrefix(name, within+"after."); ok {
+				e := cols[i]
+				e.samples = nil
+				names, cols = append(names, within+"before."+member), append(cols, e)
+			}
+		}
+	}
+	in.names, in.cols = names, cols
+	clear(in.at)
+	for i, name := range names {
+		in.at[name] = i
+	}
+}

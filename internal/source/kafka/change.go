@@ -1,0 +1,74 @@
+package kafka
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+)
+
+// This file has the rules for change records as Debezium writes them: an envelope whose "op" says what happened to a row of a table,
+// and whose "before" and "after" hold that row. Debezium can also flatten the envelope, and then adds "__op" and "__deleted" to the row.
+
+// skippedError is returned for a record that is no row on purpose. Its text is the cause: tidemill.Deleted or tidemill.Updated.
+type skippedError string
+
+func (e skippedError) Error() string { return string(e) }
+
+// changePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
+type changePolicy struct{ updates, deletes string }
+
+// check returns a skippedError if a record with this operation is no row. readsRow says that the job reads a column from "after".
+func (p changePolicy) check(op []byte, readsRow bool) error {
+	applies := p.deletes != "" || readsRow
+	switch string(op) {
+	case "u":
+		if p.updates == tidemill.ChangeSkip {
+			return skippedError(tidemill.Updated)
+		}
+	case "d":
+		if applies && p.deletes != tidemill.ChangeKeep {
+			return skippedError(tidemill.Deleted)
+		}
+	case "t", "m": // a truncation or a message has no row at all
+		if applies {
+			return skippedError(tidemill.Deleted)
+		}
+	}
+	return nil
+}
+
+// flatOp returns the operation of a flattened change record.
+func flatOp(op []byte, deleted bool) []byte {
+	if deleted {
+		return []byte("d")
+	}
+	return op
+}
+
+// envelopeFields are the members of Debezium's envelope.
+var envelopeFields = []string{"before", "after", "op", "source", "transaction", "ts_ms", "ts_us", "ts_ns"}
+
+// inEnvelope reports whether a column is part of the envelope and not of the changed row.
+func inEnvelope(column string) bool {
+	head, _, _ := strings.Cut(column, ".")
+	return head != "after" && slices.Contains(envelopeFields, head)
+}
+
+// isChange reports whether s is Debezium's envelope.
+func (s *shape) isChange() bool {
+	op, after := s.member("op"), s.member("after")
+	return op != nil && (op.kind == kindText || op.kind == kindEnum) && after != nil && after.kind == kindRecord &&
+		(s.member("before") != nil || s.member("source") != nil)
+}
+
+// locate is find for a column. In a change record, a name that is not a value of the envelope is that of a field of the row: inRow.
+func (s *shape) locate(column string, reader *shape) (path []int, found *shape, inRow bool) {
+	path, found = s.find(column, reader)
+	if (found == nil || found.kind == kindRecord) && s.isChange() {
+		if path, found := s.find("after."+column, reader); found != nil {
+			return path, found, true
+		}
+	}
+	return path, found, false
+}

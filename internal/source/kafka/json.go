@@ -1,0 +1,217 @@
+package kafka
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// jsonValue returns the JSON text of a record. A registry's prefix is dropped: no JSON begins with its first byte.
+func jsonValue(r *kgo.Record) []byte {
+	if _, n, ok := nameIn(r.Value); ok {
+		return r.Value[n:]
+	}
+	return r.Value
+}
+
+func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
+func isNull(value []byte) bool   { return string(bytes.TrimSpace(value)) == "null" }
+
+// connectParts returns the members of Kafka Connect's envelope, an object of "schema" and "payload" alone. ok is false for other records.
+func connectParts(record []byte) (schema, payload []byte, ok bool) {
+	if !bytes.Contains(record, []byte(`"payload"`)) {
+		return nil, nil, false
+	}
+	members := 0
+	ok = file.Members(record, func(name, value []byte) {
+		switch members++; string(name) {
+		case "schema":
+			schema = value
+		case "payload":
+			payload = value
+		}
+	})
+	return schema, payload, ok && members == 2 && (isObject(schema) || isNull(schema)) && (isObject(payload) || isNull(payload))
+}
+
+// jsonChange is a JSON record as far as Debezium wrote it. The zero value stands for an ordinary record.
+type jsonChange struct {
+	op            []byte
+	enveloped     bool   // the record is an envelope, and not a flattened row
+	before, after []byte // objects, or nil
+	extended      bool   // the envelope has members that Debezium does not write
+}
+
+func changeOf(record []byte) jsonChange {
+	if !bytes.Contains(record, []byte(`"op"`)) && !bytes.Contains(record, []byte(`"__`)) {
+		return jsonChange{}
+	}
+	var (
+		c                        jsonChange
+		flat                     []byte
+		deleted, sourced, scalar bool
+	)
+	ok := file.Members(record, func(name, value []byte) {
+		switch string(name) {
+		case "op":
+			c.op = bytes.Trim(value, `"`)
+		case "__op":
+			flat = bytes.Trim(value, `"`)
+		case "__deleted":
+			deleted = string(bytes.Trim(value, `"`)) == "true"
+		case "source":
+			sourced = isObject(value)
+		case "before", "after":
+			switch {
+			case !isObject(value):
+				scalar = scalar || !isNull(value)
+			case name[0] == 'b':
+				c.before = value
+			default:
+				c.after = value
+			}
+		default:
+			c.extended = c.extended || !slices.Contains(envelopeFields, string(name))
+		}
+	})
+	if !ok {
+		return jsonChange{}
+	}
+	c.enveloped = len(c.op) == 1 && bytes.ContainsAny(c.op, "crudtm") && !scalar && (c.before != nil || c.after != nil || sourced && !c.extended)
+	if !c.enveloped {
+		return jsonChange{op: flatOp(flat, deleted)}
+	}
+	return c
+}
+
+// converters are the functions that decode the logical types of one Connect schema, for each layer of its records.
+type converters struct {
+	whole, payload, before, after map[string]func([]byte) ([]byte, error)
+}
+
+// maxConnectSchemas bounds the schemas whose converters a decoder keeps.
+const maxConnectSchemas = 64
+
+// jsonDecoder implements recordDecoder for JSON. It opens the envelopes; file.Records reads the values.
+type jsonDecoder struct {
+	*file.Records
+	f *recordFormat
+
+	namesPayload bool // a column is named by its place in Connect's envelope, as payload.amount is
+	namesAfter   bool // a column is named by its place in Debezium's envelope, as after.amount is
+	namesOther   bool // a column may be a field of the changed row
+
+	schemas map[string]*converters // by the text of Connect's schema
+	layers  []file.Layer
+}
+
+func newJSONDecoder(f *recordFormat, records *file.Records) *jsonDecoder {
+	d := &jsonDecoder{Records: records, f: f, schemas: map[string]*converters{}}
+	for _, c := range f.schema.Fields() {
+		head, _, _ := strings.Cut(c.Name, ".")
+		name := strings.TrimPrefix(c.Name, "payload.")
+		d.namesPayload = d.namesPayload || head == "payload" || head == "schema"
+		d.namesAfter = d.namesAfter || strings.HasPrefix(name, "after.")
+		d.namesOther = d.namesOther || !inEnvelope(name)
+	}
+	return d
+}
+
+// Add implements recordDecoder.
+func (d *jsonDecoder) Add(r *kgo.Record) error {
+	record := jsonValue(r)
+	row, convert := record, &converters{}
+	d.layers = d.layers[:0]
+	if schema, payload, ok := connectParts(record); ok {
+		row, convert = payload, d.convertersOf(schema)
+		if d.namesPayload {
+			d.layers = append(d.layers, file.Layer{Object: record, Convert: convert.whole})
+		}
+	}
+	if isNull(row) {
+		return skippedError(tidemill.Deleted)
+	}
+	c := changeOf(row)
+	if err := d.f.changes.check(c.op, c.enveloped && (d.namesAfter || d.namesOther && !c.extended)); err != nil {
+		return err
+	}
+	if !c.enveloped && len(row) == len(record) {
+		return d.Records.Add(record)
+	}
+	d.layers = append(d.layers, file.Layer{Object: row, Convert: convert.payload})
+	if c.after != nil {
+		d.layers = append(d.layers, file.Layer{Object: c.after, Convert: convert.after})
+	} else if c.before != nil && d.f.changes.deletes == tidemill.ChangeKeep {
+		d.layers = append(d.layers, file.Layer{Object: c.before, Convert: convert.before})
+	}
+	return d.Records.Add(record, d.layers...)
+}
+
+func (d *jsonDecoder) convertersOf(schema []byte) *converters {
+	if c := d.schemas[string(schema)]; c != nil {
+		return c
+	}
+	if len(d.schemas) == maxConnectSchemas {
+		clear(d.schemas)
+	}
+	s := connectShape(schema)
+	of := func(layer *shape) map[string]func([]byte) ([]byte, error) {
+		out := map[string]func([]byte) ([]byte, error){}
+		for _, c := range d.f.schema.Fields() {
+			switch _, found := layer.find(c.Name, nil); {
+			case found == nil:
+			case found.kind == kindDecimal && (arrow.IsInteger(c.Type.ID()) || arrow.IsFloating(c.Type.ID())):
+				out[c.Name] = found.connectDecimal
+			case found.kind == kindTime && found.unit > 0 && c.Type.ID() == arrow.TIMESTAMP:
+				out[c.Name] = found.connectTime
+			}
+		}
+		return out
+	}
+	c := &converters{
+		whole: of(&shape{fields: []field{{name: "payload", shape: s}}}), payload: of(s), before: of(s.member("before")), after: of(s.member("after")),
+	}
+	d.schemas[string(schema)] = c
+	return c
+}
+
+// connectDecimal returns a decimal of Kafka Connect as a JSON number. Connect writes its digits in base64, unless told otherwise.
+func (s *shape) connectDecimal(text []byte) ([]byte, error) {
+	d := struct {
+		Scale int    `json:"scale"`
+		Value []byte `json:"value"`
+	}{Scale: s.scale}
+	var into any
+	switch {
+	case isObject(text):
+		into = &d
+	case text[0] == '"':
+		into = &d.Value
+	default:
+		return text, nil
+	}
+	if json.Unmarshal(text, into) != nil || d.Scale == anyScale {
+		return nil, errors.New("the decimal is not written as its schema says")
+	}
+	return decimalText(d.Value, d.Scale)
+}
+
+// connectTime returns a number of the schema's unit as a JSON string with that time.
+func (s *shape) connectTime(text []byte) ([]byte, error) {
+	n, notWhole := strconv.ParseInt(string(text), 10, 64)
+	if notWhole != nil {
+		return text, nil
+	}
+	micros, err := file.UnixMicros(n, 0, s.unit)
+	return strconv.AppendQuote(nil, time.UnixMicro(micros).UTC().Format(time.RFC3339Nano)), err
+}

@@ -1,0 +1,150 @@
+package kafka
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"strconv"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// connectSchema is the schema that Kafka Connect writes beside a JSON payload.
+type connectSchema struct {
+	Type       string          `json:"type"`
+	Name       string          `json:"name"` // of a logical type
+	Field      string          `json:"field"`
+	Fields     []connectSchema `json:"fields"`
+	Items      *connectSchema  `json:"items"`
+	Parameters struct {
+		Scale json.Number `json:"scale"`
+	} `json:"parameters"`
+}
+
+// connectShape returns the shape of a Connect schema. It has no fields if text is not one.
+func connectShape(text []byte) *shape {
+	var c connectSchema
+	if json.Unmarshal(text, &c) != nil {
+		return &shape{}
+	}
+	return c.shape()
+}
+
+func (c *connectSchema) shape() *shape {
+	s := &shape{name: c.Type, unit: timeUnit(c.Name), kind: map[string]kind{
+		"boolean": kindBool, "int8": kindInt32, "int16": kindInt32, "int32": kindInt32, "int64": kindInt64, "float": kindFloat32, "float32": kindFloat32,
+		"double": kindFloat64, "float64": kindFloat64, "string": kindText, "bytes": kindText, "struct": kindRecord,
+	}[c.Type]}
+	switch {
+	case c.Name == "org.apache.kafka.connect.data.Decimal":
+		var err error
+		s.kind = kindDecimal
+		if s.scale, err = strconv.Atoi(string(c.Parameters.Scale)); err != nil {
+			s.scale = anyScale
+		}
+	case c.Name == variableDecimal:
+		s.kind, s.scale = kindDecimal, anyScale
+	case s.unit > 0 || isTimeText(c.Name):
+		s.kind = kindTime
+	case c.Type == "array" && c.Items != nil:
+		s.kind, s.name = listOf(c.Items.shape().kind), "array of "+c.Items.Type
+	case s.kind == kindRecord:
+		for i := range c.Fields {
+			s.fields = append(s.fields, field{name: c.Fields[i].Field, shape: c.Fields[i].shape()})
+		}
+	}
+	return s
+}
+
+// jsonShape returns the shape of JSON records without Connect's envelope. It is the schema in the last record that has one, or else
+// inferred from the values of all records.
+func jsonShape(records [][]byte) *shape {
+	inferred := &shape{kind: kindRecord, name: "object"}
+	for i := range records {
+		if schema, _, ok := connectParts(records[len(records)-1-i]); ok {
+			if s := connectShape(schema); len(s.fields) > 0 {
+				return s
+			}
+		}
+	}
+	for _, record := range records {
+		if _, payload, ok := connectParts(record); ok {
+			record = payload
+		}
+		if record = bytes.TrimSpace(record); isObject(record) {
+			inferred.observe(record, 0)
+		}
+	}
+	return inferred
+}
+
+// alwaysEmpty is the name of an inferred shape that has had no value yet.
+const alwaysEmpty = "always null or empty"
+
+// observe widens an inferred shape so that it holds a JSON value.
+func (s *shape) observe(text []byte, depth int) {
+	seen := jsonKind(text)
+	switch is := func(a, b kind) bool { return s.kind == a && seen == b || s.kind == b && seen == a }; {
+	case isNull(text) || string(text) == `""` || text[0] == '[' && string(bytes.TrimSpace(text[1:])) == "]":
+		return
+	case s.name == alwaysEmpty:
+		s.kind, s.name = seen, cmp.Or(map[kind]string{kindNone: "a list of other than numbers or texts", kindRecord: "object"}[seen], "value")
+	case s.kind == seen || s.kind == kindNone:
+	case is(kindInt64, kindFloat64):
+		s.kind = kindFloat64
+	case is(kindInts, kindFloats):
+		s.kind = kindFloats
+	case seen != kindNone && max(s.kind, seen) <= kindTime: // values that are not lists or objects
+		s.kind = kindText
+	default:
+		*s = shape{name: "values of different types"}
+	}
+	if s.kind != kindRecord || depth == maxAvroDepth {
+		return
+	}
+	file.Members(text, func(name, value []byte) {
+		inner := s.member(string(name))
+		if inner == nil && len(name) > 0 && len(s.fields) <= maxAvroTypes {
+			inner = &shape{name: alwaysEmpty}
+			s.fields = append(s.fields, field{name: string(name), shape: inner})
+		}
+		if inner != nil {
+			inner.observe(value, depth+1)
+		}
+	})
+}
+
+// jsonKind returns the kind of a valid JSON value.
+func jsonKind(text []byte) kind {
+	switch text[0] {
+	case '{':
+		return kindRecord
+	case 't', 'f':
+		return kindBool
+	case 'n':
+		return kindNone
+	case '"':
+		if _, err := tidemill.ParseTime(string(bytes.Trim(text, `"`))); err == nil {
+			return kindTime
+		}
+		return kindText
+	case '[':
+		switch {
+		case json.Unmarshal(text, new([]int64)) == nil:
+			return kindInts
+		case json.Unmarshal(text, new([]float64)) == nil:
+			return kindFloats
+		case json.Unmarshal(text, new([]string)) == nil:
+			return kindTexts
+		}
+		return kindNone
+	}
+	if _, err := strconv.ParseInt(string(text), 10, 64); err == nil {
+		return kindInt64
+	}
+	if !bytes.ContainsAny(text, ".eE") {
+		return kindText // a number would lose its last digits
+	}
+	return kindFloat64
+}

@@ -1,0 +1,215 @@
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// kind classifies a value, whatever format it was written in.
+type kind uint8
+
+const (
+	kindNone kind = iota // of a field: no column can hold it; of a value: null
+	kindBool
+	kindInt32
+	kindInt64
+	kindFloat32
+	kindFloat64
+	kindText
+	kindEnum // a text that also has a number
+	kindBytes
+	kindDecimal
+	kindTime
+	kindInts
+	kindFloats
+	kindTexts
+	kindRecord
+)
+
+// A shape is the type of a field in terms that Avro, Protobuf and JSON share. Shapes of records may refer to each other in circles.
+// A shape does not change once its schema is parsed.
+type shape struct {
+	kind   kind
+	name   string        // the schema's own word for the type, for messages
+	unit   time.Duration // of kindTime
+	scale  int           // of kindDecimal: digits after the point, or anyScale
+	fields []field       // of kindRecord, in the schema's order
+}
+
+// anyScale is the scale of decimals whose values each have their own.
+const anyScale = -1 << 30
+
+type field struct {
+	name    string
+	aliases []string // former names
+	shape   *shape
+}
+
+// listOf returns the kind of a list of items, or kindNone.
+func listOf(item kind) kind {
+	switch item {
+	case kindInt32, kindInt64:
+		return kindInts
+	case kindFloat32, kindFloat64:
+		return kindFloats
+	case kindText, kindEnum:
+		return kindTexts
+	}
+	return kindNone
+}
+
+// timeUnit returns the unit of a logical type of Avro, Kafka Connect or Debezium that counts from 1970, and 0 for any other type.
+func timeUnit(logical string) time.Duration {
+	switch strings.TrimPrefix(logical, "local-") {
+	case "date", "org.apache.kafka.connect.data.Date", "io.debezium.time.Date":
+		return 24 * time.Hour
+	case "timestamp-millis", "org.apache.kafka.connect.data.Timestamp", "io.debezium.time.Timestamp":
+		return time.Millisecond
+	case "timestamp-micros", "io.debezium.time.MicroTimestamp":
+		return time.Microsecond
+	case "timestamp-nanos", "io.debezium.time.NanoTimestamp":
+		return time.Nanosecond
+	}
+	return 0
+}
+
+// isTimeText reports whether a logical type of Debezium is a time that is written as text.
+func isTimeText(logical string) bool {
+	return logical == "io.debezium.time.ZonedTimestamp" || logical == "io.debezium.time.IsoTimestamp"
+}
+
+// variableDecimal is Debezium's record of a scale and the digits of a decimal.
+const variableDecimal = "io.debezium.data.VariableScaleDecimal"
+
+// columnType returns the name of the column type that holds the values of s, or "" if there is none.
+func (s *shape) columnType() string {
+	if s.kind == kindDecimal && s.scale == 0 {
+		return "int64"
+	}
+	return map[kind]string{
+		kindBool: "bool", kindInt32: "int32", kindInt64: "int64", kindFloat32: "float32", kindFloat64: "float64", kindText: "text", kindEnum: "text",
+		kindBytes: "bytes", kindDecimal: "float64", kindTime: "timestamp", kindInts: "int64_list", kindFloats: "float64_list", kindTexts: "text_list",
+	}[s.kind]
+}
+
+// fits reports whether a column of type t can be read from s. Single values may still be out of its range.
+func (s *shape) fits(t arrow.DataType) bool {
+	is := func(kinds ...kind) bool { return slices.Contains(kinds, s.kind) }
+	switch t.ID() {
+	case arrow.INT32, arrow.INT64:
+		return is(kindBool, kindInt32, kindInt64, kindEnum, kindDecimal) || is(kindTime) && s.unit > 0
+	case arrow.FLOAT32, arrow.FLOAT64:
+		return is(kindInt32, kindInt64, kindFloat32, kindFloat64, kindDecimal, kindText) || is(kindTime) && s.unit > 0
+	case arrow.TIMESTAMP:
+		return is(kindTime, kindInt32, kindInt64, kindFloat64, kindText)
+	case arrow.STRING:
+		return is(kindText, kindEnum, kindInt32, kindInt64, kindDecimal) || is(kindTime) && s.unit == 0
+	}
+	own := rows.RecordTypeOf(s.columnType())
+	return own != nil && arrow.TypeEqual(own, t)
+}
+
+// index returns the position of the field that has a name, now or formerly, or -1. reader is the same record in the job's own schema,
+// whose aliases count too, or nil.
+func (s *shape) index(name string, reader *shape) int {
+	if s == nil {
+		return -1
+	}
+	if i := slices.IndexFunc(s.fields, func(f field) bool { return f.name == name }); i >= 0 {
+		return i
+	}
+	var former []string
+	if i := reader.index(name, nil); i >= 0 {
+		former = reader.fields[i].aliases
+	}
+	return slices.IndexFunc(s.fields, func(f field) bool { return slices.Contains(f.aliases, name) || slices.Contains(former, f.name) })
+}
+
+// member returns the shape of a field, or nil.
+func (s *shape) member(name string) *shape {
+	if i := s.index(name, nil); i >= 0 {
+		return s.fields[i].shape
+	}
+	return nil
+}
+
+// find returns the field with a name such as a.b, and its position at each level. The shape is nil if there is no such field.
+func (s *shape) find(name string, reader *shape) (path []int, found *shape) {
+	if i := s.index(name, reader); i >= 0 {
+		return []int{i}, s.fields[i].shape
+	}
+	head, rest, dotted := strings.Cut(name, ".")
+	i := s.index(head, reader)
+	if !dotted || i < 0 {
+		return nil, nil
+	}
+	path, found = s.fields[i].shape.find(rest, reader.member(head))
+	return append([]int{i}, path...), found
+}
+
+// A leaf is a field that is not a record, with its full name.
+type leaf struct {
+	name  string
+	shape *shape
+}
+
+// leaves lists the fields of s and of the records within it, depth first. It stops after a few times rows.MaxColumns fields.
+func (s *shape) leaves() []leaf {
+	var (
+		out     []leaf
+		visited int
+		walk    func(prefix string, open []*shape)
+	)
+	walk = func(prefix string, open []*shape) {
+		for _, f := range open[len(open)-1].fields {
+			switch visited++; {
+			case visited > 4*rows.MaxColumns:
+				return
+			case f.shape.kind != kindRecord:
+				out = append(out, leaf{prefix + f.name, f.shape})
+			case slices.Contains(open, f.shape):
+				out = append(out, leaf{prefix + f.name, &shape{name: "a record that contains itself"}})
+			default:
+				walk(prefix+f.name+".", append(open, f.shape))
+			}
+		}
+	}
+	walk("", []*shape{s})
+	return out
+}
+
+// suggest returns a remedy for a column that s lacks.
+func (s *shape) suggest(column string) string {
+	var names []string
+	for _, l := range s.leaves() {
+		if strings.HasSuffix(strings.ToLower("."+l.name), strings.ToLower("."+column)) && l.name != column {
+			return fmt.Sprintf("did you mean %q?", l.name)
+		}
+		names = append(names, l.name)
+	}
+	if s.isChange() {
+		for _, l := range s.member("after").leaves() {
+			names = append(names, l.name)
+		}
+	}
+	if near := tidemill.Nearest(column, names); near != "" && near != column {
+		return fmt.Sprintf("did you mean %q?", near)
+	}
+	return "the fields are " + some(names)
+}
+
+// some joins the first few names, and counts the others.
+func some(names []string) string {
+	const most = 12
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,190 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// value is a field of an Avro or Protobuf record on its way into a column.
+type value struct {
+	kind   kind  // kindNone is null
+	i      int64 // booleans, whole numbers, enums and times
+	f      float64
+	b      []byte        // text and bytes; of a decimal, its digits in two's complement, big-endian
+	unit   time.Duration // of a time; 0 if b holds it as text
+	scale  int           // of a decimal
+	ints   []int64
+	floats []float64
+	texts  [][]byte
+}
+
+// reset makes v null, and keeps its buffers.
+func (v *value) reset() { *v = value{ints: v.ints[:0], floats: v.floats[:0], texts: v.texts[:0]} }
+
+// set copies from, without sharing its lists.
+func (v *value) set(from *value) {
+	ints, floats, texts := append(v.ints[:0], from.ints...), append(v.floats[:0], from.floats...), append(v.texts[:0], from.texts...)
+	*v = *from
+	v.ints, v.floats, v.texts = ints, floats, texts
+}
+
+// convert prepares v for appendTo in a column that its shape fits. unit is that of the column's Unix times, or 0.
+func (v *value) convert(t arrow.DataType, unit time.Duration) (err error) {
+	if v.kind == kindNone {
+		return nil
+	}
+	if v.kind == kindDecimal {
+		if v.b, err = decimalText(v.b, v.scale); err != nil {
+			return err
+		}
+	}
+	switch t.ID() {
+	case arrow.INT32, arrow.INT64:
+		if v.kind == kindDecimal {
+			whole, fraction, _ := strings.Cut(string(v.b), ".")
+			if v.i, err = strconv.ParseInt(whole, 10, 64); err != nil || strings.Trim(fraction, "0") != "" {
+				return fmt.Errorf("%s is not a whole number of 64 bits; declare the column as float64 or text", v.b)
+			}
+		}
+		if t.ID() == arrow.INT32 && int64(int32(v.i)) != v.i {
+			return fmt.Errorf("%d does not fit into 32 bits", v.i)
+		}
+	case arrow.FLOAT32, arrow.FLOAT64:
+		return v.toFloat()
+	case arrow.TIMESTAMP:
+		return v.toMicros(unit)
+	case arrow.STRING:
+		if v.kind == kindInt32 || v.kind == kindInt64 {
+			v.b = strconv.AppendInt(nil, v.i, 10)
+		}
+	}
+	return nil
+}
+
+func (v *value) toFloat() (err error) {
+	switch v.kind {
+	case kindFloat32, kindFloat64:
+	case kindText, kindDecimal:
+		if len(v.b) == 0 {
+			v.kind = kindNone
+		} else if v.f, err = strconv.ParseFloat(string(v.b), 64); err != nil {
+			return fmt.Errorf("number expected, found %.40q", v.b)
+		}
+	default:
+		if v.f = float64(v.i); v.i > 1<<53 || v.i < -(1<<53) {
+			return fmt.Errorf("%d is not exact as a 64-bit float", v.i)
+		}
+	}
+	return nil
+}
+
+func (v *value) toMicros(unit time.Duration) (err error) {
+	switch {
+	case v.kind == kindTime && v.unit > 0:
+		v.i, err = file.UnixMicros(v.i, 0, v.unit)
+	case v.kind == kindInt32 || v.kind == kindInt64:
+		v.i, err = file.UnixMicros(v.i, 0, unit)
+	case v.kind == kindFloat64:
+		v.i, err = file.UnixFloatMicros(v.f, unit)
+	case len(v.b) == 0:
+		v.kind = kindNone
+	default:
+		if n, notWhole := strconv.ParseInt(string(v.b), 10, 64); notWhole == nil {
+			v.i, err = file.UnixMicros(n, 0, unit)
+			return err
+		}
+		t, err := tidemill.ParseTime(string(v.b))
+		if err != nil {
+			return fmt.Errorf("time as in 2006-01-02T15:04:05Z expected, found %.40q", v.b)
+		}
+		v.i = t.UnixMicro()
+	}
+	return err
+}
+
+// maxDecimal bounds the bytes and the scale of a decimal.
+const maxDecimal = 1000
+
+// decimalText returns digits × 10^-scale as text, such as -12.30. digits are in two's complement, big-endian.
+func decimalText(digits []byte, scale int) ([]byte, error) {
+	if len(digits) > maxDecimal || scale > maxDecimal || scale < -maxDecimal {
+		return nil, errors.New("the decimal has too many digits")
+	}
+	n, sign := new(big.Int).SetBytes(digits), ""
+	if len(digits) > 0 && digits[0] >= 0x80 {
+		n.Sub(new(big.Int).Lsh(big.NewInt(1), uint(8*len(digits))), n)
+		sign = "-"
+	}
+	text := n.String()
+	if scale <= 0 {
+		return []byte(sign + text + strings.Repeat("0", -scale)), nil
+	}
+	text = strings.Repeat("0", max(0, scale+1-len(text))) + text
+	return []byte(sign + text[:len(text)-scale] + "." + text[len(text)-scale:]), nil
+}
+
+// appendTo adds a converted value to its column.
+func (v *value) appendTo(b array.Builder) {
+	if v.kind == kindNone {
+		b.AppendNull()
+		return
+	}
+	switch b := b.(type) {
+	case *array.BooleanBuilder:
+		b.Append(v.i != 0)
+	case *array.Int32Builder:
+		b.Append(int32(v.i))
+	case *array.Int64Builder:
+		b.Append(v.i)
+	case *array.TimestampBuilder:
+		b.Append(arrow.Timestamp(v.i))
+	case *array.Float32Builder:
+		b.Append(float32(v.f))
+	case *array.Float64Builder:
+		b.Append(v.f)
+	case *array.StringBuilder:
+		b.BinaryBuilder.Append(v.b)
+	case *array.BinaryBuilder:
+		b.Append(v.b)
+	case *array.ListBuilder:
+		b.Append(true)
+		switch items := b.ValueBuilder().(type) {
+		case *array.Int64Builder:
+			items.AppendValues(v.ints, nil)
+		case *array.Float64Builder:
+			items.AppendValues(v.floats, nil)
+		case *array.StringBuilder:
+			for _, s := range v.texts {
+				items.BinaryBuilder.Append(s)
+			}
+		}
+	}
+}
+
+// add appends an item to v, which is a list. A null among numbers is an error unless they can be NaN, since their positions matter.
+func (v *value) add(item *value) error {
+	switch {
+	case v.kind == kindTexts && item.kind != kindNone:
+		v.texts = append(v.texts, item.b)
+	case v.kind == kindFloats && item.kind == kindNone:
+		v.floats = append(v.floats, math.NaN())
+	case v.kind == kindFloats:
+		v.floats = append(v.floats, item.f)
+	case v.kind == kindInts && (item.kind == kindNone || item.kind == kindDecimal):
+		return errors.New("an item of the list is null, or not a whole number of 64 bits")
+	case v.kind == kindInts:
+		v.ints = append(v.ints, item.i)
+	}
+	return nil
+}

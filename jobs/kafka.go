@@ -1,0 +1,59 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// completeKafka fills in the columns of a topic in Kafka, and tries them on a sample of its records.
+func (j *newJob) completeKafka(ctx context.Context) error {
+	job := *j.doc.Spec
+	k := job.Stream.Kafka
+	if k == nil {
+		return nil
+	}
+	if key := newerKafkaKey(k); key != "" && len(j.oldest.Members) > 0 && j.oldest.Rules < tidemill.RulesLanes {
+		return j.unknownKey("stream.kafka." + key)
+	}
+	if j.origin != nil && !j.doc.Says("rules") {
+		job.Rules = min(job.Rules, j.origin.Spec.Rules) // its features expect the columns of its edition
+	}
+	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
+		host, own := j.host.Stream.Kafka, *k
+		if own.Deletes = cmp.Or(own.Deletes, host.Deletes); own.Schema == nil {
+			own.Schema = host.Schema
+		}
+		if reflect.DeepEqual(&own, host) {
+			job.Stream.Kafka, job.Rules = &own, j.host.Rules
+		}
+	}
+	k, notes, err := source.Complete(ctx, j.svc.cfg.Source, &job)
+	if err != nil {
+		return notOpened(j.doc, err)
+	}
+	j.out.Notes = append(j.out.Notes, notes...)
+	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
+	return nil
+}
+
+// newerKafkaKey returns a key of k that programs before tidemill.RulesLanes would refuse or ignore, or "".
+func newerKafkaKey(k *tidemill.KafkaSpec) string {
+	switch {
+	case k.Format == tidemill.KafkaProtobuf:
+		return "format"
+	case k.Updates != "":
+		return "updates"
+	case k.Deletes != "":
+		return "deletes"
+	}
+	for _, c := range k.Schema {
+		if c.Unit != "" {
+			return "schema"
+		}
+	}
+	return ""
+}
