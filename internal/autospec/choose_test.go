@@ -232,3 +232,17 @@ func TestLabelsFarFromZeroGetAnOffset(t *testing.T) {
 		}
 	}
 }
+
+// Without a labelled row, the column's type decides the task, and a note says so.
+func TestLabelOfAnEmptyTopic(t *testing.T) {
+	for want, typ := range map[string]arrow.DataType{tidemill.Binary: arrow.PrimitiveTypes.Int64, tidemill.Regression: arrow.PrimitiveTypes.Float64} {
+		s := tidemill.Spec{Rules: tidemill.RulesNow, Label: tidemill.LabelSpec{Column: "y"}}
+		schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Float64}, {Name: "y", Type: typ}}, nil)
+		if err := autospec.Choose(&s, schema, nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		if notes := strings.Join(s.Choice.Notes, "\n"); s.Label.Type != want || !strings.Contains(notes, "assumed to be a "+want) {
+			t.Errorf("a label of %s is %s, with the notes %q", typ, s.Label.Type, notes)
+		}
+	}
+}

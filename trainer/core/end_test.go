@@ -75,3 +75,20 @@ func TestFinishedStaysFinished(t *testing.T) {
 		t.Errorf("a late fault makes the finished job %s: %s", a.State, a.Reason)
 	}
 }
+
+// A bounded job that ends without an example fails. One that is told to finish does not.
+func TestEndWithoutExamples(t *testing.T) {
+	for want, told := range map[string]bool{tidemill.JobFailed: false, tidemill.JobFinished: true} {
+		c, step := bounded(t, 10, tidemill.BadBudget{})
+		if told {
+			step(Event{Kind: Stop, Final: tidemill.JobFinished})
+		}
+		a := c.Assignment()
+		step(Event{Kind: ReportIn, Report: wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Acked: 10, Next: 10}})
+		step(Event{Kind: Written, Number: 1, Member: "p", Written: &wire.Written{}})
+		step(Event{Kind: Committed, Number: 1, NoExamples: "no usable row"})
+		if a := c.Assignment(); a.State != want || (a.Reason == "no usable row") == told {
+			t.Errorf("the job is %s (%s), want %s", a.State, a.Reason, want)
+		}
+	}
+}

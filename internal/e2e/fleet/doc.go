@@ -11,4 +11,5 @@
 //	ha_test.go         three NATS servers from deploy/ha, each killed once
 //	joining_test.go    measures a cluster that grows to hundreds of processes
 //	kafka_test.go      a job from a real broker
+//	kafkarecords_test.go  Debezium's Avro and Protobuf, from a real broker to predictions
 package fleet

@@ -1,13 +1,17 @@
 package kafka
 
 import (
+	"encoding/binary"
+	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/tidemill/tidemill"
 )
 
 const avroWide = `{"type": "record", "name": "org.x.Event", "fields": [
@@ -36,46 +40,35 @@ func wideRecord() []byte {
 }
 
 func TestAvro(t *testing.T) {
-	s, err := parseAvro(avroWide)
-	if err != nil {
-		t.Fatal(err)
-	}
-	schema, err := s.bind(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	mem := memory.NewCheckedAllocator(memory.DefaultAllocator)
-	defer mem.AssertSize(t, 0)
 	for _, header := range []bool{false, true} {
-		d := newAvroDecoder(s, schema, header, mem)
+		d := decoderOf(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroWide, Confluent: header})
 		rec := wideRecord()
 		if header {
 			rec = append([]byte{0, 0, 0, 0, 7}, rec...)
 		}
-		if err := d.Add(rec); err != nil {
+		if err := d.Add(&kgo.Record{Value: rec}); err != nil {
 			t.Fatal(err)
 		}
 		// Cut anywhere, or with something behind it, it is no record, and adds nothing.
 		for n := range rec {
-			if err := d.Add(rec[:n]); err == nil {
+			if err := d.Add(&kgo.Record{Value: rec[:n]}); err == nil {
 				t.Fatalf("cut to %d bytes it is a record", n)
 			}
 		}
-		if err := d.Add(append(rec[:len(rec):len(rec)], 0)); err == nil {
+		if err := d.Add(&kgo.Record{Value: append(rec[:len(rec):len(rec)], 0)}); err == nil {
 			t.Fatal("a byte behind the record goes unnoticed")
 		}
 		rows := d.Take()
 		want := []string{"true", "-2", "64", "1.5", "-0", "aé", "BLUE", "1970-01-01T00:00:01Z", "[1,2]", "eHl6"}
 		for i, w := range want {
 			if got := rows.Column(i).ValueStr(0); got != w || rows.NumRows() != 1 {
-				t.Errorf("column %q is %s, want %s (%d rows)", schema.Field(i).Name, got, w, rows.NumRows())
+				t.Errorf("column %q is %s, want %s (%d rows)", rows.ColumnName(i), got, w, rows.NumRows())
 			}
 		}
 		if f := rows.Column(4).(*array.Float64).Value(0); !math.Signbit(f) {
 			t.Error("the sign of -0 is lost")
 		}
 		rows.Release()
-		d.Release()
 	}
 	for _, tc := range []struct{ schema, want string }{
 		{"", "needs a schema"}, {"{", "not JSON"}, {`"long"`, "not of a record"}, {`["null"]`, "not of a record"},
@@ -88,79 +81,112 @@ func TestAvro(t *testing.T) {
 			t.Errorf("%.40s: %v, want %q", tc.schema, err, tc.want)
 		}
 	}
-	for _, tc := range []struct {
-		name string
-		typ  arrow.DataType
-		want string
-	}{{"bb", arrow.FixedWidthTypes.Boolean, `did you mean "b"?`}, {"s", arrow.PrimitiveTypes.Int64, "declare it as text"}, {"inner", arrow.PrimitiveTypes.Int64, "leave it out"}} {
-		_, err := s.bind(arrow.NewSchema([]arrow.Field{{Name: tc.name, Type: tc.typ, Nullable: true}}, nil))
-		if err == nil || !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
+	for column, want := range map[string]string{"bb:bool": `did you mean "b"?`, "s:int64": "declare it as text", "inner:int64": "leave it out", "c:text": `did you mean "inner.c"?`} {
+		if _, err := formatOf(tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroWide, Schema: columnList(column)}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", column, err, want)
 		}
 	}
 	// A moment is its own number in a column of numbers: time.column takes whole milliseconds.
-	again, err := parseAvro(avroWide)
-	if err != nil {
-		t.Fatal(err)
-	}
-	numbers, err := again.bind(arrow.NewSchema([]arrow.Field{{Name: "t", Type: arrow.PrimitiveTypes.Int64, Nullable: true}}, nil))
-	if err != nil {
-		t.Fatal(err)
-	}
-	moments := newAvroDecoder(again, numbers, false, mem)
-	defer moments.Release()
-	if err := moments.Add(wideRecord()); err != nil {
-		t.Fatal(err)
-	}
-	rows := moments.Take()
-	defer rows.Release()
-	if got := rows.Column(0).ValueStr(0); got != "1000" {
-		t.Errorf("1000 milliseconds are %s", got)
-	}
+	expect(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroWide, Schema: columnList("t:int64 inner.c:text")}, wideRecord(), "1000|RED")
 	// Whole numbers that a float cannot hold are refused, not rounded.
-	l, err := parseAvro(`{"type": "record", "name": "r", "fields": [{"name": "n", "type": "long"}]}`)
-	if err != nil {
-		t.Fatal(err)
+	expect(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroRecord("r", `"n"`, `"long"`), Schema: columnList("n:float64")}, long(1<<53+1), "error: not exact")
+}
+
+// avroRecord returns the schema of a record from pairs of a field's name and type, both as JSON.
+func avroRecord(name string, fields ...string) string {
+	var list []string
+	for i := 0; i < len(fields); i += 2 {
+		list = append(list, fmt.Sprintf(`{"name": %s, "type": %s}`, fields[i], fields[i+1]))
 	}
-	floats, err := l.bind(arrow.NewSchema([]arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Float64, Nullable: true}}, nil))
-	if err != nil {
-		t.Fatal(err)
-	}
-	d := newAvroDecoder(l, floats, false, mem)
-	defer d.Release()
-	if err := d.Add([]byte{0x82, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x20}); err == nil || !strings.Contains(err.Error(), "not exact") {
-		t.Errorf("2^53+1 as a float: %v", err)
+	return fmt.Sprintf(`{"type": "record", "name": %q, "fields": [%s]}`, name, strings.Join(list, ", "))
+}
+
+func long(v int64) []byte      { return binary.AppendVarint(nil, v) }
+func sized(text string) []byte { return append(long(int64(len(text))), text...) }
+
+// Each type gives the column and the value that its specification says.
+func TestAvroTypes(t *testing.T) {
+	logical := func(of, name string) string { return fmt.Sprintf(`{"type": %q, "logicalType": %q}`, of, name) }
+	connect := func(of, name string) string { return fmt.Sprintf(`{"type": %q, "connect.name": %q}`, of, name) }
+	const (
+		cents = `{"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}`
+		noon  = "2024-01-31T12:00:00Z"
+	)
+	for _, c := range []struct {
+		typ, column string // column "" is the one that submit chooses
+		record      []byte
+		want        string
+	}{
+		{cents, "", sized("\x04\xd2"), "12.34"},
+		{cents, "", sized("\xff"), "-0.01"},
+		{cents, "x:text", sized("\x01\x00\x00\x00\x00\x00\x00\x00\x00"), "184467440737095516.16"},
+		{cents, "x:int64", sized("\x04\xd2"), "error: not a whole number"},
+		{`{"type": "fixed", "name": "f", "size": 2, "logicalType": "decimal", "precision": 4}`, "", []byte{0xff, 0x85}, "-123"},
+		{logical("bytes", "big-decimal"), "", sized(string(sized("\x7b")) + string(long(1))), "12.3"},
+		{avroRecord(variableDecimal, `"scale"`, `"int"`, `"value"`, `"bytes"`), "", slices.Concat(long(3), sized("\x7b")), "0.123"},
+		{logical("int", "date"), "", long(19753), "2024-01-31T00:00:00Z"},
+		{connect("int", "io.debezium.time.Date"), "", long(-1), "1969-12-31T00:00:00Z"},
+		{logical("long", "timestamp-nanos"), "", long(1706702400e9), noon},
+		{logical("long", "local-timestamp-millis"), "", long(1706702400e3), noon},
+		{logical("long", "timestamp-millis"), "", long(math.MaxInt64), "error: out of the range"},
+		{connect("long", "io.debezium.time.MicroTimestamp"), "", long(1706702400e6), noon},
+		{connect("string", "io.debezium.time.ZonedTimestamp"), "", sized("2024-01-31T13:00:00+01:00"), noon},
+		{`"long"`, "x:timestamp", long(1706702400), noon},
+		{`"long"`, "x:timestamp", long(19753), "error: give the column a unit"},
+		{`"long"`, "x:timestamp:days", long(19753), "2024-01-31T00:00:00Z"},
+		{`"long"`, "x:text", long(-7), "-7"},
+		{`"string"`, "x:float64", sized("12.50"), "12.5"},
+		{`{"type": "fixed", "name": "f", "size": 16, "logicalType": "uuid"}`, "", []byte("0123456789abcdef"), "30313233-3435-3637-3839-616263646566"},
+		{`["null", "int", "double"]`, "", slices.Concat(long(1), long(5)), "5"},
+		{`{"type": "array", "items": ["null", "string"]}`, "", slices.Concat(long(2), long(0), long(1), sized("a"), long(0)), `["a"]`},
+		{`["null", ` + avroRecord("n", `"a"`, `"int"`, `"next"`, `["null", "n"]`) + `]`, "", long(0), "(null)"},
+		{avroRecord("n", `"a"`, `"int"`, `"next"`, `["null", "n"]`), "x.next.a:int64 x.a:int64", slices.Concat(long(1), long(1), long(2), long(0)), "2|1"},
+		{`"int", "aliases": ["former"]`, "former:int64", long(3), "3"},
+	} {
+		k := tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroRecord("r", `"x"`, c.typ), Schema: columnList(c.column)}
+		if c.column == "" {
+			k.Schema = chosen(t, k)
+		}
+		expect(t, k, c.record, c.want)
 	}
 }
 
-// FuzzAvro: no bytes make the decoder fail otherwise than by an error, or hold more rows than it
-// took.
+// A stored spec without columns keeps those that it has always had.
+func TestFlatColumnsOfAvro(t *testing.T) {
+	s, err := parseAvro(avroRecord("r", `"day"`, `{"type": "int", "logicalType": "date"}`, `"ns"`, `{"type": "long", "logicalType": "timestamp-nanos"}`,
+		`"amount"`, `{"type": "bytes", "logicalType": "decimal", "scale": 2}`, `"n"`, `["int", "long"]`, `"in"`, avroRecord("i", `"a"`, `"int"`),
+		`"tags"`, `{"type": "array", "items": ["null", "string"]}`, `"at"`, `["null", {"type": "long", "logicalType": "timestamp-micros"}]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := s.flatColumns(), columnList("day:int32 ns:int64 at:timestamp"); !slices.Equal(got, want) {
+		t.Errorf("columns %v, want %v", got, want)
+	}
+}
+
+// A record that has a field under its former name is read through the aliases of the spec's schema.
+func TestAliasesOfTheReader(t *testing.T) {
+	reader, err := parseAvro(avroRecord("r", `"card"`, avroRecord("c", `"country"`, `"string", "aliases": ["land"]`)+`, "aliases": ["karte"]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	writer, err := parseAvro(avroRecord("r", `"id"`, `"int"`, `"karte"`, avroRecord("c", `"land"`, `"string"`)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if path, found := writer.describe().find("card.country", reader.describe()); found == nil || !slices.Equal(path, []int{1, 0}) {
+		t.Errorf("found %v at %v", found, path)
+	}
+}
+
 func FuzzAvro(f *testing.F) {
 	f.Add(avroWide, wideRecord())
-	f.Add(`{"type": "record", "name": "r", "fields": [{"name": "x", "type": {"type": "array", "items": "null"}}]}`, []byte{0xfe, 0xff, 0xff, 0xff, 0x0f})
-	f.Add(`{"type": "record", "name": "r", "fields": [{"name": "x", "type": [{"type": "map", "values": "int"}, "string"]}]}`, []byte{2, 2, 'x'})
+	f.Add(`{"type": "record", "name": "r", "fields": [{"name": "x", "type": {"type": "array", "items": "null"}}, {"name": "y", "type": "int"}]}`, []byte{0xfe, 0xff, 0xff, 0xff, 0x0f})
+	f.Add(`{"type": "record", "name": "r", "fields": [{"name": "x", "type": [{"type": "map", "values": "int"}, "string"]}, {"name": "y", "type": "int"}]}`, []byte{2, 2, 'x'})
+	f.Add(avroChange, changeRecord(tidemill.KafkaAvro, "u", 1, 2))
+	f.Add(avroRecord("r", `"a"`, `{"type": "bytes", "logicalType": "big-decimal"}`, `"r"`, `["null", "r"]`), []byte{6, 2, 1, 2, 0})
 	f.Fuzz(func(t *testing.T, schema string, record []byte) {
-		s, err := parseAvro(schema)
-		if err != nil {
-			return
-		}
-		cols, err := s.bind(nil)
-		if err != nil {
-			return
-		}
-		d := newAvroDecoder(s, cols, false, memory.DefaultAllocator)
-		defer d.Release()
-		n := int64(0)
-		for range 2 {
-			if d.Add(record) == nil {
-				n++
-			}
-		}
-		rows := d.Take()
-		defer rows.Release()
-		if rows.NumRows() != n || n == 1 {
-			t.Fatalf("%d rows of %d", rows.NumRows(), n)
-		}
+		fuzzDecoder(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: schema, Deletes: tidemill.ChangeKeep}, record)
 	})
 }
 
