@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // completeKafka fills in the columns of a topic in Kafka, and tries them on a sample of its records.
@@ -15,9 +16,6 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	k := job.Stream.Kafka
 	if k == nil {
 		return nil
-	}
-	if key := newerKafkaKey(k); key != "" && len(j.oldest.Members) > 0 && j.oldest.Rules < tidemill.RulesLanes {
-		return j.unknownKey("stream.kafka." + key)
 	}
 	if j.origin != nil && !j.doc.Says("rules") {
 		job.Rules = min(job.Rules, j.origin.Spec.Rules) // its features expect the columns of its edition
@@ -35,6 +33,9 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	if err != nil {
 		return notOpened(j.doc, err)
 	}
+	if key := newerKafkaKey(k); key != "" && len(j.oldest.Members) > 0 && j.oldest.Rules < tidemill.RulesLanes {
+		return j.unknownKey("stream.kafka." + key)
+	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
 	return nil
@@ -51,7 +52,7 @@ func newerKafkaKey(k *tidemill.KafkaSpec) string {
 		return "deletes"
 	}
 	for _, c := range k.Schema {
-		if c.Unit != "" {
+		if c.Unit != "" || rows.TypeOf(c.Type) == nil {
 			return "schema"
 		}
 	}

@@ -289,7 +289,7 @@ func (in *backtestInputs) source(ctx context.Context, name string, format file.F
 
 // kafkaTopic returns the rows of a job's topic in Kafka.
 func (in *backtestInputs) kafkaTopic(ctx context.Context, job *tidemill.Spec) (*backtest.Source, error) {
-	topic, hangUp, err := in.a.openKafkaTopic(ctx, in.peer, job)
+	topic, hangUp, err := in.a.openKafkaTopic(ctx, &in.peer, job)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tidemill/tidemill"
 )
@@ -158,7 +159,9 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			space = ns
 		}
 		full = name
-		if space != "" && !slices.Contains([]rune(name), '.') {
+		if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
+			space = name[:dot]
+		} else if space != "" {
 			full = space + "." + name
 		}
 		if p.names[full] != nil {

@@ -20,7 +20,7 @@ const avroWide = `{"type": "record", "name": "org.x.Event", "fields": [
   {"name": "e", "type": {"type": "enum", "name": "Color", "symbols": ["RED", "BLUE"]}},
   {"name": "t", "type": {"type": "long", "logicalType": "timestamp-millis"}},
   {"name": "a", "type": {"type": "array", "items": "long"}},
-  {"name": "inner", "type": {"type": "record", "name": "Inner", "fields": [{"name": "c", "type": "Color"}, {"name": "m", "type": {"type": "map", "values": "double"}}]}},
+  {"name": "inner", "type": {"type": "record", "name": "Inner", "fields": [{"name": "c", "type": "org.x.Color"}, {"name": "m", "type": {"type": "map", "values": "double"}}]}},
   {"name": "x", "type": {"type": "fixed", "name": "F", "size": 3}}]}`
 
 // wideRecord is an Event, byte for byte by the specification.
