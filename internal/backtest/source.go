@@ -67,22 +67,26 @@ func Topic(ctx context.Context, topic source.Topic) (*Source, error) {
 		return nil, err
 	}
 	s := &Source{Name: info.Name}
-	s.read = func(ctx context.Context, f func(arrow.RecordBatch) error) error {
-		asWritten := &tidemill.Spec{Stream: tidemill.StreamSpec{Offsets: info.First}, Train: tidemill.TrainSpec{Backlog: info.Next}}
-		return merged.Scan(ctx, topic, info, asWritten, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+	readTo := func(ctx context.Context, end tidemill.Cut, f func(arrow.RecordBatch) error) error {
+		asWritten := &tidemill.Spec{Stream: tidemill.StreamSpec{Offsets: info.First}, Train: tidemill.TrainSpec{Backlog: end}}
+		return merged.Scan(ctx, topic, info, asWritten, info.First, end, func(b tidemill.Batch, _ order.Span) (bool, error) {
 			defer b.Rows.Release()
 			return true, f(b.Rows)
 		})
 	}
+	s.read = func(ctx context.Context, f func(arrow.RecordBatch) error) error { return readTo(ctx, info.Next, f) }
 	s.appended = func(ctx context.Context, t time.Time) (n int64, err error) {
-		for p, first := range info.First {
+		end := info.First.Clone()
+		for p := range end {
 			at, err := topic.OffsetAt(ctx, p, t)
 			if err != nil {
 				return 0, err
 			}
-			n += max(0, min(at, info.Next[p])-first)
+			end[p] = max(end[p], min(at, info.Next[p]))
 		}
-		return n, nil
+		// The rows are counted, since an offset in Kafka may hold a delete or a transaction's marker instead.
+		err = readTo(ctx, end, func(rec arrow.RecordBatch) error { n += rec.NumRows(); return nil })
+		return n, err
 	}
 	return s, nil
 }

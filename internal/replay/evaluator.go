@@ -114,6 +114,9 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	}
 	from := l.Clamp(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
+	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
+		e.note("the rows include those that the version was trained on, so the metrics overstate its quality") // not every offset is a row
+		from = l.Info.First
 	case e.All && trained > 0:
 		e.note("the rows include %d that the version was trained on, so the metrics overstate its quality", trained)
 		from = l.Info.First

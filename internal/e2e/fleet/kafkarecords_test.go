@@ -159,7 +159,7 @@ func TestKafkaRecords(t *testing.T) {
 		prints("column amount: float64", "topic", j.topic)
 		prints(`"rows":3000`, "evaluate", j.model, j.topic, "--all", "--json")
 		prints("3,000", "features", file, "--output", filepath.Join(t.TempDir(), "rows.csv"))
-		prints("3,000", "backtest", file, j.topic)
+		prints("2,700 rows of "+j.topic+" were scored", "backtest", file, j.topic)
 	}
 
 	prints("nothing", "submit", jobFile("nothing", "changes", "format: avro, confluent: true", "where: op = 'x'\n"), "--until-end")
