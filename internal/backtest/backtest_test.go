@@ -196,6 +196,11 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 	check(t, err)
 	partitions, err := Topic(t.Context(), topic)
 	check(t, err)
+	for at, want := range map[time.Duration]int{-time.Hour: 0, time.Hour: len(rows)} {
+		if n, err := partitions.appended(t.Context(), time.Now().Add(at)); err != nil || n != int64(want) {
+			t.Errorf("%d rows were appended before %v from now, want %d: %v", n, at, want, err)
+		}
+	}
 	for name, source := range map[string]*Source{"shuffled": fileOf(csvOf(t, rows)), "16 partitions": partitions} {
 		if got := run(t, config(t, source, minute(2000), "3h", job)); !reflect.DeepEqual(got.Periods, want.Periods) {
 			t.Errorf("%s: %+v, want %+v", name, got.All, want.All)

@@ -31,7 +31,7 @@ type recordType interface {
 // A binding says where the value of a field goes. It is nil for a field that is not read.
 type binding struct {
 	slots  []int      // positions in the decoder's values
-	fields []*binding // of a record, by the position of the field; it may end early
+	fields []*binding // the bindings of a record's fields, by position; trailing nils are omitted
 }
 
 func (b *binding) add(path []int, slot int) {

@@ -13,7 +13,7 @@ import (
 // connectSchema is the schema that Kafka Connect writes beside a JSON payload.
 type connectSchema struct {
 	Type       string          `json:"type"`
-	Name       string          `json:"name"` // of a logical type
+	Name       string          `json:"name"` // the logical type, if any
 	Field      string          `json:"field"`
 	Fields     []connectSchema `json:"fields"`
 	Items      *connectSchema  `json:"items"`

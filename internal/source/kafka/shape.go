@@ -16,7 +16,7 @@ import (
 type kind uint8
 
 const (
-	kindNone kind = iota // of a field: no column can hold it; of a value: null
+	kindNone kind = iota // a field that no column can hold, or a null value
 	kindBool
 	kindInt32
 	kindInt64
@@ -38,9 +38,9 @@ const (
 type shape struct {
 	kind   kind
 	name   string        // the schema's own word for the type, for messages
-	unit   time.Duration // of kindTime
-	scale  int           // of kindDecimal: digits after the point, or anyScale
-	fields []field       // of kindRecord, in the schema's order
+	unit   time.Duration // the unit of a time that is written as a number; 0 if it is written as text
+	scale  int           // a decimal's digits after the point, or anyScale
+	fields []field       // a record's fields, in the schema's order
 }
 
 // anyScale is the scale of decimals whose values each have their own.

@@ -22,8 +22,8 @@ type value struct {
 	i      int64 // booleans, whole numbers, enums and times
 	f      float64
 	b      []byte        // text and bytes; of a decimal, its digits in two's complement, big-endian
-	unit   time.Duration // of a time; 0 if b holds it as text
-	scale  int           // of a decimal
+	unit   time.Duration // a time's unit; 0 if b holds the time as text
+	scale  int           // a decimal's digits after the point
 	ints   []int64
 	floats []float64
 	texts  [][]byte
