@@ -79,10 +79,11 @@ func (j *newJob) validate(ctx context.Context) error {
 	j.writtenLabel = j.doc.Spec.Label
 	return runSteps(ctx,
 		j.lowerRules,
-		j.openTopic,
-		j.readFiles,
 		j.readOrigin,
 		j.findHost,
+		j.completeKafka,
+		j.openTopic,
+		j.readFiles,
 		j.completeLabel,
 		j.implyDelay,
 		j.chooseFeatures,
