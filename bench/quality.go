@@ -43,6 +43,41 @@ type QualityConfig struct {
 	Sets        []string // default: all that can be had
 	Data        string   // folder of the sets that are no part of a package
 	Say         func(string)
+
+	// Protocols lists the comparisons to run: "online", "holdout" and "stream". The default is the first two.
+	Protocols []string
+	// The stream protocol predicts Chunk rows at a time (0: 50), and ends after StreamRows rows of a table (0: 10,000).
+	Chunk, StreamRows int
+	// Cache is a folder that keeps the peers' results between runs; "": they are measured each time.
+	Cache string
+}
+
+// protocol is a way to compare Tidemill with its peers.
+type protocol struct {
+	name  string
+	peers peerScript
+	run   func(*trial, context.Context, *QualityResult) error
+}
+
+// protocols fills in the defaults of cfg and returns the protocols that it names.
+func (cfg *QualityConfig) protocols() ([]protocol, error) {
+	if len(cfg.Protocols) == 0 {
+		cfg.Protocols = []string{"online", "holdout"}
+	}
+	cfg.Chunk, cfg.StreamRows = cmp.Or(cfg.Chunk, 50), cmp.Or(cfg.StreamRows, 10_000)
+	if cfg.Chunk < 0 {
+		return nil, tidemill.Invalid("a chunk cannot have %d rows", "give --chunk 1 or more", cfg.Chunk)
+	}
+	if cfg.StreamRows <= streamFirst {
+		return nil, tidemill.Invalid("a stream of %d rows ends before the first prediction, which follows row %d", "give a larger --stream-rows", cfg.StreamRows, streamFirst)
+	}
+	all := []protocol{{"online", onlinePeers, (*trial).online}, {"holdout", holdoutPeers, (*trial).holdout}, {"stream", streamPeers, (*trial).stream}}
+	for _, name := range cfg.Protocols {
+		if !slices.ContainsFunc(all, func(p protocol) bool { return p.name == name }) {
+			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream", name)
+		}
+	}
+	return slices.DeleteFunc(all, func(p protocol) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil
 }
 
 // QualityResult is how well the label of a set was learned, in one pass, each row predicted before it is learned. Losses are log
@@ -59,11 +94,16 @@ type QualityResult struct {
 	ServedLoss *float64 `json:"served_loss"`
 	// NewestLoss is the same if every version had served as soon as it was made.
 	NewestLoss *float64 `json:"newest_loss"`
-	// Of the last 30 % of the rows: LaterLoss is that of what serves once the others are learned, BoostingLoss that of scikit-learn's
-	// HistGradientBoosting, fitted on those, and LaterConstant that of their best constant.
+	// Of the last 30 % of the rows: LaterLoss is that of the model that serves once the others are learned, BoostingLoss that of the
+	// library Booster, fitted on those, and LaterConstant that of their best constant.
 	LaterLoss     *float64 `json:"later_loss"`
 	LaterConstant *float64 `json:"later_constant"`
 	BoostingLoss  *float64 `json:"boosting_loss"`
+	// Booster has the least of ValidationLosses, which are the libraries' losses on the last 15 % of the training rows.
+	Booster          string             `json:"booster,omitempty"`
+	ValidationLosses map[string]float64 `json:"validation_losses,omitempty"`
+	// Stream is the result of the stream protocol, if that was run.
+	Stream *QualityStream `json:"stream,omitempty"`
 	// Behind: how many rows came between a row and the version that knew it; nil where that many rows were never known.
 	BehindP50 *int64             `json:"behind_p50_rows"`
 	BehindP90 *int64             `json:"behind_p90_rows"`
@@ -84,13 +124,26 @@ func (r *QualityResult) share(loss *float64) float64 {
 	return *loss / *r.Constant
 }
 
+// rank orders the runs of a set: it is the loss as a share of the constant's, in the first protocol that measured both.
+func (r *QualityResult) rank() float64 {
+	switch {
+	case r.Loss != nil:
+		return r.share(r.Loss)
+	case r.LaterLoss != nil && r.LaterConstant != nil:
+		return *r.LaterLoss / *r.LaterConstant
+	case r.Stream != nil && r.Stream.Loss != nil:
+		return *r.Stream.Loss / r.Stream.Peers["constant"]
+	}
+	return 1
+}
+
 // together makes one result of several runs of a set.
 func together(runs []QualityResult) QualityResult {
 	if len(runs) == 1 {
 		return runs[0]
 	}
 	order := slices.Clone(runs)
-	slices.SortStableFunc(order, func(a, b QualityResult) int { return cmp.Compare(a.share(a.Loss), b.share(b.Loss)) })
+	slices.SortStableFunc(order, func(a, b QualityResult) int { return cmp.Compare(a.rank(), b.rank()) })
 	r, worst := order[(len(order)-1)/2], 0.0
 	for _, run := range runs {
 		worst = max(worst, run.share(run.ServedLoss))
@@ -98,7 +151,9 @@ func together(runs []QualityResult) QualityResult {
 			r.Error = run.Error
 		}
 	}
-	r.WorstServed, r.Runs = &worst, runs
+	if r.Runs = runs; r.Loss != nil || r.Error != "" { // only the online protocol has a ServedLoss
+		r.WorstServed = &worst
+	}
 	return r
 }
 
@@ -108,11 +163,31 @@ type set struct {
 	File    string `json:"file"`
 	Label   string `json:"label"`
 	Missing string `json:"missing"`
+	// InTimeOrder is set for a table that is known to be a series, and IDs lists id columns whose names do not show it.
+	InTimeOrder bool     `json:"in_time_order"`
+	IDs         []string `json:"ids"`
 }
 
 // Quality has `tidemill learn` learn tables with nothing but their labels' names, and other systems the same rows.
 func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
-	locks := []string{"vw", "tables"}
+	protocols, err := cfg.protocols()
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Cache != "" {
+		if err := os.MkdirAll(cfg.Cache, 0o755); err != nil {
+			return nil, tidemill.Invalid("the cache cannot be created: %v", "give --cache a folder that can be written", err)
+		}
+	}
+	var locks []string
+	for _, p := range protocols {
+		locks = append(locks, p.peers.locks...)
+	}
+	if cfg.File == "" && len(cfg.Sets) > 0 { // no default set needs it
+		locks = append(locks, "rdatasets")
+	}
+	slices.Sort(locks)
+	locks = slices.Compact(locks)
 	env, err := setUp(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, cfg.Say)
 	if err != nil {
 		return nil, err
@@ -132,9 +207,13 @@ func Quality(ctx context.Context, cfg QualityConfig) ([]QualityResult, error) {
 			r := QualityResult{Set: s.Set, Error: s.Missing}
 			if s.Missing == "" {
 				cfg.Say("learns " + s.Set)
-				if err := env.learn(ctx, &one, s, &r); err != nil {
-					r.Error = err.Error()
+				var failures []string
+				for _, p := range protocols {
+					if err := env.measure(ctx, &one, s, p, &r); err != nil {
+						failures = append(failures, strings.Split(err.Error(), "\n")...)
+					}
 				}
+				r.Error = strings.Join(slices.Compact(failures), "; ")
 			}
 			if ctx.Err() != nil {
 				return nil, ctx.Err()
@@ -180,25 +259,35 @@ func (e *environment) sets(ctx context.Context, cfg *QualityConfig) ([]set, erro
 	return out, nil
 }
 
-// learn learns one table here and with the peers.
-func (e *environment) learn(ctx context.Context, cfg *QualityConfig, s set, r *QualityResult) error {
-	table, err := tableload.Open(ctx, tableload.Config{Files: []string{s.File}, Label: s.Label, Seed: cfg.Seed, Read: cfg.Read})
+// trial is one table under one protocol.
+type trial struct {
+	env   *environment
+	cfg   *QualityConfig
+	set   set
+	table *tableload.Table
+	label tidemill.LabelSpec
+}
+
+// measure runs a protocol on a table, and adds its figures to r.
+func (e *environment) measure(ctx context.Context, cfg *QualityConfig, s set, p protocol, r *QualityResult) error {
+	// The online protocol gives learn the file itself, so the table needs the order that learn chooses.
+	keep := s.InTimeOrder && p.name != "online"
+	table, err := tableload.Open(ctx, tableload.Config{Files: []string{s.File}, Label: s.Label, Seed: cfg.Seed, Read: cfg.Read, KeepOrder: keep})
 	if err != nil {
 		return err
 	}
 	defer table.Close()
-	label := tidemill.LabelSpec{Column: s.Label}
-	if err := table.Check(&label); err != nil {
+	t := &trial{env: e, cfg: cfg, set: s, table: table, label: tidemill.LabelSpec{Column: s.Label}}
+	if err := table.Check(&t.label); err != nil {
 		return err
 	}
-	r.Task, r.Rows = label.Type, table.Rows()
-	if err := e.ours(ctx, cfg, s, table, &label, r); err != nil {
-		return err
-	}
-	if r.LaterLoss, err = later(ctx, cfg, s, table, &label); err != nil {
-		return fmt.Errorf("the first rows alone: %w", err)
-	}
-	return e.theirs(ctx, cfg, s, table, &label, r)
+	r.Task, r.Rows = t.label.Type, table.Rows()
+	return p.run(t, ctx, r)
+}
+
+// online measures Tidemill and the online learners in one pass over all rows.
+func (t *trial) online(ctx context.Context, r *QualityResult) error {
+	return errors.Join(t.onlinePeers(ctx, r), ours(ctx, t.cfg, t.set, t.table, &t.label, r))
 }
 
 // learning is a process of `tidemill learn` that has learned a file and serves the model.
@@ -207,20 +296,22 @@ type learning struct {
 	cmd         *exec.Cmd
 	stderr      bytes.Buffer
 	said        struct {
-		Model        string  `json:"model"`
-		Loss         float64 `json:"loss"`
-		ConstantLoss float64 `json:"constant_loss"`
-		Served       int64   `json:"served_version"`
+		Model        string   `json:"model"`
+		Loss         float64  `json:"loss"`
+		ConstantLoss float64  `json:"constant_loss"`
+		Served       int64    `json:"served_version"`
+		Classes      []string `json:"classes"`
 	}
 }
 
-// startLearn runs learn on a file. Each label is known at once, as it is for the other online learners.
-func startLearn(ctx context.Context, cfg *QualityConfig, name, label string) (_ *learning, err error) {
+// startLearn runs learn on a file, with further flags.
+func startLearn(ctx context.Context, cfg *QualityConfig, name, label string, flags ...string) (_ *learning, err error) {
 	l := &learning{binary: cfg.Binary}
 	if l.dir, err = os.MkdirTemp(cfg.Dir, "node"); err != nil {
 		return nil, err
 	}
-	l.cmd = exec.CommandContext(ctx, cfg.Binary, "learn", name, "--label", label, "--delay", "0", "--json", "--data-dir", l.dir, "--seed", fmt.Sprint(cfg.Seed), "--no-job-file")
+	args := []string{"learn", name, "--label", label, "--json", "--data-dir", l.dir, "--seed", fmt.Sprint(cfg.Seed), "--no-job-file"}
+	l.cmd = exec.CommandContext(ctx, cfg.Binary, append(args, flags...)...)
 	l.cmd.Cancel = func() error { return l.cmd.Process.Signal(syscall.SIGTERM) }
 	l.cmd.Stderr = &l.stderr
 	stdout, err := l.cmd.StdoutPipe()
@@ -250,8 +341,8 @@ func (l *learning) end() error {
 }
 
 // ours has a process of Tidemill learn the table, and asks the versions that served about the rows after them.
-func (e *environment) ours(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
-	l, err := startLearn(ctx, cfg, s.File, s.Label)
+func ours(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
+	l, err := startLearn(ctx, cfg, s.File, s.Label, "--delay", "0") // the other online learners get each label at once too
 	if err != nil {
 		return err
 	}
@@ -315,54 +406,5 @@ func replay(ctx context.Context, cfg *QualityConfig, job []byte, table *tableloa
 	}
 	r.Loss, r.Constant, r.ServedLoss, r.NewestLoss = &res.LogLoss, &res.PriorLogLoss, &res.ServedLogLoss, &res.NewestLogLoss
 	r.BehindP50, r.BehindP90 = res.BehindP50, res.BehindP90
-	return nil
-}
-
-// theirs has the peers learn the same rows.
-func (e *environment) theirs(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec, r *QualityResult) error {
-	if err := e.missing["vw"]; err != nil {
-		r.Missing = map[string]string{"vw": err.Error()}
-		return nil
-	}
-	name := filepath.Join(cfg.Dir, "peer.csv")
-	if err := table.WriteNumbered(ctx, name, label); err != nil {
-		return err
-	}
-	defer os.Remove(name)
-	first, err := labelled(ctx, table, label, firstRows(table.Rows()))
-	if err != nil {
-		return err
-	}
-	cmd := exec.CommandContext(ctx, e.python, filepath.Join(e.scripts, "quality.py"), name, "--task", label.Type, "--classes", fmt.Sprint(max(2, len(label.Classes))), "--first", fmt.Sprint(first))
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	text, err := cmd.Output()
-	if err != nil {
-		return fmt.Errorf("the peers failed on %s: %s", s.Set, lastLine(stderr.String()))
-	}
-	var said struct {
-		Losses  map[string]float64 `json:"losses"`
-		Missing map[string]string  `json:"missing"`
-		Later   struct {
-			Constant *float64 `json:"constant"`
-			Boosting *float64 `json:"boosting"`
-		} `json:"later"`
-	}
-	if err := json.Unmarshal(text, &said); err != nil {
-		return fmt.Errorf("quality.py: %w", err)
-	}
-	r.Peers, r.Missing, r.LaterConstant, r.BoostingLoss = said.Losses, said.Missing, said.Later.Constant, said.Later.Boosting
-	if r.LaterLoss == nil { // the constant serves
-		r.LaterLoss = r.LaterConstant
-	}
-	for peer, loss := range said.Losses {
-		if label.Type == tidemill.Regression {
-			loss /= 2
-			r.Peers[peer] = loss
-		}
-		if r.PeerLoss == nil || loss < *r.PeerLoss {
-			r.Peer, r.PeerLoss = peer, &loss
-		}
-	}
 	return nil
 }

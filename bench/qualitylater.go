@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,8 +18,34 @@ import (
 // firstRows is how many of n rows are learned before the others are asked about.
 func firstRows(n int64) int64 { return n * 7 / 10 }
 
+// holdout measures gradient boosting and Tidemill on the last rows of a table, after training on the others.
+func (t *trial) holdout(ctx context.Context, r *QualityResult) error {
+	first, err := labelled(ctx, t.table, &t.label, firstRows(t.table.Rows()))
+	if err != nil {
+		return err
+	}
+	var said struct {
+		Chosen     string             `json:"chosen"`
+		Loss       *float64           `json:"loss"`
+		Constant   *float64           `json:"constant"`
+		Validation map[string]float64 `json:"validation"`
+		Missing    map[string]string  `json:"missing"`
+	}
+	peersErr := t.askPeers(ctx, holdoutPeers, &said, "--ids", t.idColumns(), "--first", fmt.Sprint(first))
+	r.Booster, r.BoostingLoss, r.LaterConstant, r.ValidationLosses = said.Chosen, said.Loss, said.Constant, said.Validation
+	r.noteMissing(said.Missing)
+	loss, err := later(ctx, t.cfg, t.set, t.table, &t.label)
+	if err != nil {
+		return errors.Join(peersErr, fmt.Errorf("the first rows alone: %w", err))
+	}
+	if r.LaterLoss = loss; loss == nil { // the constant serves
+		r.LaterLoss = r.LaterConstant
+	}
+	return peersErr
+}
+
 // later has a process learn the first rows of a table, as if there were no others yet, and returns the mean loss of what it serves then
-// on the rest; nil where nothing serves.
+// on the rest; nil where nothing serves. No delay is stated, so the model expects no further labels.
 func later(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec) (*float64, error) {
 	cut := firstRows(table.Rows())
 	name := filepath.Join(cfg.Dir, s.Set+".arrow")

@@ -77,6 +77,9 @@ func (l *learning) whatWasServed(ctx context.Context, table *tableload.Table, la
 
 // scale returns what asks the process about the rows of a table, and what ends that.
 func (l *learning) scale(table *tableload.Table, label *tidemill.LabelSpec) (*scale, func(), error) {
+	if (label.Type == tidemill.Regression) != (len(l.said.Classes) == 0) {
+		return nil, nil, fmt.Errorf("the whole table's task is %s, but learn chose another", label.Type)
+	}
 	info, err := node.ReadInfo(l.dir)
 	if err != nil {
 		return nil, nil, err
@@ -90,7 +93,7 @@ func (l *learning) scale(table *tableload.Table, label *tidemill.LabelSpec) (*sc
 		conn.Close()
 		return nil, nil, err
 	}
-	s := &scale{client: oipclient.New(conn), store: store, model: l.said.Model, label: label, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
+	s := &scale{client: oipclient.New(conn), store: store, model: l.said.Model, label: label, classes: l.said.Classes, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
 	return s, func() { store.Close(); conn.Close() }, nil
 }
 
@@ -192,6 +195,7 @@ type scale struct {
 	model    string
 	newest   int64 // version that was published
 	label    *tidemill.LabelSpec
+	classes  []string  // of the model, which may have seen only a part of the table
 	constant []float64 // prediction, by output
 
 	row    int64 // of the table
@@ -240,11 +244,32 @@ func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) 
 		}
 		p := s.constant
 		if version > 0 {
-			p = answer[i*outputs : (i+1)*outputs]
+			p = inOrderOf(s.label, s.classes, answer[i*outputs:(i+1)*outputs])
 		}
 		s.sum, s.n = s.sum+demo.Loss(s.label.Type, y, p), s.n+1
 	}
 	return nil
+}
+
+// inOrderOf converts the prediction of a model with the given classes to the outputs that label has. A class that the model lacks gets 0.
+func inOrderOf(label *tidemill.LabelSpec, classes []string, p []float64) []float64 {
+	if label.Type == tidemill.Regression {
+		return p
+	}
+	if len(p) == 1 { // the probability of the second class
+		p = []float64{1 - p[0], p[0]}
+	}
+	wanted := label.Classes
+	if label.Type != tidemill.Multiclass {
+		wanted = label.Positive[:1]
+	}
+	out := make([]float64, len(wanted))
+	for i, class := range wanted {
+		if at := slices.Index(classes, class); at >= 0 && at < len(p) {
+			out[i] = p[at]
+		}
+	}
+	return out
 }
 
 // ask returns what a version says about rows: from the node that serves it, or as that node did, where it has let go of it since.

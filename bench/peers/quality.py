@@ -121,36 +121,11 @@ def river(rows, task, classes):
     return {"river": total / n}
 
 
-def later(table, task, first):
-    """The mean losses, on the rows after the first ones, of HistGradientBoosting and of the best constant, both fitted on those."""
-    import numpy as np
-    import pandas as pd
-    from sklearn.ensemble import HistGradientBoostingClassifier, HistGradientBoostingRegressor
-
-    f = pd.read_csv(table, low_memory=False)
-    y = f.pop("label").to_numpy()
-    for c in f:
-        if f[c].dtype.kind not in "ifb":
-            values = f[c].astype(str).where(f[c].notna()).astype("category")
-            f[c] = values if len(values.cat.categories) <= 255 else values.cat.codes
-    kind = HistGradientBoostingRegressor if task == "regression" else HistGradientBoostingClassifier
-    model = kind(categorical_features="from_dtype", random_state=0).fit(f[:first], y[:first])
-    rest = y[first:]
-    if task == "regression":
-        return {"boosting": np.mean((model.predict(f[first:]) - rest) ** 2) / 2, "constant": np.mean((y[:first].mean() - rest) ** 2) / 2}
-    at = np.searchsorted(model.classes_, rest).clip(max=len(model.classes_) - 1)
-    known = model.classes_[at] == rest  # a class that comes later has the probability of none
-    p = np.where(known, model.predict_proba(f[first:])[np.arange(len(rest)), at], 0)
-    q = np.where(known, np.array([np.mean(y[:first] == k) for k in model.classes_])[at], 0)
-    return {"boosting": -np.log(p.clip(1e-4)).mean(), "constant": -np.log(q.clip(1e-4)).mean()}
-
-
 def main():
     p = argparse.ArgumentParser(description=__doc__)
     p.add_argument("table")
     p.add_argument("--task", choices=["binary", "regression", "multiclass"], required=True)
     p.add_argument("--classes", type=int, default=2)
-    p.add_argument("--first", type=int, required=True, help="rows that boosting is fitted on")
     a = p.parse_args()
     rows = list(read(a.table))
     out, missing = {}, {}
@@ -162,12 +137,7 @@ def main():
             out |= run(rows, a.task, a.classes)
         except ImportError as e:
             missing[name] = str(e)
-    after = {}
-    try:
-        after = later(a.table, a.task, a.first)
-    except ImportError as e:
-        missing["boosting"] = str(e)
-    print(json.dumps({"losses": out, "missing": missing, "later": after}))
+    print(json.dumps({"losses": out, "missing": missing}))
 
 
 if __name__ == "__main__":

@@ -135,7 +135,8 @@ FURTHER = {
     "force": ("openintro", "mn_police_use_of_force", "force_type", ["force_type_action"]),
     "polls": (
         "dslabs", "polls_us_election_2016", "rawpoll_trump",
-        ["rawpoll_clinton", "rawpoll_johnson", "rawpoll_mcmullin", "adjpoll_clinton", "adjpoll_trump", "adjpoll_johnson", "adjpoll_mcmullin"],
+        ["rawpoll_clinton", "rawpoll_johnson", "rawpoll_mcmullin",
+         "adjpoll_clinton", "adjpoll_trump", "adjpoll_johnson", "adjpoll_mcmullin"],
     ),
     "housing": ("ggplot2", "txhousing", "median", []),
     "weather": ("mosaicData", "Weather", "avg_temp", ["high_temp", "low_temp"]),
@@ -183,15 +184,22 @@ R_TABLES = FURTHER | MORE | UNTUNED
 
 # The columns that a table is sorted by. The other tables keep the order of their package.
 TIME_COLUMNS = {
-    "stops": ["date"], "airports": ["time_hour"], "nox": ["julday"], "rain": ["date"], "water": ["DateTime"], "computers": ["trend"],
-    "rodents": ["year", "month", "day"], "football": ["Date"], "births": ["date"], "pitches": ["Time"],
+    "stops": ["date"], "airports": ["time_hour"], "nox": ["julday"], "rain": ["date"], "water": ["DateTime"],
+    "computers": ["trend"], "rodents": ["year", "month", "day"], "football": ["Date"], "births": ["date"], "pitches": ["Time"],
+}  # fmt: skip
+
+# Columns of numbers that are ids, beside those whose names end in "id". The peers get them as categories too.
+IDS = {
+    "planted_turn": ["user", "shop"], "planted_rare": ["user", "shop"], "planted_revenue": ["user", "shop"],
+    "flights": ["flight"], "wages": ["occ10"], "stops": ["policePrecinct"], "pitches": ["Zone"],
 }  # fmt: skip
 
 # Tables of which only the first rows are used.
 FIRST_ROWS = {"flights": 60_000, "stops": 30_000}
 
 SETS = [
-    "elec2", "kddtrain", "ml100k", "diamonds", "segment", "phishing", "cancer", "diabetes", "planted_turn", "planted_rare", "planted_revenue",
+    "elec2", "kddtrain", "ml100k", "diamonds", "segment", "phishing", "cancer", "diabetes",
+    "planted_turn", "planted_rare", "planted_revenue",
 ]  # fmt: skip
 
 # Names that stand for several tables. Tidemill's defaults were tuned with the 28 tables of "tuned" in view.
@@ -209,7 +217,7 @@ def main():
     for name in dict.fromkeys(names):
         if name not in SETS and name not in R_TABLES:
             raise SystemExit(f"there is no set {name}; there are {', '.join([*SETS, *R_TABLES, *GROUPS])}")
-        line = {"set": name, "in_time_order": name in TIME_COLUMNS}
+        line = {"set": name, "in_time_order": name in TIME_COLUMNS, "ids": IDS.get(name)}
         try:
             with contextlib.redirect_stdout(sys.stderr):  # packages that unpack their data when first used say so
                 frame, line["label"] = make(name, a.data, a.seed)

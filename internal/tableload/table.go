@@ -36,6 +36,8 @@ type Config struct {
 	Label string
 	Task  string // what the label is; "": its values say so
 	Seed  uint64 // of shuffling
+	// KeepOrder keeps the files' order even if it seems to reveal the label.
+	KeepOrder bool
 	// Progress, when given, is told how many rows were read.
 	Progress func(rows int64)
 }
@@ -125,7 +127,7 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	if err == nil && t.rows == 0 {
 		err = &tidemill.InputError{Place: tidemill.Place{File: cfg.Files[0]}, What: "there are no rows", Remedy: "give a file with a row for each example"}
 	}
-	if err == nil {
+	if err == nil && !cfg.KeepOrder {
 		if t.Order = t.order.Judge(t.labels, t.task()); t.Order.By != "" {
 			if t.TooLarge = size > maxShuffled; !t.TooLarge {
 				err = t.arrange(ctx)

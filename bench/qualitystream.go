@@ -1,0 +1,305 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/demo"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/process"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/tableload"
+)
+
+const (
+	// streamFirst is the number of rows that are learned before any is predicted.
+	streamFirst = 2000
+	// streamModel names the topic, the job and the model.
+	streamModel = "quality"
+	// The client waits this long for rows that the job has trained to reach the served model. It waits less if the last chunk did not get
+	// there either, because the gate then holds the updates back.
+	updateWait, heldBackWait = 5 * time.Second, 300 * time.Millisecond
+)
+
+// QualityStream is the result of the stream protocol. Its losses are means over the rows that were predicted.
+type QualityStream struct {
+	Rows  int `json:"rows"`  // that were predicted
+	Chunk int `json:"chunk"` // rows that were predicted before their labels were appended
+	// Loss is that of the answers of an endless job with its gate; nil if the job failed.
+	Loss *float64 `json:"loss"`
+	// Stale is the share of the rows that were answered by the constant, or by a model that lacked earlier chunks.
+	Stale float64 `json:"stale"`
+	// Peers has the losses of "constant", "last label", "LightGBM", "River linear", "River tree" and "River forest".
+	Peers map[string]float64 `json:"peers"`
+}
+
+// stream measures the peers and an endless job on a table that arrives in chunks.
+func (t *trial) stream(ctx context.Context, r *QualityResult) error {
+	all, err := t.labelledRows(ctx, t.cfg.StreamRows)
+	if err != nil {
+		return err
+	}
+	defer all.Release()
+	n := int(all.NumRows())
+	if n <= streamFirst {
+		r.noteMissing(map[string]string{"stream": fmt.Sprintf("the protocol needs more than %d rows with a label", streamFirst)})
+		return nil
+	}
+	var said peerLosses
+	err = t.askPeers(ctx, streamPeers, &said, "--ids", t.idColumns(), "--first", fmt.Sprint(streamFirst), "--chunk", fmt.Sprint(t.cfg.Chunk), "--rows", fmt.Sprint(n))
+	r.Stream = &QualityStream{Rows: n - streamFirst, Chunk: t.cfg.Chunk, Peers: said.Losses}
+	r.noteMissing(said.Missing)
+	return errors.Join(err, t.withStreamJob(ctx, all, func(j *streamJob) error { return j.score(ctx, all, &t.label, r.Stream) }))
+}
+
+// labelledRows returns the first rows that have a label, at most limit of them. The caller releases them.
+func (t *trial) labelledRows(ctx context.Context, limit int) (arrow.RecordBatch, error) {
+	var parts []arrow.RecordBatch
+	defer func() {
+		for _, p := range parts {
+			p.Release()
+		}
+	}()
+	err := t.table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
+		var keep []int
+		for i, y := range tableload.Numbers(&t.label, rec) {
+			if !math.IsNaN(y) && len(keep) < limit {
+				keep = append(keep, i)
+			}
+		}
+		if limit -= len(keep); len(keep) == 0 {
+			return nil
+		}
+		part, err := rows.Take(rec, keep, nil)
+		if err == nil {
+			parts = append(parts, part)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return rows.Concat(parts, nil)
+}
+
+// streamJob is a node with an endless job, and its client.
+type streamJob struct {
+	binary, dir string
+	label       string // column
+	feed        *produce.Feed
+	client      *oipclient.Client
+	cuts        map[int64]int64 // rows that each stored version has learned
+}
+
+// withStreamJob starts a node, appends the first rows, submits a job without features, and calls f.
+func (t *trial) withStreamJob(ctx context.Context, all arrow.RecordBatch, f func(*streamJob) error) error {
+	dir, err := os.MkdirTemp(t.cfg.Dir, "stream")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	j := &streamJob{binary: t.cfg.Binary, dir: filepath.Join(dir, "node"), label: t.label.Column, cuts: map[int64]int64{}}
+	p, err := process.Start("the node", nil, j.binary, "start", "--json", "--data-dir", j.dir, "--listen", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer p.Kill()
+	var info node.Info
+	if err := p.Ready(ctx, &info); err != nil {
+		return err
+	}
+	conn, err := rpc.Dial(info.GRPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	j.client = oipclient.New(conn)
+	nc, err := broker.Dial(ctx, info.Stream, broker.DialConfig{Name: "bench"})
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	stream, err := natsource.New(nc, natsource.Config{})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	if j.feed, err = produce.NewFeed(stream, produce.Config{Topic: streamModel, Partitions: 1}, "", ""); err != nil {
+		return err
+	}
+	defer j.feed.Close()
+	if err := j.feed.Begin(ctx, all.Schema()); err != nil {
+		return err
+	}
+	first := all.NewSlice(0, streamFirst)
+	defer first.Release()
+	if err := j.feed.Put(ctx, first); err != nil {
+		return err
+	}
+	job, err := streamJobFile(t.label, t.cfg.Chunk)
+	if err != nil {
+		return err
+	}
+	name := filepath.Join(dir, "job.yaml")
+	if err := os.WriteFile(name, job, 0o644); err != nil {
+		return err
+	}
+	if _, err := process.Run(ctx, j.binary, "submit", name, "--data-dir", j.dir); err != nil {
+		return err
+	}
+	return f(j)
+}
+
+// streamJobFile returns the job as JSON, which is YAML too. It states the task and the classes, as the peers are told them.
+func streamJobFile(label tidemill.LabelSpec, chunk int) ([]byte, error) {
+	delay := "0"
+	if chunk > 1 {
+		delay = fmt.Sprintf("%d rows", chunk-1)
+	}
+	type labelSpec struct {
+		Column   string   `json:"column"`
+		Type     string   `json:"type"`
+		Positive []string `json:"positive,omitempty"`
+		Negative []string `json:"negative,omitempty"`
+		Classes  []string `json:"classes,omitempty"`
+		Offset   float64  `json:"offset,omitempty"`
+		Delay    string   `json:"delay"`
+	}
+	return json.Marshal(map[string]any{
+		"model":  streamModel,
+		"stream": map[string]string{"topic": streamModel},
+		"label":  labelSpec{label.Column, label.Type, label.Positive, label.Negative, label.Classes, label.Offset, delay},
+	})
+}
+
+// score predicts each chunk and then appends it. Without a served model the answer is the best constant of the earlier rows.
+func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tidemill.LabelSpec, out *QualityStream) error {
+	labels := tableload.Numbers(label, all)
+	sum, stale, heldBack := 0.0, 0, false
+	for start := streamFirst; start < len(labels); start += out.Chunk {
+		end := min(start+out.Chunk, len(labels))
+		chunk := all.NewSlice(int64(start), int64(end))
+		answer, fresh, err := j.predictAfter(ctx, int64(start), chunk, heldBack)
+		if err == nil {
+			err = j.feed.Put(ctx, chunk)
+		}
+		chunk.Release()
+		if err != nil {
+			return fmt.Errorf("at row %d: %w", start, err)
+		}
+		if heldBack = !fresh; heldBack {
+			stale += end - start
+		}
+		if answer == nil {
+			answer = slices.Repeat(constantOf(label, labels[:start]), end-start)
+		}
+		outputs := max(1, len(label.Classes))
+		if len(answer) != outputs*(end-start) {
+			return fmt.Errorf("%d predictions for %d rows: %w", len(answer), end-start, tidemill.ErrCorrupt)
+		}
+		for i, y := range labels[start:end] {
+			sum += demo.Loss(label.Type, y, answer[i*outputs:(i+1)*outputs])
+		}
+	}
+	loss := sum / float64(out.Rows)
+	out.Loss, out.Stale = &loss, float64(stale)/float64(out.Rows)
+	return nil
+}
+
+// constantOf returns the best constant prediction for labels, by output.
+func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
+	out := make([]float64, max(1, len(label.Classes)))
+	for _, y := range labels {
+		if label.Type == tidemill.Multiclass {
+			out[int(y)] += 1 / float64(len(labels))
+		} else {
+			out[0] += y / float64(len(labels))
+		}
+	}
+	return out
+}
+
+// predictAfter returns the predictions for a chunk once the job has trained the rows before it. fresh reports whether the model that
+// answered had learned them all.
+func (j *streamJob) predictAfter(ctx context.Context, before int64, chunk arrow.RecordBatch, heldBack bool) (answer []float64, fresh bool, err error) {
+	poll := func(limit time.Duration) error {
+		for begun := time.Now(); ; {
+			var learned int64
+			answer, learned, err = j.predict(ctx, chunk)
+			if fresh = learned >= before; fresh || time.Since(begun) > limit {
+				return err
+			}
+			if !retry.Sleep(ctx, 50*time.Millisecond) {
+				return ctx.Err()
+			}
+		}
+	}
+	wait := heldBackWait
+	if !heldBack {
+		if wait = updateWait; poll(time.Second) == nil && fresh { // the usual case needs no command
+			return answer, true, nil
+		}
+	}
+	if _, err := process.Run(ctx, j.binary, "job", streamModel, "wait", "--examples", fmt.Sprint(before), "--timeout", "10m", "--data-dir", j.dir); err != nil {
+		return nil, false, err
+	}
+	if poll(wait) != nil { // a replica refuses requests for a moment while it loads a model
+		err = poll(updateWait)
+	}
+	return answer, fresh, err
+}
+
+// predict returns the served model's predictions, and the number of rows that it has learned. They are nil if no model serves.
+func (j *streamJob) predict(ctx context.Context, chunk arrow.RecordBatch) (values []float64, learned int64, err error) {
+	var answer oipclient.Answer
+	in, err := j.client.Describe(ctx, streamModel, "")
+	if err == nil {
+		var columns []string
+		for _, c := range slices.Concat(in.Wants, in.Fills) {
+			if c.Name != j.label && chunk.Schema().HasField(c.Name) {
+				columns = append(columns, c.Name)
+			}
+		}
+		answer, err = j.client.Predict(ctx, streamModel, "", columns, chunk)
+	}
+	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrNotReady) {
+		return nil, 0, nil
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	if values = answer.Wide; values == nil {
+		values = widened(answer.Predictions, 0)
+	}
+	if answer.Cut != "" {
+		learned, err = strconv.ParseInt(answer.Cut, 10, 64)
+		return values, learned, err
+	}
+	if _, known := j.cuts[answer.Version]; !known && answer.Version > 0 {
+		_, versions, err := reignsOf(ctx, j.binary, j.dir, streamModel)
+		if err != nil {
+			return nil, 0, err
+		}
+		for _, v := range versions {
+			j.cuts[v.version] = v.cut
+		}
+	}
+	return values, j.cuts[answer.Version], nil
+}
