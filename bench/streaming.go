@@ -37,7 +37,7 @@ type StreamConfig struct {
 }
 
 // Stream measures how fast rows are appended to the durable embedded stream, each append flushed,
-// read from it into Arrow batches, read from files of both kinds, and, for clicks, transformed into
+// directly and over HTTP, read from it into Arrow batches, read from files of both kinds, and, for clicks, transformed into
 // a model's inputs.
 func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	or(&cfg.Rows, 200_000)
@@ -83,7 +83,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 					return err
 				}
 			}
-			return nil
+			return posted(ctx, r, n, &cfg, say)
 		})
 		if err == nil {
 			err = os.RemoveAll(dir)

@@ -39,7 +39,7 @@ func TestParamsTiny(t *testing.T) {
 
 func TestStreamTiny(t *testing.T) {
 	r, err := Stream(t.Context(), StreamConfig{Dir: t.TempDir(), Rows: 1000, Batches: []int{100}, Runs: 1})
-	checked(t, r, err, 6)
+	checked(t, r, err, 8)
 }
 
 func TestKernelsTiny(t *testing.T) {

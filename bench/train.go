@@ -217,9 +217,9 @@ func tellEnd(over chan<- end) trainer.Events {
 
 // withNode runs a node on free loopback ports for as long as f takes.
 func withNode(ctx context.Context, cfg node.Config, f func(ctx context.Context, n *node.Node) error) error {
-	cfg.RPC, cfg.HTTP, cfg.Gossip, cfg.Stream = "127.0.0.1:0", "-", "-", "-"
+	cfg.RPC, cfg.HTTP, cfg.Gossip, cfg.Stream = "127.0.0.1:0", "127.0.0.1:0", "-", "-"
 	if slices.Contains(cfg.Roles, node.RoleServing) {
-		cfg.GRPC, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0"
+		cfg.GRPC = "127.0.0.1:0"
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

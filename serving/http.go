@@ -1,149 +1,42 @@
 package serving
 
 import (
-	"bytes"
-	"compress/gzip"
-	"compress/zlib"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"math"
 	"net/http"
-	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/httpbody"
 	"github.com/tidemill/tidemill/internal/rpc"
-)
-
-// errTooLarge is a body beyond Config.MaxBody, errSlow one that came below the least rate.
-var (
-	errTooLarge = fmt.Errorf("the body is too large: %w", tidemill.ErrInvalid)
-	errSlow     = fmt.Errorf("the body came too slowly: %w", tidemill.ErrInvalid)
 )
 
 // Body reads a request's body, decompressed, within the limits of Config. The caller calls done when it no longer
 // needs it.
 func (s *Server) Body(w http.ResponseWriter, r *http.Request) (data []byte, done func(), err error) {
-	held := &heldBody{account: account{all: s.bodies}}
-	if data, err = s.body(w, r, held); err != nil {
-		held.release()
+	held := httpbody.NewAccount(s.bodies)
+	if data, err = httpbody.Read(w, r, s.cfg.MaxBody, &held); err != nil {
+		held.Release()
 		return nil, nil, err
 	}
-	return data, held.release, nil
+	return data, held.Release, nil
 }
 
 // Refuse answers with the status that err has over HTTP, and {"error": "…"}.
 func Refuse(w http.ResponseWriter, err error) {
 	switch {
-	case errors.Is(err, errTooLarge):
-		writeError(w, http.StatusRequestEntityTooLarge, errTooLarge.Error())
-	case errors.Is(err, errSlow):
+	case errors.Is(err, httpbody.ErrTooLarge):
+		writeError(w, http.StatusRequestEntityTooLarge, httpbody.ErrTooLarge.Error())
+	case errors.Is(err, httpbody.ErrSlow):
 		w.Header().Set("Connection", "close") // the rest of the body may still come
-		writeError(w, http.StatusRequestTimeout, errSlow.Error())
+		writeError(w, http.StatusRequestTimeout, httpbody.ErrSlow.Error())
 	default:
 		fail(w, err)
 	}
-}
-
-// heldBody counts the bytes of a body, and refuses to read on when all bodies have too many.
-type heldBody struct {
-	io.Reader
-	account
-}
-
-func (h *heldBody) Read(p []byte) (int, error) {
-	n, err := h.Reader.Read(p)
-	if full := h.add(int64(n)); full != nil {
-		return n, full
-	}
-	return n, err
-}
-
-// steadyBody is a body as it comes from the client, which gets the less time the less of it has come.
-type steadyBody struct {
-	io.Reader
-	within func(time.Time) error // sets the deadline of reads
-	start  time.Time
-	n      int64
-}
-
-func (b *steadyBody) Read(p []byte) (int, error) {
-	if err := b.within(b.start.Add(rpc.BodyGrace + time.Duration(b.n)*time.Second/rpc.BodyRate)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return 0, err
-	}
-	n, err := b.Reader.Read(p)
-	b.n += int64(n)
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = errSlow
-	}
-	return n, err
-}
-
-// body reads the request's body, decompressed, up to MaxBody bytes, through held.
-func (s *Server) body(w http.ResponseWriter, r *http.Request, held *heldBody) ([]byte, error) {
-	if r.ContentLength > s.cfg.MaxBody {
-		return nil, errTooLarge
-	}
-	within := http.NewResponseController(w).SetReadDeadline
-	defer within(time.Time{}) //nolint:errcheck // where it is not supported there was none
-	var in io.Reader = &steadyBody{Reader: http.MaxBytesReader(w, r.Body, s.cfg.MaxBody), within: within, start: time.Now()}
-	encoding := strings.ToLower(strings.TrimSpace(strings.Join(r.Header.Values("Content-Encoding"), ",")))
-	switch encoding {
-	case "", "identity":
-	case "gzip":
-		z, err := gzip.NewReader(in)
-		if err != nil {
-			return nil, bodyError(err, encoding)
-		}
-		defer z.Close()
-		in = z
-	case "deflate":
-		z, err := zlib.NewReader(in)
-		if err != nil {
-			return nil, bodyError(err, encoding)
-		}
-		defer z.Close()
-		in = z
-	default:
-		return nil, tidemill.Invalid("content encoding %s", "gzip, deflate or none", Quote(encoding))
-	}
-	held.Reader = io.LimitReader(in, s.cfg.MaxBody+1)
-	data, err := readAll(held, r.ContentLength)
-	if err != nil {
-		return nil, bodyError(err, encoding)
-	}
-	if int64(len(data)) > s.cfg.MaxBody {
-		return nil, errTooLarge
-	}
-	return data, nil
-}
-
-// readAll is io.ReadAll for a body that says how long it is: up to a megabyte it has its memory at once, without copies that are thrown away.
-func readAll(r io.Reader, length int64) ([]byte, error) {
-	var b bytes.Buffer
-	b.Grow(int(min(max(length, 0), 1<<20)) + bytes.MinRead)
-	_, err := b.ReadFrom(r)
-	return b.Bytes(), err
-}
-
-func bodyError(err error, encoding string) error {
-	var large *http.MaxBytesError
-	switch {
-	case errors.As(err, &large):
-		return errTooLarge
-	case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, errSlow):
-		return err
-	case encoding != "":
-		return tidemill.Invalid("the body is no whole %s stream", "", encoding)
-	}
-	return tidemill.Invalid("the body ends early", "")
 }
 
 // httpCodes maps a code to a status; any other is 500.

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/httpbody"
 	"github.com/tidemill/tidemill/internal/ram"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -140,7 +141,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.MaxConcurrent = 64 * processors()
 	}
 	if cfg.MaxBody <= 0 {
-		cfg.MaxBody = 64 << 20
+		cfg.MaxBody = httpbody.DefaultMax
 	}
 	if cfg.MaxBodies <= 0 {
 		cfg.MaxBodies = 8 * cfg.MaxBody

@@ -21,7 +21,7 @@ func newToken(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "token NAME",
-		Short: "Create an access token for prediction clients",
+		Short: "Create an access token for clients that predict or append",
 		Long: `Create a token, print it, and add a rule for it to the access file that nodes read with
 start --access. The file stores only the token's hash. Nodes reload the file when it changes, so
 removing a line revokes its token.
@@ -30,6 +30,7 @@ A node with an access file refuses every request that no rule allows. A rule wit
 to all clients. For example, this rule admits the health checks of load balancers: {"name":
 "probes", "may": ["probe"]}`,
 		Example: `  tidemill token shop --access access.jsonl --models clicks --may predict,describe
+  tidemill token checkout --access access.jsonl --topics payments --may produce
   tidemill start --access access.jsonl
   curl -H "Authorization: Bearer TOKEN" localhost:8501/v2/models/clicks`,
 		Args: args(1, 1, "NAME"),
@@ -60,7 +61,8 @@ to all clients. For example, this rule admits the health checks of load balancer
 	fl := cmd.Flags()
 	fl.StringVar(&file, "access", "access.jsonl", "access file to add the rule to, created if missing")
 	fl.StringSliceVar(&rule.Models, "models", nil, "models that the token may access; patterns such as shop-* work (default all)")
-	fl.StringSliceVar(&rule.May, "may", []string{"predict", "describe", "probe"}, "permissions: probe, describe, predict, or watch (metrics and the web page)")
+	fl.StringSliceVar(&rule.Topics, "topics", nil, "topics that the token may append to, with --may produce; patterns such as shop-* work")
+	fl.StringSliceVar(&rule.May, "may", []string{"predict", "describe", "probe"}, "permissions: probe, describe, predict, watch (metrics and the web page), or produce (append to --topics)")
 	_ = cmd.MarkFlagFilename("access")
 	return cmd
 }

@@ -30,13 +30,17 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/rights"
 )
 
 // Watch is the verb for metrics, jobs, versions and members. The others are those of package serving: probe, describe, predict.
 const Watch = "watch"
 
+// Produce is the verb for appending rows to the topics that a rule names.
+const Produce = rights.Produce
+
 // Verbs are what rules can allow.
-func Verbs() []string { return []string{"probe", "describe", "predict", Watch} }
+func Verbs() []string { return []string{"probe", "describe", "predict", Watch, Produce} }
 
 // Rule allows somebody something: who has the token, or a certificate; without either, everybody.
 type Rule struct {
@@ -46,6 +50,7 @@ type Rule struct {
 	// Certificate is a role, the common name or a URI that the caller's certificate names.
 	Certificate string   `json:"certificate,omitempty"`
 	Models      []string `json:"models,omitempty"` // patterns such as shop-*; default all
+	Topics      []string `json:"topics,omitempty"` // patterns of the topics for Produce; default none
 	May         []string `json:"may"`
 }
 
@@ -76,13 +81,16 @@ func (r *Rule) check() error {
 			return tidemill.Invalid("%.80q is nothing that can be allowed", "one of "+strings.Join(Verbs(), ", "), v)
 		}
 	}
-	for _, m := range r.Models {
+	for _, m := range slices.Concat(r.Models, r.Topics) {
 		if _, err := path.Match(m, ""); err != nil {
-			return tidemill.Invalid("%.80q is no pattern of models", "write a name, or one with * in it", m)
+			return tidemill.Invalid("%.80q is no pattern of models or topics", "write a name, or one with * in it", m)
 		}
 	}
 	if b, err := hex.DecodeString(r.Token); err != nil || len(b) != 0 && len(b) != sha256.Size {
 		return tidemill.Invalid("a token is kept as its SHA-256, 64 hexadecimal digits", "make one with tidemill token")
+	}
+	if slices.Contains(r.May, Produce) != (len(r.Topics) > 0) {
+		return tidemill.Invalid("rule %.80q needs both the permission produce and its topics, or neither", "give --may produce together with --topics NAME, or --topics '*' for all", r.Name)
 	}
 	if len(r.May) == 0 {
 		return tidemill.Invalid("rule %.80q allows nothing", "say what, in may", r.Name)
@@ -121,7 +129,19 @@ func (r *Rule) is(c *Caller) bool {
 	return true
 }
 
-// Allowed decides whether somebody may do verb with a model; "" is any. An error is Unauthenticated where it is not known who asks,
+// covers reports whether a rule allows verb on a model, or for Produce on a topic.
+func (r *Rule) covers(verb, name string) bool {
+	matches := func(pattern string) bool { ok, _ := path.Match(pattern, name); return ok }
+	switch {
+	case !slices.Contains(r.May, verb):
+		return false
+	case verb == Produce:
+		return slices.ContainsFunc(r.Topics, matches)
+	}
+	return name == "" || len(r.Models) == 0 || slices.ContainsFunc(r.Models, matches)
+}
+
+// Allowed decides whether a caller may do verb with a model; "" is any. For Produce, model names a topic. An error is Unauthenticated where it is not known who asks,
 // tidemill.ErrDenied where it is.
 func Allowed(rules []Rule, c *Caller, verb, model string) error {
 	known := false
@@ -131,7 +151,7 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 			continue
 		}
 		known = known || r.Token != "" || r.Certificate != ""
-		if slices.Contains(r.May, verb) && (model == "" || len(r.Models) == 0 || slices.ContainsFunc(r.Models, func(p string) bool { ok, _ := path.Match(p, model); return ok })) {
+		if r.covers(verb, model) {
 			return nil
 		}
 	}
@@ -139,7 +159,9 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 		return status.Error(codes.Unauthenticated, "send a token that this node knows: Authorization: Bearer TOKEN")
 	}
 	what := verb
-	if model != "" {
+	if verb == Produce {
+		what = fmt.Sprintf("to append to topic %.80q", model)
+	} else if model != "" {
 		what = fmt.Sprintf("%s of model %.80q", verb, model)
 	}
 	return fmt.Errorf("no rule allows the caller %s: %w", what, tidemill.ErrDenied)

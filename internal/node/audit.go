@@ -63,10 +63,10 @@ func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
 	n.audit(ctx, &r)
 }
 
-// auditRequest logs an HTTP request if err refuses it. No route changes state.
+// auditRequest logs an HTTP request if err refuses it.
 func (n *Node) auditRequest(req *http.Request, err error) {
 	if refused(err) {
-		n.audit(logthrottle.Frequent(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), from: req.RemoteAddr, tls: req.TLS, err: err})
+		n.audit(logthrottle.Frequent(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})
 	}
 }
 

@@ -143,6 +143,8 @@ var callTable = map[string]entry{
 	verbKey + history.VerbJudged:       {effect: readOnly, need: onModelArg(rights.View)},
 	verbKey + history.VerbMatters:      {effect: readOnly, need: onModelArg(rights.View)},
 
+	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // see mayAppend
+
 	// With an access file, a route that is not open to anyone needs "watch" instead of a role, on its {model} if it has one.
 	routeKey + healthRoute:                 {effect: readOnly, roles: []string{rpc.Anyone}},
 	routeKey + metricsRoute:                {effect: readOnly, roles: rpc.Roles()},

@@ -70,7 +70,7 @@ func TestEveryCallHasAnEntry(t *testing.T) {
 	for _, key := range keys {
 		if e := callTable[key]; e.effect == 0 {
 			t.Errorf("%q has no entry in callTable (calls.go)", key)
-		} else if strings.HasPrefix(key, routeKey) && e.effect != readOnly {
+		} else if strings.HasPrefix(key, routeKey) && e.effect != readOnly && key != routeKey+appendRoute { // TestAppendsAreAudited has that one
 			t.Errorf("%q changes state, but guard logs only refused requests", key)
 		}
 	}

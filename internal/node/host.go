@@ -24,7 +24,7 @@ func checkHosts(hosts []string) error {
 // Config.Hosts alone; under other names, other routes answer programs but no browser. Nodes with certificates or rules ask for more than
 // a browser sends on its own, and nodes on other addresses have names of their own.
 func (n *Node) hosted(h http.Handler, lis net.Addr) http.Handler {
-	if tcp, ok := lis.(*net.TCPAddr); !ok || !tcp.IP.IsLoopback() || n.access != nil || n.cfg.Security.TLS() {
+	if !isLoopback(lis) || n.access != nil || n.cfg.Security.TLS() {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -38,18 +38,30 @@ func (n *Node) hosted(h http.Handler, lis net.Addr) http.Handler {
 	})
 }
 
+// isLoopback reports whether only this machine can reach a listener's address.
+func isLoopback(addr net.Addr) bool {
+	tcp, ok := addr.(*net.TCPAddr)
+	return ok && tcp.IP.IsLoopback()
+}
+
+// hostName returns the name in a Host header, in lower case and without the port.
+func hostName(host string) string {
+	if h, _, err := net.SplitHostPort(host); err == nil {
+		host = h
+	}
+	return strings.TrimSuffix(strings.ToLower(strings.Trim(host, "[]")), ".")
+}
+
+// isLoopbackName reports whether a Host header names this machine's loopback interface.
+func isLoopbackName(host string) bool {
+	name := hostName(host)
+	return net.ParseIP(name).IsLoopback() || name == "localhost" || strings.HasSuffix(name, ".localhost")
+}
+
 // named reports whether a Host header is a loopback name or one of Config.Hosts.
 func (n *Node) named(host string) bool {
-	name := host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		name = h
-	}
-	name = strings.TrimSuffix(strings.ToLower(strings.Trim(name, "[]")), ".")
-	if ip := net.ParseIP(name); ip != nil && ip.IsLoopback() || name == "localhost" || strings.HasSuffix(name, ".localhost") {
-		return true
-	}
-	return slices.ContainsFunc(n.cfg.Hosts, func(h string) bool {
-		return strings.EqualFold(h, name) || strings.EqualFold(h, host)
+	return isLoopbackName(host) || slices.ContainsFunc(n.cfg.Hosts, func(h string) bool {
+		return strings.EqualFold(h, hostName(host)) || strings.EqualFold(h, host)
 	})
 }
 

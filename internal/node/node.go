@@ -82,8 +82,10 @@ type Node struct {
 	metrics   *metrics
 	registry  *prometheus.Registry
 	serving   *serving.Server
-	access    *access.File // nil: certificates alone decide
-	local     local        // what the present session runs
+	access    *access.File     // nil: certificates alone decide
+	appender  *topics.Appender // takes rows over HTTP
+	loopback  bool             // the HTTP port listens on a loopback address
+	local     local            // what the present session runs
 	disk      *diskspace.Quota
 	carried   *carrier     // how the store is reached where another node carries it; else nil
 	level     atomic.Int32 // diskspace.Level that the diskMonitor found last
@@ -456,6 +458,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 		return err
 	}
 	n.info.HTTP = n.cfg.advertised(lis.Addr())
+	n.openAppends(lis.Addr())
 	hs := webServer(n.hosted(n.identified(n.router(models)), lis.Addr()), n.cfg.Security.TLS())
 	n.aging(hs)
 	if n.cfg.Security.TLS() {

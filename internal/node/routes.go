@@ -19,12 +19,14 @@ import (
 const (
 	metricsRoute = "/metrics"
 	healthRoute  = "GET /v2/health/{which}"
+	appendRoute  = "/v1/topics/{topic}/rows"
 )
 
 // routes returns the node's own HTTP handlers by their http.ServeMux patterns.
 func (n *Node) routes() map[string]http.HandlerFunc {
 	all := n.page().Routes()
 	all[metricsRoute] = n.serveMetrics
+	all[appendRoute] = n.serveAppend
 	if !n.cfg.has(RoleServing) {
 		all[healthRoute] = n.health
 	}
@@ -39,8 +41,11 @@ func (n *Node) router(models http.Handler) http.Handler {
 	}
 	for pattern, h := range n.routes() {
 		guarded := n.guard(pattern, h)
-		if pattern == "/{$}" {
+		switch pattern {
+		case "/{$}":
 			guarded = front(guarded, models)
+		case appendRoute:
+			guarded = n.crossOrigin(guarded)
 		}
 		mux.Handle(pattern, guarded)
 	}
@@ -67,6 +72,8 @@ func (n *Node) mayVisit(r *http.Request, pattern string) error {
 		return fmt.Errorf("%s is not allowed to anyone on this server: %w", pattern, tidemill.ErrDenied)
 	case slices.Contains(e.roles, rpc.Anyone):
 		return nil
+	case e.effect == appends:
+		return n.mayAppend(r, e.roles)
 	case n.access != nil:
 		return n.access.Check(r.Context(), access.Watch, r.PathValue("model"))
 	case n.cfg.OpenPredictions && slices.Equal(e.roles, visitors):

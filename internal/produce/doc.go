@@ -3,6 +3,8 @@
 // Run reads rows with package source/file, creates the topic or extends its schema, distributes the
 // rows over partitions and appends them.
 //
+// Append does the same for the body of a request, which it checks as a whole before it appends a row.
+//
 // On a topic of several partitions, each chunk of the input is one source.Write, and its appends are
 // sent concurrently. Sorting the rows by their stamps restores the order of the input. The exception is
 // a write that was interrupted: its missing rows belong to a later write, that of the run that resumes.

@@ -13,8 +13,9 @@ import (
 
 // dealer sends rows to partitions.
 type dealer struct {
-	n   int // partitions
-	key int // column, or -1
+	n     int   // partitions
+	key   int   // column, or -1
+	shift int64 // the partition of input row 0 where there is no key column
 }
 
 func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (dealer, error) {
@@ -69,7 +70,7 @@ func (d dealer) deal(rec arrow.RecordBatch, first int64, from []int64) (byPart [
 		hash = hasher(rec.Column(d.key))
 	}
 	for i := range int(rec.NumRows()) {
-		p := int((first + int64(i)) % int64(d.n))
+		p := int((d.shift + first + int64(i)) % int64(d.n))
 		if hash != nil {
 			p = int(hash(i) % uint64(d.n))
 		}

@@ -11,6 +11,10 @@ import (
 // MaxKeyLength bounds an append key, in bytes.
 const MaxKeyLength = 1024
 
+// RequestPrefix begins the key prefixes of single requests, of which there may be any number. A driver may forget such a prefix once
+// many later appends have followed it in the partition, and knows only its last key: an earlier one may be refused.
+const RequestPrefix = "tidemill-request:"
+
 // ParseKey splits an append key at its last '/' into the prefix and the increasing decimal
 // number, which must be written without sign or leading zeros.
 func ParseKey(key string) (prefix string, n int64, err error) {

@@ -61,6 +61,7 @@ type Topic interface {
 	// ends in NUMBER, and is appended only where AFTER is the number of the prefix's last key, 0
 	// also where there is none; else the append is refused with ErrConflict. So of producers that
 	// cut one input differently none appends what another has. A full store refuses with ErrFull.
+	// Keys under RequestPrefix are remembered only for a while.
 	Append(ctx context.Context, partition int, rows arrow.RecordBatch, key string) (tidemill.Range, error)
 	// LastKey returns the last key appended to a partition under prefix, or "".
 	LastKey(ctx context.Context, partition int, prefix string) (string, error)

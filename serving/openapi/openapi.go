@@ -30,8 +30,9 @@ const mostModels = 200
 func describe(ctx context.Context, s *serving.Server) object {
 	version := cmp.Or(s.Version(), "devel")
 	paths, schemas := object{
-		"/v1/models":       object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": list(object{"type": "string"})}})},
-		"/v2/health/ready": object{"get": operation("ready", "Whether the server answers", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},
+		"/v1/models":              object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": list(object{"type": "string"})}})},
+		"/v1/topics/{topic}/rows": object{"post": appendOperation()},
+		"/v2/health/ready":        object{"get": operation("ready", "Whether the server answers", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},
 	}, object{"Error": object{"type": "object", "properties": object{"error": object{"type": "string"}}, "required": []string{"error"}}}
 	for i, name := range s.Models(ctx) {
 		d, err := s.Describe(ctx, name, "")
@@ -71,6 +72,33 @@ func operation(id, summary string, body, answer object) object {
 	if body != nil {
 		o["requestBody"] = object{"required": true, "content": as(body)}
 	}
+	return o
+}
+
+// appendOperation describes the route by which a node takes rows for a topic.
+func appendOperation() object {
+	text, count := object{"type": "string"}, object{"type": "integer"}
+	o := operation("append", "Append rows to a topic, which is created if necessary", nil, object{
+		"type": "object", "required": []string{"topic", "rows", "skipped"},
+		"properties": object{"topic": text, "rows": count, "skipped": count, "notices": list(text)},
+	})
+	parameter := func(in, name, description string, schema object) object {
+		return object{"in": in, "name": name, "description": description, "schema": schema, "required": in == "path"}
+	}
+	o["parameters"] = []object{
+		parameter("path", "topic", "The name of the topic", text),
+		parameter("header", "Idempotency-Key", "A repeated request with the same key adds nothing", object{"type": "string", "minLength": 1, "maxLength": 512}),
+		parameter("query", "key", "Rows with equal values in this column go to the same partition", text),
+		parameter("query", "partitions", "The number of partitions of a new topic", object{"type": "integer", "minimum": 1}),
+		parameter("query", "dates", "The order of dates such as 03/04/2026", object{"type": "string", "enum": []string{"dmy", "mdy"}}),
+		parameter("query", "decimal", "The decimal mark of numbers in CSV", object{"type": "string", "enum": []string{".", ","}}),
+	}
+	o["requestBody"] = object{"required": true, "content": object{
+		"application/json":          object{"schema": list(object{"type": "object", "additionalProperties": true})},
+		"application/x-ndjson":      object{"schema": text},
+		"text/csv":                  object{"schema": text},
+		"text/tab-separated-values": object{"schema": text},
+	}}
 	return o
 }
 

@@ -68,7 +68,7 @@ func TestDocument(t *testing.T) {
 		}
 	}
 	ask(http.MethodGet, "/openapi.json", "", &doc)
-	if doc.OpenAPI != "3.1.0" || doc.Paths["/v1/models/m:predict"] == nil || len(doc.Paths) != 4 {
+	if doc.OpenAPI != "3.1.0" || doc.Paths["/v1/models/m:predict"] == nil || doc.Paths["/v1/topics/{topic}/rows"] == nil || len(doc.Paths) != 5 {
 		t.Errorf("%s with %d paths", doc.OpenAPI, len(doc.Paths))
 	}
 	row := map[string]any{}

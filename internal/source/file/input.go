@@ -13,6 +13,9 @@ import (
 
 // inflate returns r, decompressed if it begins as gzip, zstd and zip do, and the sheet of a workbook as csv. Other compressions are refused.
 func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
+	if opts.Plain {
+		return r, nil
+	}
 	br := bufio.NewReaderSize(r, 64<<10)
 	head, err := br.Peek(2)
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -77,6 +77,8 @@ type Options struct {
 	// Empty: a csv or tsv with a header alone has no rows, if Types say what its columns are. Without it such a file is an
 	// error.
 	Empty bool
+	// Plain: the input is not decompressed or unpacked, whatever it begins with.
+	Plain bool
 	// Sums fills Chunk.Sums.
 	Sums bool
 	// Missing are words of csv and tsv that stand for no value, such as NA; an empty field always does.

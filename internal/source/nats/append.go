@@ -172,6 +172,9 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			if a.key.Number >= 0 {
 				p.remember(a.key.Prefix, k)
 			}
+			if isRequest(a.key.Prefix) {
+				p.indexOwn(link, a.key.Prefix, k)
+			}
 			p.tell(link, end{seq, r.Next}, a.key.Prefix, k)
 			return r, nil
 		}

@@ -10,7 +10,7 @@
 // append is published under the condition that this message is still the last one; whoever
 // loses that race reads the tail again. The last key of a prefix is the last message under
 // the prefix's own subject, so what was appended is known from what is stored, however the
-// process that appended it ended.
+// process that appended it ended. Keys of single requests share subjects (requests.go).
 //
 // The bytes are described in docs/format/stream-message.md.
 package nats

@@ -57,7 +57,7 @@ func (p *partition) tell(link uint64, at end, prefix string, k lastKey) {
 		return
 	}
 	p.notes.end = at
-	if k.number >= 0 {
+	if k.number >= 0 && !isRequest(prefix) {
 		if p.notes.keys == nil {
 			p.notes.keys = map[string]lastKey{}
 		}

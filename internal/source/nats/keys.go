@@ -52,6 +52,9 @@ func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error)
 
 // readLastKey asks the log, and for a prefix whose messages were all purged, the bucket.
 func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, error) {
+	if isRequest(prefix) {
+		return p.readRequestKey(ctx, prefix)
+	}
 	token := prefixToken(prefix)
 	m, err := p.last(ctx, token)
 	if errors.Is(err, errNone) {
@@ -144,6 +147,9 @@ func (p *partition) keepKey(ctx context.Context, m message) error {
 func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.number {
 		return last.rows, nil
+	}
+	if isRequest(key.Prefix) { // its subject has other prefixes too
+		return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
 	}
 	// Numbers rise with sequences: search the first message under the prefix that has this
 	// one or a higher one.

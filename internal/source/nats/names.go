@@ -47,6 +47,9 @@ func subject(topic, identity string, p int, token string) string {
 
 // prefixToken is the subject token of a key prefix: 11 characters, stored with each message.
 func prefixToken(prefix string) string {
+	if isRequest(prefix) {
+		return slotToken(prefix)
+	}
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], xxh3.HashString(prefix))
 	return base64.RawURLEncoding.EncodeToString(b[:])

@@ -39,6 +39,8 @@ type partition struct {
 	held     held   // guarded by mu
 	known    end    // guarded by mu; the newest that was seen here
 	notes    notes  // guarded by mu
+
+	requests map[string]*requestSlot // guarded by mu; by subject token
 }
 
 // held is what a partition held while its stream had an extent.
@@ -76,6 +78,7 @@ func (p *partition) forget() (link uint64) {
 	if link = p.t.s.link(); link != p.seenOver {
 		p.seenOver, p.firstSeq, p.held, p.known = link, 0, held{}, end{}
 		p.notes = notes{writing: p.notes.writing}
+		p.requests = nil
 		p.heard.Store(0)
 	}
 	return link

@@ -232,7 +232,7 @@ func (p *partition) keysBelow(ctx context.Context, keep uint64) ([]message, erro
 	var out []message
 	for subj := range info.State.Subjects {
 		token := subj[strings.LastIndexByte(subj, '.')+1:]
-		if token == noPrefix {
+		if token == noPrefix || strings.HasPrefix(token, requestToken) {
 			continue
 		}
 		m, err := p.last(ctx, token)

@@ -1,0 +1,261 @@
+package produce
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// Request is an input that is in memory as a whole, such as the body of an HTTP request.
+type Request struct {
+	Body []byte // a text in the format that Config.Read names; it is not decompressed
+	// Key makes the request idempotent for as long as the stream remembers a source.RequestPrefix. With "" the rows are always appended.
+	Key string
+	// Decoding is called before Body is decoded, and may wait. The function that it returns is called afterwards. It may be nil.
+	Decoding func(context.Context) (done func(), err error)
+	// Hold is told how many more bytes the decoded rows take. An error from it refuses the request. It may be nil.
+	Hold func(bytes int64) error
+}
+
+// Append adds the rows of a request to cfg.Topic, which it creates or extends as Run does. Of cfg it also uses Read, Partitions,
+// KeyColumn, Warn and the limits. Warn is also told of each new column.
+//
+// All rows are checked first: a malformed one refuses the request, and nothing is changed. If the stream fails, some rows may be stored;
+// the same request with the same Key adds the others. Another request under that Key is refused with tidemill.ErrExists.
+func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) (Result, error) {
+	res := Result{Topic: cfg.Topic}
+	if err := cfg.prepare(); err != nil {
+		return res, err
+	}
+	r := &runner{cfg: cfg, stream: stream, res: &res, in: &input{name: "body"}, events: req.Key == "", sums: true}
+	defer func() {
+		if r.topic != nil {
+			r.topic.Close()
+		}
+	}()
+	if err := r.lookUp(ctx); err != nil {
+		return res, err
+	}
+	isNew := r.topic == nil
+	err := r.request(ctx, &req)
+	if err != nil && isNew && r.topic == nil && r.lookUp(ctx) == nil && r.topic != nil {
+		err = r.request(ctx, &req) // another request has created the topic meanwhile, with other columns
+	}
+	return res, err
+}
+
+// request decodes, checks and appends the rows of req.
+func (r *runner) request(ctx context.Context, req *Request) error {
+	d := &decoded{hold: req.Hold}
+	defer d.release()
+	if err := r.decode(ctx, req, d); err != nil || len(d.chunks) == 0 {
+		return err
+	}
+	// The sum in every append key is that of the whole request.
+	sum := xxh3.HashSeed(req.Body, xxh3.HashString(string(r.cfg.Read.Format)+" "+r.cfg.KeyColumn))
+	// An existing topic is changed only after the key has been checked.
+	before := r.info.Schema
+	if r.topic == nil {
+		if err := r.prepare(ctx, d.schema); err != nil {
+			return err
+		}
+	}
+	shift, err := r.findRequest(ctx, req.Key, sum)
+	if err != nil {
+		return err
+	}
+	if err := r.prepare(ctx, d.schema); err != nil {
+		return err
+	}
+	r.tellColumns(before, d)
+	deal, err := newDealer(d.schema, len(r.from), r.cfg.KeyColumn)
+	if err != nil {
+		return err
+	}
+	deal.shift = shift
+	for _, c := range d.chunks {
+		c.Sums = slices.Repeat([]uint64{sum}, int(c.Rows.NumRows()))
+		if err := r.put(ctx, deal, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findRequest learns which rows of a request are stored. It returns the partition of the first row, which differs between requests so
+// that short ones do not all go to partition 0.
+func (r *runner) findRequest(ctx context.Context, key string, sum uint64) (shift int64, err error) {
+	if key == "" {
+		r.from, r.at = make([]mark, r.info.Partitions), make([]mark, r.info.Partitions)
+		return rand.Int64N(int64(len(r.from))), nil
+	}
+	hash := xxh3.HashString128(key)
+	if _, err := r.resume(ctx, fmt.Sprintf("%s%016x%016x", source.RequestPrefix, hash.Hi, hash.Lo)); err != nil {
+		return 0, err
+	}
+	for _, m := range r.from {
+		if m.row > 0 && (uint64(m.number)^sum)&(1<<sumBits-1) != 0 {
+			return 0, fmt.Errorf("the idempotency key %.80q was used for a different request to topic %q; give each request its own key, and repeat a request unchanged: %w",
+				key, r.cfg.Topic, tidemill.ErrExists)
+		}
+	}
+	r.at = slices.Clone(r.from)
+	return int64(hash.Lo % uint64(len(r.from))), nil
+}
+
+// tellColumns passes the reader's warnings to Config.Warn, and the columns that a topic of schema before lacked. before may be nil.
+func (r *runner) tellColumns(before *arrow.Schema, d *decoded) {
+	if r.cfg.Warn == nil {
+		return
+	}
+	for _, w := range d.warnings {
+		r.cfg.Warn(r.in.name, w)
+	}
+	for _, f := range d.schema.Fields() {
+		if before == nil || !before.HasField(f.Name) {
+			r.cfg.Warn(r.in.name, fmt.Sprintf("column %q is new, and has type %s", f.Name, rows.TypeName(f.Type)))
+		}
+	}
+}
+
+// decoded holds the rows of a request.
+type decoded struct {
+	schema   *arrow.Schema // the topic's columns, then the new ones
+	chunks   []file.Chunk
+	warnings []string
+	hold     func(int64) error // Request.Hold
+}
+
+func (d *decoded) release() {
+	for _, c := range d.chunks {
+		c.Rows.Release()
+	}
+}
+
+// count passes a number of bytes to Request.Hold.
+func (d *decoded) count(bytes int) error {
+	if d.hold == nil || bytes <= 0 {
+		return nil
+	}
+	return d.hold(int64(bytes))
+}
+
+// decode fills d with the rows of req, in the form in which they are appended. It returns every error that the rows can cause.
+func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
+	if req.Decoding != nil {
+		done, err := req.Decoding(ctx)
+		if err != nil {
+			return err
+		}
+		defer done()
+	}
+	opts := r.cfg.Read
+	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
+	opts.InferRows = len(req.Body) + 1 // any row may bring a new column
+	if r.topic != nil {
+		opts.Types = typesOf(r.info.Schema, nil)
+	}
+	rs, err := file.OpenRows(r.in.name, bytes.NewReader(req.Body), opts)
+	if err != nil {
+		return err
+	}
+	defer rs.Close()
+	d.warnings = file.Describe(rs).Warnings
+	for !file.Empty(rs) {
+		c, err := rs.Next(r.cfg.BatchRows)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		d.chunks = append(d.chunks, c)
+		if err := errors.Join(ctx.Err(), d.count(rows.Size(c.Rows))); err != nil {
+			return err
+		}
+	}
+	if len(d.chunks) == 0 {
+		return nil
+	}
+	if _, err := newDealer(rs.Schema(), 1, r.cfg.KeyColumn); err != nil {
+		return err
+	}
+	return r.fit(d, rs.Schema())
+}
+
+// fit gives all chunks the columns that the topic will have. read is the schema of the last chunk, which has the widest types. A new column
+// without any value is left out, so that a later request decides its type.
+func (r *runner) fit(d *decoded, read *arrow.Schema) error {
+	var fields []arrow.Field
+	if r.topic != nil {
+		fields = r.info.Schema.Fields()
+	}
+	var kept []int
+	for i, f := range read.Fields() {
+		if r.topic != nil && r.info.Schema.HasField(f.Name) {
+			fields[r.info.Schema.FieldIndices(f.Name)[0]].Type = f.Type
+		} else if f.Name == r.cfg.KeyColumn || slices.ContainsFunc(d.chunks, func(c file.Chunk) bool { return hasValue(c.Rows.Column(i)) }) {
+			f.Nullable = true
+			fields = append(fields, f)
+		} else {
+			continue
+		}
+		kept = append(kept, i)
+	}
+	if len(kept) == 0 {
+		return tidemill.Invalid("the rows have no values", "send at least one column with a value")
+	}
+	var err error
+	if d.schema, err = rows.Check(arrow.NewSchema(fields, nil)); err != nil {
+		return err
+	}
+	fitter := rows.NewFitter(d.schema, r.cfg.Read.Mem)
+	for i := range d.chunks {
+		c := &d.chunks[i]
+		part, size := project(c.Rows, kept), rows.Size(c.Rows)
+		fitted, err := fitter.Fit(part)
+		part.Release()
+		if err != nil {
+			return err
+		}
+		c.Rows.Release()
+		c.Rows = fitted
+		if err := d.count(rows.Size(fitted) - size); err != nil {
+			return err
+		}
+		if err := file.Within(r.in.name, *c, rows.MaxAppend, func(file.Chunk) error { return nil }, r.large); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasValue reports whether a column has anything but nulls and empty lists.
+func hasValue(a arrow.Array) bool {
+	if l, ok := a.(*array.List); ok {
+		return l.ListValues().Len() > 0
+	}
+	return a.NullN() < a.Len()
+}
+
+// project returns the given columns of rec. The caller releases both.
+func project(rec arrow.RecordBatch, columns []int) arrow.RecordBatch {
+	fields, arrays := make([]arrow.Field, len(columns)), make([]arrow.Array, len(columns))
+	for k, i := range columns {
+		fields[k], arrays[k] = rec.Schema().Field(i), rec.Column(i)
+	}
+	return array.NewRecordBatch(arrow.NewSchema(fields, nil), arrays, rec.NumRows())
+}

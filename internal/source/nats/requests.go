@@ -1,0 +1,145 @@
+package nats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// This file finds the keys whose prefix begins with source.RequestPrefix. Every request has a prefix of its own, so a subject and a bucket
+// entry for each would grow without bound. These messages share requestSlots subjects instead. Each process indexes the recent messages of
+// a subject in memory, and reads those that it has not seen before it answers.
+
+const (
+	requestSlots = 256
+	// requestToken begins the subject token of a slot. No other token has an '='.
+	requestToken = "request="
+	// requestWindow is the number of messages of a partition for which a key is remembered.
+	requestWindow = 100_000
+	// requestWindowBytes bounds how much of a partition a process reads to rebuild its index, by the mean size of the messages.
+	requestWindowBytes = 1 << 30
+)
+
+// requestSlot indexes the recent messages of one subject.
+type requestSlot struct {
+	next uint64       // the first sequence that has not been read; 0: the slot has not been used yet
+	keys []requestKey // in the order of the log
+}
+
+// requestKey is the key of one message, with the hash of its prefix.
+type requestKey struct {
+	hash uint64
+	lastKey
+}
+
+func isRequest(prefix string) bool { return strings.HasPrefix(prefix, source.RequestPrefix) }
+
+// slotToken returns the subject token of a request's prefix. It has 11 characters, like the others.
+func slotToken(prefix string) string {
+	return fmt.Sprintf("%s%03d", requestToken, xxh3.HashString(prefix)%requestSlots)
+}
+
+// add indexes the next message of the slot, and forgets those that lie more than requestWindow messages before it.
+func (s *requestSlot) add(prefix string, k lastKey) {
+	if k.seq < s.next {
+		return // another goroutine has read it
+	}
+	for len(s.keys) > 0 && s.keys[0].seq+requestWindow < k.seq {
+		s.keys = s.keys[1:]
+	}
+	s.keys, s.next = append(s.keys, requestKey{xxh3.HashString(prefix), k}), k.seq+1
+}
+
+// find returns the last key of a prefix.
+func (s *requestSlot) find(prefix string) lastKey {
+	hash := xxh3.HashString(prefix)
+	for _, k := range slices.Backward(s.keys) {
+		if k.hash == hash {
+			return k.lastKey
+		}
+	}
+	return lastKey{number: -1}
+}
+
+// slot returns the index for a token. p.mu guards its fields. After a reconnect, the partition starts with new slots.
+func (p *partition) slot(token string) *requestSlot {
+	p.forget()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.requests == nil {
+		p.requests = map[string]*requestSlot{}
+	}
+	if p.requests[token] == nil {
+		p.requests[token] = &requestSlot{}
+	}
+	return p.requests[token]
+}
+
+// indexOwn indexes a message that this process has just appended over connection link. The append has read the slot up to the
+// message before, so nothing is passed over.
+func (p *partition) indexOwn(link uint64, prefix string, k lastKey) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if s := p.requests[slotToken(prefix)]; s != nil && link == p.seenOver {
+		s.add(prefix, k)
+	}
+}
+
+// readRequestKey returns the last key of a request's prefix among the recent messages.
+func (p *partition) readRequestKey(ctx context.Context, prefix string) (lastKey, error) {
+	token := slotToken(prefix)
+	for {
+		s := p.slot(token)
+		if err := p.readSlot(ctx, token, s); err != nil {
+			return lastKey{}, err
+		}
+		if p.slot(token) == s { // else the connection was lost meanwhile, and the log may be another one
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return s.find(prefix), nil
+		}
+	}
+}
+
+// readSlot indexes the messages under token that s lacks.
+func (p *partition) readSlot(ctx context.Context, token string, s *requestSlot) error {
+	p.mu.Lock()
+	next := s.next
+	p.mu.Unlock()
+	if next == 0 {
+		st, err := p.state(ctx)
+		if err != nil {
+			return err
+		}
+		meanBytes := st.Bytes/max(1, st.Msgs) + 1
+		next = st.LastSeq + 1 - min(st.LastSeq, requestWindow, requestWindowBytes/meanBytes)
+	}
+	for {
+		p.mu.Lock()
+		s.next = max(s.next, next)
+		next = s.next
+		p.mu.Unlock()
+		m, err := p.under(ctx, next, token)
+		switch {
+		case errors.Is(err, errNone):
+			return nil
+		case errors.Is(err, tidemill.ErrCorrupt): // its rows are lost, so a repeated request may add them
+		case err != nil:
+			return err
+		default:
+			if prefix, number, err := source.ParseKey(m.Key); err == nil {
+				p.mu.Lock()
+				s.add(prefix, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
+				p.mu.Unlock()
+			}
+		}
+		next = m.seq + 1
+	}
+}

@@ -1,0 +1,199 @@
+package topics
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"mime"
+	"net/http"
+	"net/url"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/httpbody"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// Limits of an append over HTTP.
+const (
+	maxDecodedBytes     = 4 * httpbody.DefaultMax // of the rows of one request in memory
+	maxIdempotencyKey   = 512                     // bytes
+	appendsPerProcessor = 64                      // requests that are handled at a time
+	streamTimeout       = 30 * time.Second        // for one call to the stream
+)
+
+// Appender appends the rows of HTTP requests to topics. It is safe for concurrent use.
+type Appender struct {
+	stream   source.Stream
+	bodies   *rpc.Bodies
+	handling chan struct{} // has an element for each request that is being handled
+	decoding chan struct{} // has an element for each large body that is being decoded
+}
+
+// NewAppender returns an Appender that counts the memory of its requests in bodies.
+func NewAppender(stream source.Stream, bodies *rpc.Bodies) *Appender {
+	n := runtime.GOMAXPROCS(0)
+	return &Appender{stream: stream, bodies: bodies, handling: make(chan struct{}, appendsPerProcessor*n), decoding: make(chan struct{}, n)}
+}
+
+// Appended is the response to an append.
+type Appended struct {
+	Topic   string   `json:"topic"`
+	Rows    int64    `json:"rows"`    // appended by this request
+	Skipped int64    `json:"skipped"` // stored by an earlier request with the same idempotency key
+	Notices []string `json:"notices,omitempty"`
+}
+
+// Append adds the rows in the body of r to a topic, and returns when they are durable. The caller has authorized the request, and
+// writes the response.
+func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) (Appended, error) {
+	out := Appended{Topic: topic}
+	cfg := produce.Config{Topic: topic, Timeout: streamTimeout, Warn: func(_, what string) { out.Notices = append(out.Notices, what) }}
+	key, err := idempotencyKey(r.Header)
+	if err := cmp.Or(err, source.CheckName("topic", topic), readParameters(r.URL.RawQuery, &cfg)); err != nil {
+		return out, err
+	}
+	held := httpbody.NewAccount(a.bodies)
+	defer held.Release()
+	body, err := httpbody.Read(w, r, httpbody.DefaultMax, &held)
+	if err != nil {
+		return out, err
+	}
+	if err := readContentType(r.Header, body, &cfg.Read); err != nil {
+		return out, err
+	}
+	if cfg.Read.Format == file.JSONL && isEmptyList(body) {
+		return out, nil
+	}
+	select { // after the body has arrived, so that slow clients do not take the places
+	case a.handling <- struct{}{}:
+		defer func() { <-a.handling }()
+	default:
+		return out, fmt.Errorf("%d appends are in progress, try again: %w", cap(a.handling), tidemill.ErrUnavailable)
+	}
+	req, decoded := produce.Request{Body: body, Key: key}, int64(0)
+	req.Hold = func(n int64) error {
+		if decoded += n; decoded > maxDecodedBytes {
+			return tidemill.Invalid("the rows take more than %d bytes in memory", "send fewer rows in a request", maxDecodedBytes)
+		}
+		return held.Add(n)
+	}
+	if len(body) > rpc.SmallBody {
+		req.Decoding = a.waitToDecode
+	}
+	res, err := produce.Append(r.Context(), a.stream, cfg, req)
+	out.Rows, out.Skipped = res.Rows, res.Skipped
+	return out, err
+}
+
+// waitToDecode lets one large body per processor be decoded at a time.
+func (a *Appender) waitToDecode(ctx context.Context) (done func(), err error) {
+	select {
+	case a.decoding <- struct{}{}:
+		return func() { <-a.decoding }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// idempotencyKey returns the value of the header Idempotency-Key, or "" if there is none.
+func idempotencyKey(h http.Header) (string, error) {
+	values := h.Values("Idempotency-Key")
+	if len(values) == 0 {
+		return "", nil
+	}
+	key := values[0]
+	if len(key) >= 2 && key[0] == '"' && key[len(key)-1] == '"' { // a string of RFC 8941
+		key = key[1 : len(key)-1]
+	}
+	if len(values) > 1 || key == "" || len(key) > maxIdempotencyKey {
+		return "", tidemill.Invalid("the header Idempotency-Key is empty, repeated or longer than %d bytes", "send one key, such as a UUID, or leave the header out", maxIdempotencyKey)
+	}
+	return key, nil
+}
+
+// readParameters sets the options that a URL's query names. They are called as the flags of tidemill produce.
+func readParameters(query string, cfg *produce.Config) error {
+	const remedy = "the parameters are key (a column), partitions, dates (dmy or mdy) and decimal (a point or a comma)"
+	all, err := url.ParseQuery(query)
+	if err != nil {
+		return tidemill.Invalid("the URL's query is malformed: %v", remedy, err)
+	}
+	for name, values := range all {
+		v := values[0]
+		ok := len(values) == 1 && v != ""
+		switch name {
+		case "key":
+			cfg.KeyColumn = v
+		case "partitions":
+			cfg.Partitions, err = strconv.Atoi(v)
+			ok = ok && err == nil && cfg.Partitions > 0
+		case "dates":
+			cfg.Read.Dates = file.Order(v)
+		case "decimal":
+			if ok = ok && len(v) == 1; ok {
+				cfg.Read.Decimal = v[0]
+			}
+		default:
+			return tidemill.Invalid("there is no parameter %.80q", remedy, name)
+		}
+		if !ok {
+			return tidemill.Invalid("parameter %s cannot be %.80q", remedy, name, strings.Join(values, ", "))
+		}
+	}
+	return nil
+}
+
+// readContentType sets the format and encoding of a body.
+func readContentType(h http.Header, body []byte, opts *file.Options) error {
+	const remedy = "send Content-Type: application/json (a list, or one object per line), text/csv or text/tab-separated-values"
+	given := h.Get("Content-Type")
+	kind, params, err := mime.ParseMediaType(given)
+	if err != nil && given != "" {
+		return tidemill.Invalid("the content type %.80q is malformed", remedy, given)
+	}
+	text := bytes.TrimSpace(body)
+	if len(text) == 0 {
+		return tidemill.Invalid("the body is empty", "send rows as JSON or CSV")
+	}
+	if bytes.HasPrefix(body, []byte("\x1f\x8b")) || bytes.HasPrefix(body, []byte("\x28\xb5\x2f\xfd")) || bytes.HasPrefix(body, []byte("PK\x03\x04")) {
+		return tidemill.Invalid("the body is compressed, or a workbook", "send text, or gzip data with Content-Encoding: gzip")
+	}
+	// A byte order mark names the encoding. Otherwise it is not guessed, since a few rows tell too little.
+	if opts.Encoding = params["charset"]; opts.Encoding == "" && body[0] < 0xFE {
+		opts.Encoding = "utf-8"
+	}
+	switch kind {
+	case "application/json", "application/jsonl", "application/jsonlines", "application/x-jsonlines", "application/ndjson", "application/x-ndjson":
+		opts.Format = file.JSONL
+	case "text/csv", "application/csv":
+		opts.Format, opts.Header = file.CSV, true
+	case "text/tab-separated-values":
+		opts.Format, opts.Header = file.TSV, true
+	case "", "text/plain", "application/x-www-form-urlencoded", "application/octet-stream":
+		// Clients such as curl send these by default. So can a page of any web site, without the browser's CORS check.
+		if text[0] != '{' && text[0] != '[' || h.Get("Origin") != "" {
+			return tidemill.Invalid("the content type %q does not name a format of rows", remedy, kind)
+		}
+		opts.Format = file.JSONL
+	default:
+		return tidemill.Invalid("the content type %.80q is not supported", remedy, kind)
+	}
+	if opts.Format != file.JSONL && !bytes.ContainsAny(body, "\r\n") {
+		return tidemill.Invalid("the body has one line, and needs a header and rows", "with curl, use --data-binary: -d removes line breaks")
+	}
+	return nil
+}
+
+// isEmptyList reports whether a JSON text is [].
+func isEmptyList(body []byte) bool {
+	rest, ok := bytes.CutPrefix(bytes.TrimSpace(body), []byte("["))
+	return ok && string(bytes.TrimSpace(rest)) == "]"
+}
