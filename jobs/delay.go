@@ -3,11 +3,11 @@ package jobs
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 )
@@ -95,15 +95,8 @@ func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, 
 
 // topicColumn returns the topic's spelling of a column's name, in which case is ignored, or "" if it has no such column.
 func (j *newJob) topicColumn(name string) string {
-	if j.info.Schema.HasField(name) {
-		return name
-	}
-	for _, f := range j.info.Schema.Fields() {
-		if strings.EqualFold(f.Name, name) {
-			return f.Name
-		}
-	}
-	return ""
+	f, _ := colname.Field(j.info.Schema, name)
+	return f.Name
 }
 
 // rules returns the edition that the job will have. A job that starts from a snapshot keeps the snapshot's, unless its file names one.

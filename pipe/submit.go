@@ -16,6 +16,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/produce"
@@ -376,20 +377,10 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 
 // find returns a column by its name, or by one that differs in the case of letters alone; else what to do.
 func find(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
-	if at := schema.FieldIndices(name); len(at) > 0 {
-		return schema.Field(at[0]), ""
+	if f, ok := colname.Field(schema, name); ok {
+		return f, ""
 	}
-	var names []string
-	var alike []arrow.Field
-	for _, f := range schema.Fields() {
-		names = append(names, f.Name)
-		if strings.EqualFold(f.Name, name) {
-			alike = append(alike, f)
-		}
-	}
-	if len(alike) == 1 {
-		return alike[0], ""
-	}
+	names := colname.Of(schema)
 	if near := tidemill.Nearest(name, names); near != "" {
 		return f, "did you mean " + expr.Quote(near) + "?"
 	}

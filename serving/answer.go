@@ -18,7 +18,7 @@ import (
 // Limits on what a request may look like, whatever its model.
 const (
 	maxInputs = 4096
-	maxName   = 256 // bytes of a tensor's name
+	maxName   = 256 // bytes of an unknown name for which a similar one is suggested
 )
 
 // answer runs the request on v, which the caller has pinned.
@@ -125,12 +125,13 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	place = make([]int, len(v.columns))
 	next := 0
 	for i := range inputs {
-		c := next // most clients send columns in the order that metadata has them in
-		if c >= len(v.columns) || v.columns[c].name != inputs[i].Name {
-			c = v.column(inputs[i].Name)
+		name, c := inputs[i].Name, next // most clients send columns in the order that metadata has them in
+		if c >= len(v.columns) || v.columns[c].name != name {
+			name, _ = v.model.Names().Find(name)
+			c = v.column(name)
 		}
 		if c < 0 {
-			if v.model.InStream(inputs[i].Name) {
+			if v.model.InStream(name) {
 				continue // another version may use it, and clients outlive versions
 			}
 			return nil, 0, v.unknownInput(inputs[i].Name)
@@ -154,13 +155,20 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 		return nil, 0, tidemill.Invalid("the request has no input", "")
 	}
 	rows := int64(-1)
-	for _, p := range place {
+	for c, p := range place {
 		if p == 0 {
 			continue
 		}
 		t := &inputs[p-1]
 		if err := t.checkShape(v.rows); err != nil {
 			return nil, 0, err
+		}
+		if v.columns[c].list && len(t.Shape) == 2 {
+			if err := t.measure(); err != nil {
+				return nil, 0, fmt.Errorf("input %s: %w", Quote(t.Name), err)
+			}
+		} else if t.Lengths != "" {
+			return nil, 0, tidemill.Invalid("input %s has the parameter lengths, and is no list column with two dimensions", "leave the parameter out", Quote(t.Name))
 		}
 		if rows >= 0 && t.Shape[0] != rows {
 			return nil, 0, tidemill.Invalid("input %s has %d rows, and another input %d", "all inputs have the same number of rows", Quote(t.Name), t.Shape[0], rows)
@@ -242,8 +250,10 @@ func (v *version) unknownInput(name string) error {
 	for i, c := range v.columns {
 		names[i] = c.name
 	}
-	if near := tidemill.Nearest(name, names); near != "" && len(name) <= maxName {
-		return tidemill.Invalid("the model has no input %s", "did you mean "+Quote(near)+"?", Quote(name))
+	if len(name) <= maxName {
+		if near := tidemill.Nearest(name, names); near != "" {
+			return tidemill.Invalid("the model has no input %s", "did you mean "+Quote(near)+"?", Quote(name))
+		}
 	}
 	return tidemill.Invalid("the model has no input %s", "it needs "+jsonread.Clip(strings.Join(names, ", ")), Quote(name))
 }

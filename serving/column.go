@@ -155,13 +155,7 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 	if !c.list {
 		return array.MakeFromData(data), nil
 	}
-	offsets := make([]int32, t.Shape[0]+1)
-	for i := range offsets {
-		offsets[i] = int32(int64(i) * t.Shape[1])
-	}
-	list := array.NewData(c.batch, int(t.Shape[0]), []*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets))}, []arrow.ArrayData{data}, 0, 0)
-	defer list.Release()
-	return array.MakeFromData(list), nil
+	return c.lists(t, data), nil
 }
 
 // own is the datatype of values that came in JSON without one. Times are written as text or as numbers.

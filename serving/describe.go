@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
 )
 
 // OutputName is the name of the one output.
@@ -33,6 +34,14 @@ type Description struct {
 	// Classes are the labels of a classifier in the order of its outputs; of a binary one, whose one output is the
 	// probability of the second, both. Nil: the model predicts a number.
 	Classes []string
+
+	names colname.Set // of the topic's and the job's columns
+}
+
+// Column returns the column that a name in a request means: "Amount" is the column amount. It returns an unknown name unchanged.
+func (d *Description) Column(name string) string {
+	column, _ := d.names.Find(name)
+	return column
 }
 
 // Takes returns the columns that a request may bring: Inputs, then Optional.
@@ -78,7 +87,7 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 		return nil, err
 	}
 	defer v.release()
-	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made}
+	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.Names()}
 	d.Created, d.Watermark = v.fresh()
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {

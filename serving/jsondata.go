@@ -14,15 +14,17 @@ var errOtherKind = errors.New("a value is of another kind than its datatype")
 
 // decodeText reads the elements of a data array: nested as the shape is, or flat. An element may be null. With words, d is BYTES, and
 // numbers and booleans are read as their text.
-func decodeText(text []byte, d datatype, shape []int64, words bool) (*Values, error) {
-	n := int(shape[0])
-	if len(shape) == 2 {
-		n *= int(shape[1])
+func decodeText(t *Input, d datatype, words bool) (*Values, error) {
+	text, shape, n := t.JSON, t.Shape, t.elements()
+	if t.ragged != nil {
+		if shape = []int64{int64(n)}; t.ragged.flat != nil {
+			text = t.ragged.flat
+		}
 	}
 	if len(text) < 2*n-1 { // the shortest: 1,1,1
 		return nil, tidemill.Invalid("the data is too short for %d elements", "", n)
 	}
-	p := elements{Reader: jsonread.New(text), d: d, shape: shape, want: n, words: words}
+	p := elements{Reader: jsonread.New(text), input: t, d: d, shape: shape, want: n, words: words}
 	switch d.kind {
 	case kindUint64:
 		p.v.Uints = make([]uint64, 0, n)
@@ -52,6 +54,7 @@ func decodeText(text []byte, d datatype, shape []int64, words bool) (*Values, er
 // elements reads nested arrays into values.
 type elements struct {
 	jsonread.Reader
+	input *Input
 	d     datatype
 	v     Values
 	shape []int64
@@ -243,6 +246,5 @@ func (p *elements) word(kind kind) error {
 // fail returns an error about the element that was read last. It names the row: clients of TensorFlow Serving never wrote the text that is
 // read here.
 func (p *elements) fail(what string) error {
-	t := Input{Shape: p.shape}
-	return tidemill.Invalid("%s: %s", "", t.element(p.got-1), what)
+	return tidemill.Invalid("%s: %s", "", p.input.element(p.got-1), what)
 }

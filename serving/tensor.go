@@ -21,6 +21,11 @@ type Input struct {
 	Values   *Values // decoded at the edge
 	JSON     []byte  // an array, nested as the shape is or flat; null where a value is missing
 	Nulls    string  // for Raw and Values: the positions of missing elements, with commas between them
+	// Lengths is for a list column whose rows differ: the length of each row, or -1 for a missing list, with commas between them. The data
+	// has the elements of all rows without padding. JSON may have an array or a null for each row instead.
+	Lengths string
+
+	ragged *ragged // set by measure
 }
 
 // Values are a tensor's elements in order. Which slice is used depends on the datatype.
@@ -83,9 +88,6 @@ const maxWidth = 1 << 16
 
 // checkShape refuses a shape that no column has, before anything is allocated for it.
 func (t *Input) checkShape(maxRows int) error {
-	if len(t.Name) > maxName {
-		return tidemill.Invalid("an input's name has %d bytes", "at most 256", len(t.Name))
-	}
 	if len(t.Shape) < 1 || len(t.Shape) > 2 {
 		return tidemill.Invalid("input %s has %d dimensions", "its shape is [rows] or [rows, 1]", Quote(t.Name), len(t.Shape))
 	}
@@ -108,6 +110,9 @@ func (t *Input) checkShape(maxRows int) error {
 
 // elements is the number of elements; checkShape has bounded it.
 func (t *Input) elements() int {
+	if t.ragged != nil {
+		return int(t.ragged.offsets[t.Shape[0]])
+	}
 	n := t.Shape[0]
 	if len(t.Shape) == 2 {
 		n *= t.Shape[1]
@@ -129,9 +134,9 @@ func (t *Input) decode() (datatype, *Values, error) {
 			return d, nil, tidemill.Invalid("%d elements where the shape wants %d", "", v.count(d.kind), n)
 		}
 	case t.JSON != nil:
-		if v, err = decodeText(t.JSON, d, t.Shape, false); errors.Is(err, errOtherKind) {
+		if v, err = decodeText(t, d, false); errors.Is(err, errOtherKind) {
 			d = datatypes["BYTES"]
-			v, err = decodeText(t.JSON, d, t.Shape, true)
+			v, err = decodeText(t, d, true)
 		}
 	case d.kind == kindBytes:
 		v, err = decodeBytes(t.Raw, n)
@@ -286,6 +291,10 @@ func decodeBytes(raw []byte, n int) (*Values, error) {
 
 // element names an element for an error text: its row, and its place in the row of a list.
 func (t *Input) element(i int) string {
+	if t.ragged != nil {
+		row, place := t.ragged.row(max(i, 0))
+		return fmt.Sprintf("row %d, element %d", row, place)
+	}
 	if len(t.Shape) == 2 && t.Shape[1] > 1 {
 		return fmt.Sprintf("row %d, element %d", int64(i)/t.Shape[1], int64(i)%t.Shape[1])
 	}

@@ -280,6 +280,9 @@ func TestTimesInAnotherUnit(t *testing.T) {
 				t.Errorf("%d is taken for a time in %s", odd, unit)
 			}
 		}
+		if c.otherUnit(46214) != (unit >= arrow.Microsecond) {
+			t.Errorf("a spreadsheet's number of a day in %s", unit)
+		}
 		if c.otherUnit(0) || c.otherUnit(3600) || c.otherUnit(-86400*units[unit.String()]) {
 			t.Errorf("times about 1970 are refused in %s", unit)
 		}

@@ -39,7 +39,8 @@ func (c *column) second() float64 {
 }
 
 // otherUnit reports a number that is hardly a time in the column's unit: one beyond the years 1800 to 2200, or one that is a few minutes or
-// days after the beginning of 1970 and a time since 1980 in a coarser unit. 20260303 is a date, not a number of seconds.
+// days after the beginning of 1970 and a time since 1980 in a coarser unit. 20260303 is a date, not a number of seconds,
+// and 46214 is a spreadsheet's number of a day.
 func (c *column) otherUnit(x int64) bool {
 	const since1800, until2200, since1980, until2100 = -5.4e9, 7.3e9, 3.15e8, 4.1e9 // seconds
 	per := c.second()
@@ -48,6 +49,9 @@ func (c *column) otherUnit(x int64) bool {
 	}
 	if s := float64(x) / per; s < since1800 || s > until2200 {
 		return math.Abs(float64(x)) < math.MaxInt64 // which stand for infinity
+	}
+	if c.isDayNumber(x) {
+		return true
 	}
 	for coarser := 1.0; coarser < per; coarser *= 1e3 {
 		if s := float64(x) / coarser; s >= since1980 && s <= until2100 {
@@ -61,6 +65,19 @@ func (c *column) otherUnit(x int64) bool {
 	return false
 }
 
+// isDayNumber reports whether x is more likely a spreadsheet's number of a day, counted from 1900, than a time in the column's unit: there it
+// would be in the first tenth of a second of 1970, or the date of an event after 2070.
+func (c *column) isDayNumber(x int64) bool {
+	const year1927, year2000, year2119 = 10_000, 36_526, 80_000
+	if c.unit() == "days" {
+		return c.role == roleNow && x >= year2000 && x <= year2119
+	}
+	return c.second() >= 1e6 && x >= year1927 && x <= year2119
+}
+
 func (c *column) wrongUnit(row string, x int64) error {
+	if c.isDayNumber(x) {
+		return tidemill.Invalid("%s: %d looks like a spreadsheet's number of a day", "format the cells as dates, or send text such as 2026-03-03", row, x)
+	}
 	return tidemill.Invalid("%s: %d is no likely time in %s since 1970, the unit of the column", "convert it, or send text such as 2026-03-03T10:00:00Z", row, x, c.unit())
 }

@@ -122,7 +122,8 @@ func newBenchStream(a *app) *cobra.Command {
 		Use:   "stream",
 		Short: "Measure the throughput of the embedded stream and of reading files",
 		Long: `Append rows to the durable embedded stream, read them back into Arrow batches, read them from CSV
-and Arrow files, and convert them to model inputs. Each append is flushed to disk.` + suiteOutput,
+and Arrow files, and convert them to model inputs. Each append is flushed to disk. The cases
+op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with idempotency keys.` + suiteOutput,
 		Example: `  tidemill bench stream
   tidemill bench stream --data events.parquet --batch 1,512,4096
   tidemill bench stream --generator ratings --rows 1000000 --json`,

@@ -74,6 +74,7 @@ of the predictions).`,
 			}
 			l.a, l.cfg.Files, l.cfg.Label, l.cfg.Task = a, given, l.job.label, l.job.task
 			l.cfg.Read.Format, l.cfg.Read.Parquet = file.Format(format), parquet.Open
+			l.cfg.Read.Names = append([]string{l.job.label}, l.job.ignore...)
 			if schema != "" {
 				if l.cfg.Read.Columns, err = readSchema(schema); err != nil {
 					return err
@@ -132,7 +133,7 @@ func (l *learner) run(ctx context.Context) error {
 		return err
 	}
 	defer table.Close()
-	l.table = table
+	l.table, l.notes = table, append(l.notes, table.Warnings...)
 	if err := l.check(); err != nil {
 		return err
 	}

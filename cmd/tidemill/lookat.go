@@ -115,7 +115,12 @@ func (l *looked) show(w io.Writer) {
 	if l.Encoding != "" {
 		says = append(says, l.Encoding)
 	}
-	if d := l.Dialect; d != nil {
+	if d := l.Dialect; d != nil && l.Sheet != "" {
+		says = []string{fmt.Sprintf("sheet %q of a workbook", l.Sheet), "no header"}
+		if d.Header {
+			says[1] = fmt.Sprintf("header in row %d", d.Skip+1)
+		}
+	} else if d != nil {
 		says = append(says, "fields separated by "+map[string]string{",": "commas", ";": "semicolons", "\t": "tabs", "|": "|"}[l.Separator])
 		if d.Header {
 			says = append(says, fmt.Sprintf("header in line %d", d.Skip+1))

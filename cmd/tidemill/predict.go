@@ -313,6 +313,7 @@ func (a *app) describe(ctx context.Context, q *question) error {
 		}
 	}
 	for _, i := range takes.Fills {
+		q.opts.Names = append(q.opts.Names, i.Name)
 		if t := arrowTypes[i.Datatype]; t != nil && !i.List {
 			q.opts.Types[i.Name] = t
 		}
@@ -381,6 +382,9 @@ func (a *app) predict(ctx context.Context, q question, name string, in io.Reader
 	defer rows.Close()
 	if windows := q.takes.Windows(rows.Schema()); len(windows) > 0 && name != "--row" && !q.shows {
 		a.say("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", clip(strings.Join(windows, ", "), 80))
+	}
+	if at := q.takes.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
+		a.say("%s has no column %s, so its rows get the present time", name, at)
 	}
 	header()
 	return eachChunk(ctx, rows, q.takes.RequestRows(), each)

@@ -41,6 +41,7 @@ func TestMain(m *testing.M) {
 //	code N tidemill …      run and compare the exit code
 //	node DIR [flags…]      start a node, wait until it is ready, set $RPC, $GRPC, $HTTP, $GOSSIP
 //	halt DIR               SIGTERM, and it must end with code 0; what testscript calls stop ends the script
+//	crash DIR              SIGKILL
 //	field FILE a.b name    the value of a member of a JSON object in FILE becomes $name
 //	flip FILE-PATTERN      change one byte in the middle of the only file that matches
 //	kafka                  start a fake of Kafka, set $KAFKA to its address
@@ -73,7 +74,7 @@ func TestScript(t *testing.T) {
 			return testrun.Long(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"code": code, "node": startNode, "halt": stopNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire,
+			"code": code, "node": startNode, "halt": stopNode, "crash": killNode, "field": field, "flip": flip, "kafka": startKafka, "expire": expire,
 		},
 	})
 }
@@ -182,6 +183,19 @@ func stopNode(ts *testscript.TestScript, neg bool, args []string) {
 	if err != nil {
 		ts.Fatalf("the node ended with %v\n%s", err, p.log)
 	}
+}
+
+func killNode(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: crash DIR")
+	}
+	p := ts.Value(nodesKey).(map[string]*process)[args[0]]
+	if p == nil {
+		ts.Fatalf("no node runs in %s", args[0])
+	}
+	ts.Check(p.cmd.Process.Kill())
+	_ = p.cmd.Wait()
+	p.done = true
 }
 
 func field(ts *testscript.TestScript, neg bool, args []string) {

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -130,15 +131,10 @@ func guessTime(rec arrow.RecordBatch, needed bool) string {
 
 // findColumn returns a column by its name, or by a name that differs in case alone, as SQL does.
 func findColumn(schema *arrow.Schema, source, name string) (arrow.Field, error) {
-	if at := schema.FieldIndices(name); len(at) > 0 {
-		return schema.Field(at[0]), nil
+	if f, ok := colname.Field(schema, name); ok {
+		return f, nil
 	}
-	var names []string
-	for _, f := range schema.Fields() {
-		if names = append(names, f.Name); strings.EqualFold(f.Name, name) {
-			return f, nil
-		}
-	}
+	names := colname.Of(schema)
 	return arrow.Field{}, tidemill.Invalid("%s has no column %q", "it has "+strings.Join(names, ", "), source, name)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
@@ -306,18 +307,11 @@ func (b *builder) column(n *Node) value {
 
 // field finds a column of the topic. If no name is equal, one name may differ in case.
 func (b *builder) field(n *Node) arrow.Field {
-	at := b.schema.FieldIndices(n.Name)
-	if len(at) == 0 {
-		for i := range b.schema.NumFields() {
-			if strings.EqualFold(b.schema.Field(i).Name, n.Name) {
-				at = append(at, i)
-			}
-		}
-		if len(at) != 1 {
-			b.noColumn(n)
-		}
+	f, ok := colname.Field(b.schema, n.Name)
+	if !ok {
+		b.noColumn(n)
 	}
-	return b.schema.Field(at[0])
+	return f
 }
 
 // newInput adds a column to those that the program reads.

@@ -9,10 +9,12 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -66,6 +68,8 @@ type Description struct {
 	// Version and MaxRows are known only of a held version; otherwise they are Unresolved and 0. Version 0 is a constant.
 	Version int64
 	MaxRows int
+	// Time is the column of Fills that holds the event time, or "".
+	Time string
 }
 
 // Describe returns what a version of a model takes; version "" is the champion.
@@ -81,12 +85,16 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 		}
 		return in
 	}
-	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param())}
+	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), ""}
 	if v := m.Parameters["version"]; v != nil {
 		d.Version = v.GetInt64Param()
 	}
 	d.Wants = slices.DeleteFunc(d.Wants, func(i Input) bool { // the event time is listed as both
-		return slices.ContainsFunc(d.Fills, func(o Input) bool { return o.Name == i.Name })
+		both := slices.ContainsFunc(d.Fills, func(o Input) bool { return o.Name == i.Name })
+		if both {
+			d.Time = i.Name
+		}
+		return both
 	})
 	return d, nil
 }
@@ -102,8 +110,7 @@ type Answer struct {
 	Wide []float64
 }
 
-// Predict sends the named columns of rows; version "" is the champion. The lists of one column are equally
-// long: a tensor has no other ones.
+// Predict sends the named columns of rows; version "" is the champion.
 func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch) (Answer, error) {
 	req, err := request(model, version, columns, rows)
 	if err != nil {
@@ -218,10 +225,12 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 		}
 		col, shape := rows.Column(at[0]), []int64{rows.NumRows()}
 		var err error
+		lengths := ""
 		if l, ok := col.(array.ListLike); ok {
-			if col, err = elements(l); err == nil {
+			var width int64
+			if col, width, lengths, err = elements(l); err == nil {
 				defer col.Release()
-				shape = append(shape, int64(col.Len())/max(1, rows.NumRows()))
+				shape = append(shape, width)
 			}
 		}
 		var datatype string
@@ -233,10 +242,14 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 			return nil, fmt.Errorf("column %q: %w", name, err)
 		}
 		input := &servingpb.ModelInferRequest_InferInputTensor{Name: name, Datatype: datatype, Shape: shape}
-		if nulls := tensor.Nulls(col); nulls != "" {
-			input.Parameters = map[string]*servingpb.InferParameter{
-				servingpb.ParamNulls: {ParameterChoice: &servingpb.InferParameter_StringParam{StringParam: nulls}},
+		for parameter, value := range map[string]string{servingpb.ParamNulls: tensor.Nulls(col), servingpb.ParamLengths: lengths} {
+			if value == "" {
+				continue
 			}
+			if input.Parameters == nil {
+				input.Parameters = map[string]*servingpb.InferParameter{}
+			}
+			input.Parameters[parameter] = &servingpb.InferParameter{ParameterChoice: &servingpb.InferParameter_StringParam{StringParam: value}}
 		}
 		req.Inputs = append(req.Inputs, input)
 		req.RawInputContents = append(req.RawInputContents, raw)
@@ -284,20 +297,22 @@ func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
 	return a, nil
 }
 
-// elements returns the values of lists that are equally long, in order. The caller releases them.
-func elements(l array.ListLike) (arrow.Array, error) {
-	if n := l.NullN(); n > 0 {
-		return nil, tidemill.Invalid("%d lists are missing", "send empty ones", n)
-	}
-	var from, to, width int64
-	for i := range l.Len() {
-		lo, hi := l.ValueOffsets(i)
-		if i == 0 {
-			from, width = lo, hi-lo
-		}
-		if to = hi; hi-lo != width {
-			return nil, tidemill.Invalid("lists of %d and %d values in one request", "send one row at a time", width, hi-lo)
+// elements returns the values of all lists in order, and the greatest length. lengths is the value of servingpb.ParamLengths, or "" if all
+// lists are present and equally long. The caller releases the values.
+func elements(l array.ListLike) (values arrow.Array, width int64, lengths string, err error) {
+	parts, each := []arrow.Array{array.NewSlice(l.ListValues(), 0, 0)}, make([]string, l.Len())
+	for i := range each {
+		if each[i] = "-1"; l.IsValid(i) {
+			lo, hi := l.ValueOffsets(i)
+			parts, each[i], width = append(parts, array.NewSlice(l.ListValues(), lo, hi)), strconv.FormatInt(hi-lo, 10), max(width, hi-lo)
 		}
 	}
-	return array.NewSlice(l.ListValues(), from, to), nil
+	values, err = array.Concatenate(parts, memory.DefaultAllocator)
+	for _, p := range parts {
+		p.Release()
+	}
+	if err == nil && (l.NullN() > 0 || int64(values.Len()) != width*int64(l.Len())) {
+		lengths = strings.Join(each, ",")
+	}
+	return values, width, lengths, err
 }

@@ -173,7 +173,7 @@ func (d *Description) Windows(schema *arrow.Schema) []string {
 func (d *Description) RequestRows() int {
 	switch {
 	case slices.ContainsFunc(d.Wants, func(in Input) bool { return in.List }):
-		return 1 // the lists of one request must be equally long
+		return 1 // a replica of an earlier release takes only equally long lists in a request
 	case d.MaxRows > 0:
 		return min(d.MaxRows, requestRows)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
@@ -32,6 +33,7 @@ type Model struct {
 	probes   snapshot.Probes
 	bytes    int64           // without the layers in shared
 	stream   map[string]bool // the columns of the topic
+	names    colname.Set     // these, and the columns that the job computes
 	shared   []*sparse.Table // the layers that came from a snapshot.Cache
 	updates  []update        // the live updates, oldest first; each is one of the top layers of every table
 	rootCut  tidemill.Cut    // the cut of the layers below the updates
@@ -110,6 +112,11 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Mod
 	for _, f := range schema.Fields() {
 		m.stream[f.Name] = true
 	}
+	names := colname.Of(schema)
+	for i := range spec.Columns {
+		names = append(names, spec.Columns[i].Name)
+	}
+	m.names = colname.NewSet(names...)
 	if m.compiled, err = model.CompileFor(&spec, schema, engine.Options{Graph: f.Graph, Isolator: isolator}); err != nil {
 		return nil, err
 	}
@@ -241,6 +248,9 @@ func (m *Model) Features() *feature.Plan { return m.compiled.Plan }
 
 // InStream reports whether the stream that the model was trained on has a column, used or not.
 func (m *Model) InStream(column string) bool { return m.stream[column] }
+
+// Names returns the names of the columns of that stream, and of those that the job computes.
+func (m *Model) Names() colname.Set { return m.names }
 
 // Outputs is the number of predictions per row: 1, or the number of classes.
 func (m *Model) Outputs() int { return m.compiled.Engine.Outputs() }

@@ -72,7 +72,7 @@ func (m *Model) With(d *delta.Delta, stored *Model) (next *Model, err error) {
 	if left != 0 {
 		return nil, fmt.Errorf("%w: %d values of its tensors are missing", tidemill.ErrCorrupt, left)
 	}
-	next = &Model{compiled: m.compiled, stream: m.stream}
+	next = &Model{compiled: m.compiled, stream: m.stream, names: m.names}
 	if err = next.fill(f); err == nil {
 		err = next.fillUpdated(f, m, stored)
 	}

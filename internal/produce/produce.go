@@ -179,8 +179,8 @@ func (r *runner) learn(ctx context.Context) (err error) {
 	if err := source.CheckExisting(r.cfg.Topic, r.info.Partitions, r.cfg.Partitions); err != nil {
 		return err
 	}
-	if r.res.Next == nil {
-		r.res.Next = make(tidemill.Cut, r.info.Partitions)
+	for len(r.res.Next) < r.info.Partitions { // the topic may have grown since the last look
+		r.res.Next = append(r.res.Next, 0)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/attribution"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
@@ -125,6 +126,7 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 
 // OnTable evaluates the version on the rows of a table.
 func (e *Evaluator) OnTable(ctx context.Context, t Table) (*Evaluation, error) {
+	e.respell(t.Schema)
 	if e.Label != "" { // the job's condition and windows may read the label
 		t = t.Alias(e.Label, e.Spec.Label.Column)
 	}
@@ -159,8 +161,24 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	return e.finish(ctx)
 }
 
+// respell gives Label and By the spelling of the rows' columns, or of those that the job computes.
+func (e *Evaluator) respell(schema *arrow.Schema) {
+	names := colname.Of(schema)
+	for i := range e.Spec.Columns {
+		names = append(names, e.Spec.Columns[i].Name)
+	}
+	columns := colname.NewSet(names...)
+	for _, name := range []*string{&e.Label, &e.By} {
+		if *name != "" {
+			*name, _ = columns.Find(*name)
+		}
+	}
+}
+
 // begin prepares for rows of a schema.
 func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
+	e.respell(schema)
+	e.out.By = e.By
 	s := *e.Spec
 	if s.Where = ""; e.Label != "" {
 		if !schema.HasField(e.Label) {

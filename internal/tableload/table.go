@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -57,6 +58,8 @@ type Table struct {
 	Shuffled, TooLarge bool
 	// Counting lists columns that rise with every row of a table whose order is not kept: they would tell where a row had stood.
 	Counting []string
+	// Warnings say how the files were read where another reading was possible, each after its file's name. Files that repeat one are not named.
+	Warnings []string
 }
 
 // Schema has the columns of all files; each may be null.
@@ -208,6 +211,11 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 		return err
 	}
 	defer rs.Close()
+	for _, w := range file.Describe(rs).Warnings {
+		if !slices.ContainsFunc(t.Warnings, func(said string) bool { return strings.HasSuffix(said, ": "+w) }) {
+			t.Warnings = append(t.Warnings, name+": "+w)
+		}
+	}
 	var fields []arrow.Field
 	if t.schema != nil {
 		fields = slices.Clone(t.schema.Fields())

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pyarrow as pa
 import pytest
 
-from tidemill.predict import Tensor
+from tidemill.predict import Tensor, spelling
 
 
 @pytest.mark.parametrize("lists", [[[], []], [["a"], ["b"]], [["a", "b"], ["c", "d"]]])
@@ -23,3 +23,17 @@ def test_times_may_be_text(text: str) -> None:
 def test_a_number_that_is_none_is_missing() -> None:
     t = Tensor("x", "FP64", pa.array([1.0, float("nan"), None]))
     assert (t.missing(0, 3), t.missing(2, 1), len(t.rows(0, 3))) == ("1,2", "0", 24)
+
+
+def test_lists_of_different_lengths() -> None:
+    t = Tensor("sizes", "INT64", pa.array([[1, 2], None, [], [None, 3, 4], [5, 6, 7]]))
+    assert (t.shape(4), t.lengths(0, 4), t.missing(0, 4), len(t.rows(0, 4))) == ([4, 3], "2,-1,0,3", "2", 40)
+    assert (t.shape(2, 3), t.lengths(3, 2), t.missing(3, 2), len(t.rows(3, 2))) == ([2, 3], "", "0", 48)
+    assert (t.shape(1, 1), t.lengths(1, 1), t.rows(1, 1)) == ([1, 0], "-1", b"")
+
+
+def test_columns_are_matched_in_other_letters() -> None:
+    assert spelling("day", ["DAY", "price"], ["day"]) == "DAY"
+    assert spelling("day", ["DAY", "day"], ["day"]) == "day"
+    assert spelling("day", ["DAY", "Day"], ["day"]) is None
+    assert spelling("day", ["DAY"], ["day", "DAY"]) is None

@@ -344,6 +344,7 @@ func fromProto(in *pb.ModelInferRequest) (*request, error) {
 			return nil, errShared
 		}
 		x := serving.Input{Name: t.GetName(), Datatype: t.GetDatatype(), Shape: t.GetShape(), Nulls: t.GetParameters()[paramNulls].GetStringParam()}
+		x.Lengths = t.GetParameters()[paramLengths].GetStringParam()
 		if x.Datatype == "" {
 			return nil, noDatatype(x.Name)
 		}

@@ -167,6 +167,12 @@ func (p *parser) input() error {
 					}
 					t.Nulls = value.s
 				}
+				if err == nil && name == paramLengths {
+					if value.kind != 's' {
+						return p.Fail("lengths is a text with the length of each row's list, as in 2,0,3")
+					}
+					t.Lengths = value.s
+				}
 				if err == nil && name == "binary_data_size" {
 					if value.kind != 'i' || value.i < 0 {
 						return p.Fail("binary_data_size is a number of bytes ≥ 0")

@@ -152,6 +152,7 @@ func noDatatype(input string) error {
 const (
 	paramTimeout  = "timeout" // microseconds
 	paramPriority = "priority"
+	paramLengths  = "lengths"        // of an input of lists: the length of each row
 	paramNulls    = "nulls"          // of an input: the positions of missing elements
 	paramClasses  = "classification" // of an output: how many of the most likely classes
 )

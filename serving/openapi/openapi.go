@@ -118,7 +118,7 @@ func column(f serving.Field) object {
 		kind = "integer"
 	}
 	if len(f.Shape) > 1 {
-		return list(object{"type": kind})
+		return object{"type": []string{"array", "null"}, "items": object{"type": kind}}
 	}
 	return object{"type": []string{kind, "null"}}
 }

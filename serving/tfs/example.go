@@ -22,7 +22,7 @@ func fromExamples(d *serving.Description, rows []map[string]any, context map[str
 	g := newGrid(d, len(rows))
 	for i, row := range rows {
 		for name, v := range row {
-			text, err := featureText(name, v, lists[name])
+			text, err := featureText(name, v, lists[d.Column(name)])
 			if err == nil {
 				err = grow(int64(len(text)))
 			}
@@ -36,7 +36,7 @@ func fromExamples(d *serving.Description, rows []map[string]any, context map[str
 	}
 	shared := map[string]json.RawMessage{}
 	for name, v := range context {
-		text, err := featureText(name, v, lists[name])
+		text, err := featureText(name, v, lists[d.Column(name)])
 		if err != nil {
 			return nil, fmt.Errorf("the context: %w", err)
 		}

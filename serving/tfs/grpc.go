@@ -105,7 +105,7 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		}
 		inputs, takes := make([]serving.Input, 0, len(in.GetInputs())), d.Takes()
 		for name, t := range in.GetInputs() {
-			if !slices.ContainsFunc(takes, func(f serving.Field) bool { return f.Name == name }) {
+			if name = d.Column(name); !slices.ContainsFunc(takes, func(f serving.Field) bool { return f.Name == name }) {
 				inputs = append(inputs, serving.Input{Name: name}) // serving ignores it, or says which name was meant
 				continue
 			}

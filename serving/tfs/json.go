@@ -80,20 +80,24 @@ func elements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
 // grid collects the values of rows by column: of columns that the model has, and the names of others alone, so that little text does not
 // become much memory.
 type grid struct {
-	rows   int
-	at     map[string]int // places of columns
-	names  []string
-	lacks  []bool              // by place: rows may lack the column
-	values [][]json.RawMessage // by place and row; nil without any
+	d         *serving.Description
+	rows      int
+	at        map[string]int // places of columns, by each spelling that has occurred
+	respelled bool           // a name had another spelling than its column
+	names     []string
+	lacks     []bool              // by place: rows may lack the column
+	lists     []bool              // by place: the column holds lists
+	values    [][]json.RawMessage // by place and row; nil without any
 }
 
 func newGrid(d *serving.Description, rows int) *grid {
 	takes := d.Takes()
-	g := &grid{rows: rows, at: make(map[string]int, len(takes))}
+	g := &grid{d: d, rows: rows, at: make(map[string]int, len(takes))}
 	for i, f := range takes {
 		g.at[f.Name] = i
 		g.names = append(g.names, f.Name)
-		g.lacks = append(g.lacks, i < len(d.Inputs) && len(f.Shape) == 1)
+		g.lacks = append(g.lacks, i < len(d.Inputs) && len(f.Shape) > 0)
+		g.lists = append(g.lists, len(f.Shape) > 1)
 	}
 	g.values = make([][]json.RawMessage, len(g.names))
 	return g
@@ -106,9 +110,20 @@ func manyNames() error {
 	return tidemill.Invalid("the request has more than %d columns", "send those of the model", mostNames)
 }
 
+// place returns the place of the column that a name means.
+func (g *grid) place(name string) (at int, ok bool) {
+	if at, ok = g.at[name]; !ok {
+		if at, ok = g.at[g.d.Column(name)]; ok && len(g.at) < mostNames {
+			g.at[name] = at
+		}
+		g.respelled = g.respelled || ok
+	}
+	return at, ok
+}
+
 // set notes a value.
 func (g *grid) set(row int, name string, v json.RawMessage) error {
-	at, ok := g.at[name]
+	at, ok := g.place(name)
 	switch {
 	case !ok && len(g.names) >= mostNames:
 		return manyNames()
@@ -120,6 +135,8 @@ func (g *grid) set(row int, name string, v json.RawMessage) error {
 		return nil
 	case g.values[at] == nil:
 		g.values[at] = make([]json.RawMessage, g.rows)
+	case g.respelled && g.values[at][row] != nil:
+		return tidemill.Invalid("row %d has column %s twice", "give it once", row, strconv.Quote(shorten(g.names[at])))
 	}
 	g.values[at][row] = v
 	return nil
@@ -170,7 +187,7 @@ func (g *grid) inputs() ([]serving.Input, error) {
 				g.values[at][i] = json.RawMessage("null")
 			}
 		}
-		in, err := column(name, g.values[at])
+		in, err := column(name, g.values[at], g.lists[at])
 		if err != nil {
 			return nil, err
 		}
@@ -254,7 +271,7 @@ func (b *body) exampled(d *serving.Description, grow func(int64) error) ([]servi
 // share gives every row the values of a context, which none may have itself. grow is told what the rows have more by that.
 func (g *grid) share(context map[string]json.RawMessage, grow func(int64) error) error {
 	for _, name := range slices.Sorted(maps.Keys(context)) {
-		at, ok := g.at[name]
+		at, ok := g.place(name)
 		if ok && (at >= len(g.values) || slices.ContainsFunc(g.values[at], func(v json.RawMessage) bool { return v != nil })) {
 			return tidemill.Invalid("an example has %s, and the context too", "give it once", strconv.Quote(shorten(name)))
 		}
@@ -287,7 +304,7 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 		}
 		named[name] = b.inputs
 	}
-	inputs := make([]serving.Input, 0, len(named))
+	inputs, g := make([]serving.Input, 0, len(named)), newGrid(d, 0)
 	for name, text := range named {
 		if !list(text) {
 			return nil, tidemill.Invalid("input %s is no array", "send a value for each row", strconv.Quote(shorten(name)))
@@ -296,7 +313,12 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 		if err != nil {
 			return nil, fmt.Errorf("input %s: %w", strconv.Quote(shorten(name)), err)
 		}
-		in, err := column(name, values)
+		at, ok := g.place(name)
+		if !ok {
+			inputs = append(inputs, serving.Input{Name: name}) // serving ignores it, or says which name was meant
+			continue
+		}
+		in, err := column(name, values, g.lists[at])
 		if err != nil {
 			return nil, err
 		}
@@ -305,9 +327,35 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 	return inputs, nil
 }
 
-// column makes an input of one value a row, which is an array for a column of lists, or where the client writes [x] for x.
-func column(name string, values []json.RawMessage) (serving.Input, error) {
+// listColumn makes an input of a list or a null for each row. The lists may differ in length.
+func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, error) {
+	width := 0
+	in.JSON = []byte{'['}
+	for i, v := range values {
+		if list(v) {
+			elements, err := elementsOf(v, maxWidth)
+			if err != nil {
+				return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(shorten(in.Name)), i, maxWidth)
+			}
+			width = max(width, len(elements))
+		} else if !null(v) {
+			return in, tidemill.Invalid("input %s: row %d is no list", "write an array, or null", strconv.Quote(shorten(in.Name)), i)
+		}
+		if i > 0 {
+			in.JSON = append(in.JSON, ',')
+		}
+		in.JSON = append(in.JSON, v...)
+	}
+	in.Shape, in.JSON = append(in.Shape, int64(width)), append(in.JSON, ']')
+	return in, nil
+}
+
+// column makes an input of one value a row. For a column that holds no lists, a client may write [x] for x.
+func column(name string, values []json.RawMessage, ofLists bool) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: []int64{int64(len(values))}}
+	if ofLists {
+		return listColumn(in, values)
+	}
 	encoded := slices.ContainsFunc(values, func(v json.RawMessage) bool { return object(v) })
 	if encoded {
 		return binaries(in, values)

@@ -16,6 +16,27 @@ import (
 // WorkbookReader returns a sheet of an Excel workbook as csv; see package file/workbook.
 type WorkbookReader func(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 
+// Sheet is the reader that a WorkbookReader returns.
+type Sheet interface {
+	io.Reader
+	Name() string
+	// Notices are remarks on how the sheet was chosen and read.
+	Notices() []string
+	// Cell returns the row and the name, such as C7, of a field of the record that begins in line. All count from 1.
+	Cell(line, field int) (row int, name string)
+}
+
+// placeInSheet makes err, the error of a fault in the csv record raw that began in line, name the cell.
+func placeInSheet(err *tidemill.InputError, s Sheet, f *fault, raw []byte, line int) {
+	field, quoted := 1, false
+	for _, c := range raw[:min(f.at, len(raw))] {
+		quoted = quoted != (c == '"')
+		field += one(c == ',' && !quoted)
+	}
+	row, cell := s.Cell(line, field)
+	err.Place.Line, err.Place.Column, err.What = row, field, fmt.Sprintf("sheet %q, cell %s: %s", s.Name(), cell, err.What)
+}
+
 // unzstd decompresses zstd data.
 func unzstd(name string, r io.Reader) (io.Reader, error) {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(256<<20))

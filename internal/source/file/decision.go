@@ -19,6 +19,7 @@ import (
 // Decision is what a file was taken for. The zero value of a part means that the format has none.
 type Decision struct {
 	Format    Format   `json:"format"`
+	Sheet     string   `json:"sheet,omitempty"` // of a workbook
 	Encoding  string   `json:"encoding,omitempty"`
 	Separator string   `json:"separator,omitempty"`
 	Dialect   *Dialect `json:"dialect,omitempty"`
@@ -31,7 +32,8 @@ type Decision struct {
 	charset  charset
 	readings []reading // of each column
 	schema   *arrow.Schema
-	names    []string // of the fields of a csv or tsv; "" is left out
+	names    []string          // of the fields of a csv or tsv; "" is left out
+	members  map[string]string // by column, the name of its member in JSON where that is spelled differently
 
 	list      bool   // objects of JSON are not one a line
 	part      bool   // what is decided by is not all
@@ -242,8 +244,9 @@ func hollow(body []record, i int) bool {
 
 // knownNames reports that all fields name columns that were described or that the topic has.
 func knownNames(fields []string, opts *Options) bool {
+	known := opts.known()
 	for _, f := range fields {
-		f = strings.TrimSpace(f)
+		f, _ = known.Find(strings.TrimSpace(f))
 		_, typed := opts.Types[f]
 		described := slices.ContainsFunc(opts.Columns, func(c ColumnType) bool { return c.Name == f })
 		if !typed && !described && (opts.Schema == nil || !opts.Schema.HasField(f)) {
@@ -377,6 +380,9 @@ func (d *Decision) types(name string, text []byte, opts *Options) error {
 	d.Rows = in.rows
 	if vw, ok := sc.(*vwScanner); ok {
 		vw.settle(in)
+	}
+	if d.Format == JSONL {
+		d.respellMembers(in.names, opts)
 	}
 	if opts.Schema == nil && in.rows == 0 {
 		if bad != nil {

@@ -2,8 +2,10 @@ package file
 
 import (
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
+
+	"github.com/tidemill/tidemill/internal/colname"
 )
 
 // unique gives names that come again a number (id, id_1), and columns without a name the one that they would have without a
@@ -38,38 +40,46 @@ func unique(names []string, out func(i int) bool) (renamed, warnings []string) {
 	return renamed, warnings
 }
 
-// respell gives columns that differ from known ones in the case of letters alone the names of these: Amount is the amount
-// that a topic has.
+// known returns the names of the columns that the reader's caller knows.
+func (o *Options) known() colname.Set {
+	names := slices.AppendSeq(slices.Clone(o.Names), maps.Keys(o.Types))
+	if o.Schema != nil {
+		names = append(names, colname.Of(o.Schema)...)
+	}
+	return colname.NewSet(names...)
+}
+
+// respell replaces each name that means a known column, by the rule of package colname, with that column's name.
 func respell(names []string, opts *Options) (warnings []string) {
-	known := slices.Clone(opts.Names)
-	for n := range opts.Types {
-		known = append(known, n)
-	}
-	if opts.Schema != nil {
-		for _, f := range opts.Schema.Fields() {
-			known = append(known, f.Name)
-		}
-	}
-	slices.Sort(known)
-	known = slices.Compact(known)
+	known := opts.known()
 	for i, n := range names {
-		if _, there := slices.BinarySearch(known, n); n == "" || there {
-			continue
-		}
-		like := ""
-		for _, k := range known {
-			if strings.EqualFold(k, n) && !slices.Contains(names, k) {
-				if like != "" {
-					like = ""
-					break
-				}
-				like = k
-			}
-		}
-		if like != "" {
-			warnings = append(warnings, fmt.Sprintf("column %q is renamed %s, as it is called there", n, like))
-			names[i] = like
+		switch column, _ := known.Find(n); {
+		case n == "" || column == n:
+		case slices.Contains(names, column):
+			warnings = append(warnings, fmt.Sprintf("column %q is kept apart from %s, although their names are alike", n, column))
+		default:
+			warnings = append(warnings, fmt.Sprintf("column %q is renamed %s", n, column))
+			names[i] = column
 		}
 	}
 	return warnings
+}
+
+// respellMembers is respell for the members of JSON objects, which are still found by their own names. A member that
+// Options.Columns describes keeps its name.
+func (d *Decision) respellMembers(names []string, opts *Options) {
+	with := *opts
+	with.Names = slices.Clone(opts.Names)
+	for _, c := range opts.Columns {
+		if slices.Contains(names, c.Name) {
+			with.Names = append(with.Names, c.Name)
+		}
+	}
+	members := slices.Clone(names)
+	d.Warnings, d.members = append(d.Warnings, respell(names, &with)...), map[string]string{}
+	for i, column := range names {
+		if column != members[i] {
+			d.members[column] = members[i]
+		}
+	}
 }

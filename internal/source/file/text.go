@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -65,6 +66,7 @@ type textRows struct {
 	sc       scanner
 	decision *Decision
 	live     *feed // nil unless the file is a pipe
+	sheet    Sheet // nil unless the file is a workbook
 	schema   *arrow.Schema
 	cols     []column
 	how      map[string]reading
@@ -83,6 +85,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	if err != nil {
 		return nil, err
 	}
+	sheet, _ := in.(Sheet)
 	var live *feed
 	if opts.Wait > 0 {
 		live = newFeed(in)
@@ -124,7 +127,10 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	} else {
 		in = bytes.NewReader(sample)
 	}
-	t := &textRows{name: name, opts: opts, decision: d, live: live, sc: d.scanner(name, newLines(d.charset.reader(in), opts.MaxLine), &opts)}
+	if sheet != nil {
+		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
+	}
+	t := &textRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, sc: d.scanner(name, newLines(d.charset.reader(in), opts.MaxLine), &opts)}
 	if err := t.sc.begin(); err != nil {
 		return nil, beginError(name, t.sc, err)
 	}
@@ -141,7 +147,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		if parse == nil {
 			return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which text cannot be read as", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
 		}
-		cols[i] = column{f.Name, f.Type, parse}
+		cols[i] = column{cmp.Or(d.members[f.Name], f.Name), f.Type, parse}
 	}
 	if err := t.sc.bind(cols); err != nil {
 		return nil, err
@@ -164,11 +170,14 @@ func (t *textRows) builders() {
 // built have to be gone.
 func (t *textRows) widen(f *fault) bool {
 	i := f.column - 1
-	if !t.opts.Widen || i < 0 || t.cols[i].typ.ID() != arrow.INT64 || t.cols[i].name == t.opts.Key ||
-		slices.ContainsFunc(t.opts.Columns, func(c ColumnType) bool { return c.Name == t.cols[i].name }) {
+	if !t.opts.Widen || i < 0 || t.cols[i].typ.ID() != arrow.INT64 {
 		return false
 	}
-	was, how := t.cols[i], t.how[t.cols[i].name]
+	name := t.schema.Field(i).Name
+	if name == t.opts.Key || slices.ContainsFunc(t.opts.Columns, func(c ColumnType) bool { return c.Name == name }) {
+		return false
+	}
+	was, how := t.cols[i], t.how[name]
 	how.kept = true // whoever wrote whole numbers before may have meant codes
 	t.cols[i].typ, t.cols[i].parse = arrow.PrimitiveTypes.Float64, parserOf(arrow.PrimitiveTypes.Float64, how)
 	again := t.sc.bind(t.cols)
@@ -387,6 +396,9 @@ func (t *textRows) check() *fault {
 func (t *textRows) bad(f *fault) error {
 	raw, line := t.sc.record()
 	err := f.place(t.name, raw, line)
+	if t.sheet != nil {
+		placeInSheet(err, t.sheet, f, raw, line)
+	}
 	t.summed(raw)
 	t.index++
 	if t.opts.Bad == nil {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import unicodedata
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
@@ -111,22 +112,25 @@ class Question:
         names = [i.name for i in wants]
         odd: dict[str, str] = {}  # which matter only where the model wants them
         table = to_table([self.rows] if is_row(self.rows) else self.rows, names, odd)
-        have = set(table.column_names)
-        for name in [*names, *fills]:
-            if name in odd:
-                raise InvalidError(odd[name])
+        taken, given = [*names, *fills], [*table.column_names, *(c for c in odd if c not in table.column_names)]
+        have = {name: c for name in taken if (c := spelling(name, given, taken)) is not None}
+        for c in have.values():
+            if c in odd:
+                raise InvalidError(odd[c])
         missing = [n for n in names if n not in have]
         if missing:
             raise InvalidError(f"the rows have no column {missing[0]!r} (the model wants {', '.join(names)})")
         inputs = [*wants, *(i for i in meta.optional_inputs if i.name in have)]
-        tensors = [Tensor(i.name, i.datatype, table.column(i.name).combine_chunks()) for i in inputs]
+        tensors = [Tensor(i.name, i.datatype, column_of(table, have[i.name], i)) for i in inputs]
         out = []
         for at in range(0, len(table), self.batch_rows):
             n = min(self.batch_rows, len(table) - at)
             req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
             for t in tensors:
                 data = t.rows(at, n)
-                tensor = inference_pb2.ModelInferRequest.InferInputTensor(name=t.name, datatype=t.datatype, shape=t.shape(n))
+                tensor = inference_pb2.ModelInferRequest.InferInputTensor(name=t.name, datatype=t.datatype, shape=t.shape(n, at))
+                if lengths := t.lengths(at, n):
+                    tensor.parameters["lengths"].string_param = lengths
                 if nulls := t.missing(at, n):
                     tensor.parameters["nulls"].string_param = nulls
                 req.inputs.append(tensor)
@@ -220,6 +224,35 @@ def one(answers: Sequence[inference_pb2.ModelInferResponse]) -> bool:
     return len({a.model_version for a in answers}) <= 1
 
 
+# The type of a column without any value, by datatype; the others are int64.
+BLANK = {"BYTES": pa.string(), "BOOL": pa.bool_()}
+
+
+def is_list(t: pa.DataType) -> bool:
+    return bool(pa.types.is_list(t) or pa.types.is_fixed_size_list(t))
+
+
+def spelling(name: str, columns: Sequence[str], others: Sequence[str]) -> str | None:
+    """Returns the one of columns that stands for the input name, by the server's rule: an equal name, or else the only one that
+    differs in case, surrounding spaces or the form of accents. The model's other inputs keep their own columns."""
+    if name in columns:
+        return name
+
+    def fold(text: str) -> str:
+        return unicodedata.normalize("NFC", text.strip()).casefold()
+
+    alike = [c for c in columns if fold(c) == fold(name) and c not in others]
+    return alike[0] if len(alike) == 1 else None
+
+
+def column_of(table: pa.Table, column: str, spec: inference_pb2.ModelMetadataResponse.TensorMetadata) -> Any:
+    """Returns a table's column for an input. A column of nothing but nulls gets lists if the input has them."""
+    values = table.column(column).combine_chunks()
+    if len(spec.shape) == 2 and not is_list(values.type) and values.null_count == len(values):
+        return pa.nulls(len(values), pa.list_(BLANK.get(spec.datatype, pa.int64())))
+    return values
+
+
 class Tensor:
     """A column as the protocol carries it."""
 
@@ -232,9 +265,16 @@ class Tensor:
 
     def __init__(self, name: str, datatype: str, column: Any) -> None:
         self.name, self.datatype = name, datatype
-        self.width: int | None = None  # values of each list; None where the column has none
+        self.sizes: Any = None  # the length of each row's list, or -1 for a missing one; None for a column without lists
+        self.offsets: Any = None  # the first value of each row's list in data, and the end of the last
         if isinstance(column, pa.ChunkedArray):
             column = pa.concat_arrays(column.chunks) if column.num_chunks else pa.array([], column.type)
+        if is_list(column.type):
+            self.sizes = np.asarray(pc.list_value_length(column).fill_null(-1), dtype=np.int64)
+            self.offsets = np.concatenate([[0], np.cumsum(np.maximum(self.sizes, 0))])
+            column = column.flatten()
+            if not len(column):
+                column = pa.array([], BLANK.get(datatype, pa.int64()))
         if pa.types.is_string(column.type) and datatype == "INT64":
             column = as_times(column)
         if pa.types.is_floating(column.type) and datatype in ("FP32", "FP64") and pc.any(pc.is_nan(column)).as_py():
@@ -243,15 +283,6 @@ class Tensor:
         t = column.type
         if column.null_count:
             column = filled(column, datatype)
-            t = column.type
-        if pa.types.is_list(t) or pa.types.is_fixed_size_list(t):
-            widths = pc.list_value_length(column).unique().to_pylist()
-            if len(widths) > 1:
-                raise InvalidError(f"column {name!r} has lists of {min(widths)} to {max(widths)} (make them equally long)")
-            self.width = widths[0] if widths else 0
-            column = column.flatten()
-            if column.null_count:
-                raise InvalidError(f"column {name!r}: a list has missing values (a request cannot carry nulls)")
             t = column.type
         self.data: Any
         if pa.types.is_temporal(t):
@@ -285,17 +316,28 @@ class Tensor:
     def wrong(self, t: pa.DataType, want: str) -> InvalidError:
         return InvalidError(f"column {self.name!r} has values of type {t}, and the model wants {want}")
 
-    def shape(self, rows: int) -> list[int]:
-        return [rows] if self.width is None else [rows, self.width]
+    def shape(self, rows: int, at: int = 0) -> list[int]:
+        return [rows] if self.sizes is None else [rows, int(self.sizes[at : at + rows].max(initial=0))]
+
+    def lengths(self, at: int, n: int) -> str:
+        """Returns the server's parameter `lengths` for rows whose lists differ in length or are missing, else an empty text."""
+        if self.sizes is None or np.all(self.sizes[at : at + n] == self.shape(n, at)[1]):
+            return ""
+        return ",".join(map(str, self.sizes[at : at + n].tolist()))
+
+    def span(self, at: int, n: int) -> tuple[int, int]:
+        """Returns the part of data that holds the rows."""
+        return (at, at + n) if self.offsets is None else (int(self.offsets[at]), int(self.offsets[at + n]))
 
     def missing(self, at: int, n: int) -> str:
-        """Returns which of the rows have no value, as the server's parameter `nulls` has them."""
-        lo, hi = np.searchsorted(self.nulls, [at, at + n])
-        return ",".join(map(str, (self.nulls[lo:hi] - at).tolist()))
+        """Returns which values of the rows are missing, as the server's parameter `nulls` has them."""
+        first, end = self.span(at, n)
+        lo, hi = np.searchsorted(self.nulls, [first, end])
+        return ",".join(map(str, (self.nulls[lo:hi] - first).tolist()))
 
     def rows(self, at: int, n: int) -> bytes:
-        k = self.width or 1
-        part = self.data[at * k : (at + n) * k]
+        first, end = self.span(at, n)
+        part = self.data[first:end]
         if isinstance(part, np.ndarray):
             return part.tobytes()
         return b"".join(len(v).to_bytes(4, "little") + v for v in part)
@@ -305,10 +347,8 @@ def filled(column: Any, datatype: str) -> Any:
     """Returns a column with anything where a value is missing: the request says which those are."""
     t = column.type
     if pa.types.is_null(t):
-        t = {"BYTES": pa.string(), "BOOL": pa.bool_()}.get(datatype, pa.int64())
+        t = BLANK.get(datatype, pa.int64())
         column = column.cast(t)
-    if pa.types.is_list(t) or pa.types.is_fixed_size_list(t):
-        raise InvalidError("a list is missing (send an empty one)")
     empty = "" if pa.types.is_string(t) or pa.types.is_large_string(t) else b"" if pa.types.is_binary(t) else 0
     return column.fill_null(pa.scalar(False if pa.types.is_boolean(t) else empty, type=t))
 

@@ -9,20 +9,36 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/xuri/excelize/v2"
 
 	"github.com/tidemill/tidemill"
 )
 
-// CSV returns a sheet as csv in UTF-8: the one called sheet, or else the first one with a table that is not hidden. Numbers are written in
-// full, dates and times in ISO 8601, whatever the format that people see. limit bounds the unpacked workbook in bytes.
+// Sheet is a sheet as csv. It implements file.Sheet.
+type Sheet struct {
+	io.Reader
+	name    string
+	notices []string
+	lines   []int // the line of the csv in which each row of the sheet begins
+}
+
+// Name returns the name of the sheet.
+func (s *Sheet) Name() string { return s.name }
+
+// Notices returns remarks on how the sheet was chosen and read.
+func (s *Sheet) Notices() []string { return s.notices }
+
+// Cell returns the row and the name of the cell that became a field of the csv. line is the first one of the field's record. All count from 1.
+func (s *Sheet) Cell(line, field int) (row int, name string) {
+	row, _ = slices.BinarySearch(s.lines, line+1)
+	return row, cellName(field-1, row-1)
+}
+
+// CSV returns a *Sheet in UTF-8: the one called sheet, or else the first one with a table that is not hidden. Numbers are written in
+// full, dates and times in ISO 8601, whatever the format that people see, and durations in days. limit bounds the unpacked workbook in bytes.
 func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error) {
 	damaged := func(what, remedy string, args ...any) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf(what, args...), Remedy: remedy}
@@ -42,18 +58,29 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		}
 		names = []string{sheet}
 	}
+	asked := sheet != ""
 	sheet, rows, err := choose(f, names)
 	if err == nil && rows == nil {
 		return nil, damaged("the workbook has no sheet with cells", "")
 	}
-	var text []byte
+	var s *Sheet
 	if err == nil {
-		text, err = write(f, sheet, rows)
+		s, err = write(f, sheet, rows)
+	}
+	if formula, ok := errors.AsType[*formulaError](err); ok {
+		return nil, damaged("sheet %q: %v", "open the workbook in a spreadsheet program and save it, or write values instead of formulas", sheet, formula)
 	}
 	if err != nil {
 		return nil, damaged("sheet %q cannot be read: %v", "export it as csv", sheet, err)
 	}
-	return bytes.NewReader(text), nil
+	if !asked {
+		notice := fmt.Sprintf("sheet %q is read", sheet)
+		if len(names) > 1 {
+			notice += fmt.Sprintf("; --sheet names another of %q", names)
+		}
+		s.notices = slices.Insert(s.notices, 0, notice)
+	}
+	return s, nil
 }
 
 // choose returns the first of the sheets that holds a table, or else the first with cells; no rows if none has any. Of several sheets,
@@ -86,8 +113,8 @@ func isTable(rows [][]string) bool {
 	return wide >= leastWide || len(rows) > mostOnCover
 }
 
-// write returns the rows of a sheet as csv.
-func write(f *excelize.File, sheet string, rows [][]string) ([]byte, error) {
+// write converts the rows of a sheet.
+func write(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 	props, err := f.GetWorkbookProps()
 	if err != nil {
 		return nil, err
@@ -96,88 +123,28 @@ func write(f *excelize.File, sheet string, rows [][]string) ([]byte, error) {
 	for _, row := range rows {
 		width = max(width, len(row))
 	}
-	times := formats{f: f, known: map[int]bool{}, since1904: props.Date1904 != nil && *props.Date1904}
+	top := max(0, slices.IndexFunc(rows, func(row []string) bool { return filled(row) > 1 }))
+	c := cells{f: f, sheet: name, since1904: props.Date1904 != nil && *props.Date1904, formats: map[int]format{}, noticed: map[string]bool{}}
+	if err := c.convert(rows, top); err != nil {
+		return nil, err
+	}
+	if err := c.unmerge(rows, top, width); err != nil {
+		return nil, err
+	}
+	s := &Sheet{name: name, notices: c.notices}
 	var out bytes.Buffer
-	w := csv.NewWriter(&out)
-	for i, row := range rows {
-		line := make([]string, width)
-		for k, text := range row {
-			if line[k], err = times.value(sheet, k+1, i+1, text); err != nil {
-				return nil, err
-			}
+	w, line := csv.NewWriter(&out), 1
+	for _, row := range rows {
+		if len(row) > 0 { // else a blank line, which is no row of missing values
+			row = append(row, make([]string, width-len(row))...)
 		}
-		if len(row) == 0 {
-			line = nil // a blank line, which is no row of missing values
-		}
-		if err := w.Write(line); err != nil {
+		s.lines = append(s.lines, line)
+		line += 1 + strings.Count(strings.Join(row, ""), "\n")
+		if err := w.Write(row); err != nil {
 			return nil, err
 		}
 	}
 	w.Flush()
-	return out.Bytes(), w.Error()
-}
-
-// formats knows which styles of a workbook show numbers as dates or times.
-type formats struct {
-	f         *excelize.File
-	known     map[int]bool
-	since1904 bool
-}
-
-// value returns a cell as a program writes it.
-func (t *formats) value(sheet string, column, row int, text string) (string, error) {
-	number, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		return strings.TrimSpace(text), nil // not a number
-	}
-	cell, err := excelize.CoordinatesToCellName(column, row)
-	if err != nil {
-		return "", err
-	}
-	kind, err := t.f.GetCellType(sheet, cell)
-	if err != nil {
-		return "", err
-	}
-	switch kind {
-	case excelize.CellTypeBool:
-		return strconv.FormatBool(number != 0), nil
-	case excelize.CellTypeSharedString, excelize.CellTypeInlineString:
-		return text, nil // 007
-	}
-	style, err := t.f.GetCellStyle(sheet, cell)
-	if err != nil {
-		return "", err
-	}
-	isTime, ok := t.known[style]
-	if !ok {
-		if s, err := t.f.GetStyle(style); err == nil {
-			isTime = shows(s.NumFmt, s.CustomNumFmt)
-		} else if style != 0 { // a workbook without styles lacks the default one too
-			return "", err
-		}
-		t.known[style] = isTime
-	}
-	if !isTime || number < 1 {
-		return strconv.FormatFloat(number, 'f', -1, 64), nil // a time of day alone is a part of a day
-	}
-	at, err := excelize.ExcelDateToTime(number, t.since1904)
-	if err != nil {
-		return strconv.FormatFloat(number, 'f', -1, 64), nil //nolint:nilerr // beyond the calendar
-	}
-	if number == math.Trunc(number) {
-		return at.Format(time.DateOnly), nil
-	}
-	return at.Round(time.Millisecond).Format("2006-01-02T15:04:05.999Z07:00"), nil
-}
-
-// quoted are parts of a number format that are shown as they are, and colours, currencies and conditions in brackets.
-var quoted = regexp.MustCompile(`"[^"]*"|\\.|_.|\*.|\[[^\]]*\]`)
-
-// shows reports whether a number format shows a date or a time, by its number in Excel or as it is written.
-func shows(number int, custom *string) bool {
-	if custom != nil && *custom != "" {
-		first, _, _ := strings.Cut(quoted.ReplaceAllString(*custom, ""), ";")
-		return strings.ContainsAny(strings.ToLower(first), "ymdhs") && !strings.EqualFold(first, "general")
-	}
-	return number >= 14 && number <= 22 || number >= 27 && number <= 36 || number >= 45 && number <= 47 || number >= 50 && number <= 58
+	s.Reader = &out
+	return s, w.Error()
 }

@@ -1,0 +1,72 @@
+// Package colname has the rule by which a name in a file, a request or an expression is matched to a column.
+//
+// A name means the column that is spelled exactly like it. If there is none, it means the only column that differs from it in
+// nothing but the case of letters, surrounding spaces, or composed and decomposed accents. If several columns do, it means none.
+package colname
+
+import (
+	"strings"
+	"unicode"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/text/unicode/norm"
+)
+
+// fold returns the same text for all names that may mean the same column.
+func fold(name string) string {
+	return strings.Map(func(r rune) rune {
+		least := r
+		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
+			least = min(least, other)
+		}
+		return least
+	}, norm.NFC.String(strings.TrimSpace(name)))
+}
+
+// Set is the names of some columns. The zero value has none. It is safe for concurrent use.
+type Set struct {
+	exact  map[string]bool
+	folded map[string][]string
+}
+
+// NewSet returns the set of names, which may repeat.
+func NewSet(names ...string) Set {
+	s := Set{make(map[string]bool, len(names)), make(map[string][]string, len(names))}
+	for _, name := range names {
+		if !s.exact[name] {
+			key := fold(name)
+			s.exact[name], s.folded[key] = true, append(s.folded[key], name)
+		}
+	}
+	return s
+}
+
+// Find returns the column that name means. If there is none, it returns name and false.
+func (s Set) Find(name string) (column string, ok bool) {
+	if s.exact[name] {
+		return name, true
+	}
+	if alike := s.folded[fold(name)]; len(alike) == 1 {
+		return alike[0], true
+	}
+	return name, false
+}
+
+// Of returns the names of a schema's columns, in order.
+func Of(schema *arrow.Schema) []string {
+	names := make([]string, schema.NumFields())
+	for i := range names {
+		names[i] = schema.Field(i).Name
+	}
+	return names
+}
+
+// Field returns the column of schema that name means.
+func Field(schema *arrow.Schema, name string) (f arrow.Field, ok bool) {
+	if !schema.HasField(name) {
+		if name, ok = NewSet(Of(schema)...).Find(name); !ok {
+			return f, false
+		}
+	}
+	return schema.Field(schema.FieldIndices(name)[0]), true
+}

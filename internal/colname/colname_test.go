@@ -1,0 +1,27 @@
+package colname
+
+import (
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+)
+
+func TestRule(t *testing.T) {
+	var fields []arrow.Field
+	for _, name := range []string{"day", "Größe", "id", "ID", "user.Plan", "ΟΔΟΣ"} {
+		fields = append(fields, arrow.Field{Name: name, Type: arrow.BinaryTypes.String})
+	}
+	schema := arrow.NewSchema(fields, nil)
+	set := NewSet(append(Of(schema), "day")...)
+	for name, want := range map[string]string{
+		"day": "day", "DAY": "day", " Day\u00a0": "day", "gro\u0308ße": "Größe", "USER.PLAN": "user.Plan", "οδος": "ΟΔΟΣ",
+		"id": "id", "ID": "ID", "Id": "", "days": "", "d ay": "", "": "",
+	} {
+		if got, ok := set.Find(name); ok != (want != "") || ok && got != want || !ok && got != name {
+			t.Errorf("Find(%q) = %q, %t; want %q", name, got, ok, want)
+		}
+		if f, ok := Field(schema, name); ok != (want != "") || f.Name != want {
+			t.Errorf("Field(%q) = %q, %t; want %q", name, f.Name, ok, want)
+		}
+	}
+}

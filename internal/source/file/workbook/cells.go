@@ -1,0 +1,238 @@
+package workbook
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/xuri/excelize/v2"
+)
+
+// This file converts the cells of a sheet to text.
+
+// format is the kind of value that a number format shows.
+type format int
+
+const (
+	plain    format = iota
+	date            // with or without a time of day
+	clock           // hours, minutes or seconds without a date
+	duration        // a clock that counts beyond a day, such as [h]:mm
+	percent
+)
+
+// cells reads the cells of one sheet.
+type cells struct {
+	f         *excelize.File
+	sheet     string
+	since1904 bool
+	formats   map[int]format // by style
+	notices   []string
+	noticed   map[string]bool // by the notice's text without its cell
+}
+
+// notice records a remark about a cell or range, unless another one had the same remark.
+func (c *cells) notice(cell, remark string) {
+	if !c.noticed[remark] {
+		c.noticed[remark], c.notices = true, append(c.notices, fmt.Sprintf(remark, cell))
+	}
+}
+
+// cellName returns a name such as C7. Column and row count from 0.
+func cellName(column, row int) string {
+	name, _ := excelize.CoordinatesToCellName(column+1, row+1) // the cell is part of a sheet
+	return name
+}
+
+// filled counts the cells of a row that are not empty.
+func filled(row []string) (n int) {
+	for _, text := range row {
+		if text != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// convert replaces the raw values of rows by their texts. top is the first row that may be the header.
+func (c *cells) convert(rows [][]string, top int) error {
+	for i, row := range rows {
+		for k, text := range row {
+			var err error
+			if text == "" {
+				// A title or a row of totals is no data.
+				err = c.checkEmpty(cellName(k, i), i > top && (i < len(rows)-1 || i == top+1))
+			} else {
+				row[k], err = c.value(k, i, text)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// formulaError is a cell whose formula has no stored result.
+type formulaError struct{ cell string }
+
+func (e *formulaError) Error() string {
+	return "cell " + e.cell + " has a formula without a stored result"
+}
+
+// checkEmpty finds an empty cell that a spreadsheet would compute. It refuses one among the data.
+func (c *cells) checkEmpty(cell string, data bool) error {
+	formula, err := c.f.GetCellFormula(c.sheet, cell)
+	if err != nil || formula == "" {
+		return err
+	}
+	kind, err := c.f.GetCellType(c.sheet, cell)
+	if err == nil && data && kind != excelize.CellTypeFormula { // with that type, the result may be an empty text
+		return &formulaError{cell}
+	}
+	c.notice(cell, "formulas with an empty or no stored result, as in cell %s, are missing values")
+	return err
+}
+
+// value returns a cell as a program writes it.
+func (c *cells) value(column, row int, text string) (string, error) {
+	number, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return strings.TrimSpace(text), nil // not a number
+	}
+	cell := cellName(column, row)
+	kind, err := c.f.GetCellType(c.sheet, cell)
+	if err != nil {
+		return "", err
+	}
+	switch kind {
+	case excelize.CellTypeBool:
+		return strconv.FormatBool(number != 0), nil
+	case excelize.CellTypeSharedString, excelize.CellTypeInlineString, excelize.CellTypeFormula:
+		return text, nil // 007
+	}
+	shown, err := c.format(cell)
+	if err != nil {
+		return "", err
+	}
+	const year = 366 // days; a clock on a larger number hides a date
+	switch {
+	case shown == percent:
+		c.notice(cell, "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
+	case shown == duration, shown == clock && number < year:
+		c.notice(cell, "durations and times of day, as in cell %s, are read in days: 36:00 is 1.5")
+	case shown != plain && number >= 1:
+		at, err := excelize.ExcelDateToTime(number, c.since1904)
+		if err != nil {
+			break // beyond the calendar
+		}
+		if number == math.Trunc(number) {
+			return at.Format(time.DateOnly), nil
+		}
+		return at.Round(time.Millisecond).Format("2006-01-02T15:04:05.999Z07:00"), nil
+	}
+	return strconv.FormatFloat(number, 'f', -1, 64), nil
+}
+
+// format returns the kind of a cell's number format.
+func (c *cells) format(cell string) (format, error) {
+	style, err := c.f.GetCellStyle(c.sheet, cell)
+	if err != nil {
+		return plain, err
+	}
+	shown, ok := c.formats[style]
+	if !ok {
+		if s, err := c.f.GetStyle(style); err == nil {
+			shown = formatOf(s.NumFmt, s.CustomNumFmt)
+		} else if style != 0 { // a workbook without styles lacks the default one too
+			return plain, err
+		}
+		c.formats[style] = shown
+	}
+	return shown, nil
+}
+
+var (
+	// literal matches the parts of a number format that are shown as they are.
+	literal = regexp.MustCompile(`"[^"]*"|\\.|_.|\*.`)
+	// elapsed matches hours, minutes or seconds that do not wrap around.
+	elapsed = regexp.MustCompile(`\[(h+|m+|s+)\]`)
+	// bracketed matches colours, currencies and conditions.
+	bracketed = regexp.MustCompile(`\[[^\]]*\]`)
+)
+
+// formatOf classifies a number format, by its number in Excel or as it is written.
+func formatOf(number int, custom *string) format {
+	if custom != nil && *custom != "" {
+		code := strings.ToLower(literal.ReplaceAllString(*custom, ""))
+		first, _, _ := strings.Cut(bracketed.ReplaceAllString(code, ""), ";")
+		switch {
+		case elapsed.MatchString(code):
+			return duration
+		case first == "general":
+			return plain
+		case strings.ContainsAny(first, "hs") && !strings.ContainsAny(first, "yd"):
+			return clock
+		case strings.ContainsAny(first, "ymd"):
+			return date
+		case strings.Contains(first, "%"):
+			return percent
+		}
+		return plain
+	}
+	switch {
+	case number == 9 || number == 10:
+		return percent
+	case number == 46:
+		return duration
+	case number >= 18 && number <= 21 || number == 45 || number == 47:
+		return clock
+	case number >= 14 && number <= 22 || number >= 27 && number <= 36 || number >= 50 && number <= 58:
+		return date
+	}
+	return plain
+}
+
+// unmerge gives the value of a merged range to each of its cells, in the rows that have other cells too. It does not spread a value sideways
+// down to row top, where that is a title or a heading over several columns. Rows grow to at most width cells.
+func (c *cells) unmerge(rows [][]string, top, width int) error {
+	ranges, err := c.f.GetMergeCells(c.sheet, true)
+	if err != nil {
+		return err
+	}
+	for _, m := range ranges {
+		left, first, err := excelize.CellNameToCoordinates(m.GetStartAxis())
+		if err != nil {
+			return err
+		}
+		right, last, err := excelize.CellNameToCoordinates(m.GetEndAxis())
+		if err != nil {
+			return err
+		}
+		if left, first = left-1, first-1; first >= len(rows) || left >= len(rows[first]) || right <= left {
+			continue
+		}
+		if right = min(right, width); first <= top {
+			right = left + 1
+		}
+		value := rows[first][left]
+		for i := first; value != "" && i < min(last, len(rows)); i++ {
+			row := slices.Concat(rows[i], make([]string, max(0, right-len(rows[i]))))
+			if filled(row) == filled(row[left:right]) {
+				continue // a note below the table, or the lower half of a tall row
+			}
+			for k := left; k < right; k++ {
+				if row[k] != value {
+					row[k] = value
+					c.notice(m.GetStartAxis()+":"+m.GetEndAxis(), "merged cells, such as %s, have their value in each of their rows and columns")
+				}
+			}
+			rows[i] = row
+		}
+	}
+	return nil
+}
