@@ -31,7 +31,7 @@ type StreamConfig struct {
 	Dir     string
 	Source  workload.Source // where rows come from; default clicks
 	Rows    int64           // default 200,000; fewer where the source has fewer
-	Batches []int           // rows of an append and of a read; default 512, 4096
+	Batches []int           // rows of an append and of a read; default 512, 2048
 	Runs    int             // default 3
 	Events  func(Event)
 }
@@ -46,7 +46,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 		cfg.Source = &workload.Clicks{Seed: 1}
 	}
 	if len(cfg.Batches) == 0 {
-		cfg.Batches = []int{512, 4096}
+		cfg.Batches = []int{512, 2048} // 4,096 clicks exceed one append
 	}
 	if most := cfg.Source.Rows(); most > 0 {
 		cfg.Rows = min(cfg.Rows, most)

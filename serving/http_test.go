@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/rpc"
 )
 
 func TestConcurrencyBoundAndDeadline(t *testing.T) {

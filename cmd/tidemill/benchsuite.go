@@ -125,7 +125,7 @@ func newBenchStream(a *app) *cobra.Command {
 and Arrow files, and convert them to model inputs. Each append is flushed to disk. The cases
 op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with idempotency keys.` + suiteOutput,
 		Example: `  tidemill bench stream
-  tidemill bench stream --data events.parquet --batch 1,512,4096
+  tidemill bench stream --data events.parquet --batch 1,512,2048
   tidemill bench stream --generator ratings --rows 1000000 --json`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -152,7 +152,7 @@ op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with
 	f.add(cmd)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 200_000, "rows to append and read")
-	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 4096}, "rows per append and per read")
+	fl.IntSliceVar(&cfg.Batches, "batch", []int{512, 2048}, "rows per append and per read")
 	fl.StringVar(&gen, "generator", "clicks", "generator of the rows: "+strings.Join(generators.Names(), ", "))
 	fl.Float64Var(&drift, "drift", 0, "share of the click generator's feature effects that drift over time, 0 to 1")
 	fl.StringVar(&data, "data", "", "read rows from this file instead: CSV, TSV, JSONL, libsvm, VW, Arrow or Parquet")

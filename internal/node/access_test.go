@@ -36,7 +36,7 @@ func TestAccessByToken(t *testing.T) {
 	rules := `{"name": "shop", "token": "` + shopKept + `", "models": ["m"], "may": ["predict", "describe"]}
 {"name": "asks", "token": "` + asksKept + `", "models": ["m"], "may": ["predict"]}
 {"name": "ops", "token": "` + opsKept + `", "may": ["watch"]}
-{"name": "all of m", "token": "` + allKept + `", "models": ["m"], "may": ["probe", "describe", "predict", "watch"]}
+{"name": "all of m", "token": "` + allKept + `", "models": ["m"], "topics": ["m"], "may": ["probe", "describe", "predict", "watch", "produce"]}
 {"name": "probes", "models": ["m"], "may": ["probe"]}
 `
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
@@ -144,7 +144,7 @@ func scopeOnEveryRoute(t *testing.T, n *Node, conn *grpc.ClientConn, token strin
 	web := &http.Transport{DisableKeepAlives: true}
 	for _, route := range all {
 		for _, model := range []string{"m", "other"} {
-			path := strings.NewReplacer("{model}", model, "{model...}", model, "{version}", "1", "{label}", "champion", "{verb}", "predict", "{$}", "").Replace(route[1])
+			path := strings.NewReplacer("{model}", model, "{topic}", model, "{model...}", model, "{version}", "1", "{label}", "champion", "{verb}", "predict", "{$}", "").Replace(route[1])
 			r, err := http.NewRequestWithContext(t.Context(), route[0], "http://"+n.Info().HTTP+path, nil)
 			if err != nil {
 				t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -143,6 +144,19 @@ func (d *decoded) release() {
 	for _, c := range d.chunks {
 		c.Rows.Release()
 	}
+	d.chunks = nil
+}
+
+// hasValues reports whether the named column, or any column if name is "", has a value in some row.
+func (d *decoded) hasValues(name string) bool {
+	for _, c := range d.chunks {
+		for i, column := range c.Rows.Columns() {
+			if (name == "" || name == c.Rows.ColumnName(i)) && hasValue(column) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // count passes a number of bytes to Request.Hold.
@@ -163,6 +177,14 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 		defer done()
 	}
 	opts := r.cfg.Read
+	if r.topic != nil && strings.EqualFold(opts.Encoding, "utf-8") && opts.Decimal != ',' {
+		// Most requests are written by programs and have the topic's columns. The others, and all errors, take the slower way below.
+		rs, err := file.OpenExact(r.in.name, req.Body, opts.Format, r.info.Schema)
+		if err == nil && r.read(ctx, rs, d) == nil && d.hasValues(r.cfg.KeyColumn) {
+			return r.fit(d, rs.Schema())
+		}
+		d.release()
+	}
 	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
 	opts.InferRows = len(req.Body) + 1 // any row may bring a new column
 	if r.topic != nil {
@@ -172,6 +194,14 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 	if err != nil {
 		return err
 	}
+	if err := r.read(ctx, rs, d); err != nil || len(d.chunks) == 0 {
+		return err
+	}
+	return r.fit(d, rs.Schema())
+}
+
+// read appends all rows of rs to d, and closes rs.
+func (r *runner) read(ctx context.Context, rs file.Rows, d *decoded) error {
 	defer rs.Close()
 	d.warnings = file.Describe(rs).Warnings
 	for !file.Empty(rs) {
@@ -187,18 +217,15 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 			return err
 		}
 	}
-	if len(d.chunks) == 0 {
-		return nil
-	}
-	if _, err := newDealer(rs.Schema(), 1, r.cfg.KeyColumn); err != nil {
-		return err
-	}
-	return r.fit(d, rs.Schema())
+	return nil
 }
 
 // fit gives all chunks the columns that the topic will have. read is the schema of the last chunk, which has the widest types. A new column
 // without any value is left out, so that a later request decides its type.
 func (r *runner) fit(d *decoded, read *arrow.Schema) error {
+	if _, err := newDealer(read, 1, r.cfg.KeyColumn); err != nil {
+		return err
+	}
 	var fields []arrow.Field
 	if r.topic != nil {
 		fields = r.info.Schema.Fields()
@@ -207,7 +234,7 @@ func (r *runner) fit(d *decoded, read *arrow.Schema) error {
 	for i, f := range read.Fields() {
 		if r.topic != nil && r.info.Schema.HasField(f.Name) {
 			fields[r.info.Schema.FieldIndices(f.Name)[0]].Type = f.Type
-		} else if f.Name == r.cfg.KeyColumn || slices.ContainsFunc(d.chunks, func(c file.Chunk) bool { return hasValue(c.Rows.Column(i)) }) {
+		} else if f.Name == r.cfg.KeyColumn || d.hasValues(f.Name) {
 			f.Nullable = true
 			fields = append(fields, f)
 		} else {

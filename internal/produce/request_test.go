@@ -32,7 +32,7 @@ func infoOf(t testing.TB, s source.Stream) source.Info {
 }
 
 func postJSON(t testing.TB, s source.Stream, body, key string) (Result, error) {
-	return Append(t.Context(), s, Config{Topic: "t", Read: file.Options{Format: file.JSONL}}, Request{Body: []byte(body), Key: key})
+	return Append(t.Context(), s, Config{Topic: "t", Read: file.Options{Format: file.JSONL, Encoding: "utf-8"}}, Request{Body: []byte(body), Key: key})
 }
 
 // However often a request fails, and whether or not the topic grows meanwhile, repeating it stores each row once.
@@ -41,7 +41,7 @@ func TestRepeatedRequestAddsEachRowOnce(t *testing.T) {
 		s, n := mem.New(mem.Config{}), rapid.IntRange(1, 60).Draw(r, "rows")
 		defer s.Close()
 		partitions := rapid.IntRange(1, 4).Draw(r, "partitions")
-		cfg := Config{Topic: "t", Partitions: partitions, KeyColumn: rapid.SampledFrom([]string{"", "user"}).Draw(r, "key"), Read: file.Options{Format: file.CSV, Header: true}}
+		cfg := Config{Topic: "t", Partitions: partitions, KeyColumn: rapid.SampledFrom([]string{"", "user"}).Draw(r, "key"), Read: file.Options{Format: file.CSV, Header: true, Encoding: "utf-8"}}
 		req := Request{Body: []byte(numbered(n)), Key: rapid.StringN(1, 10, -1).Draw(r, "idempotency key")}
 		for range rapid.IntRange(0, 3).Draw(r, "failures") {
 			cfg.BatchRows = rapid.IntRange(1, 20).Draw(r, "batch")

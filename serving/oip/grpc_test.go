@@ -231,10 +231,10 @@ func TestBadRequests(t *testing.T) {
 			x.Name = "zzz"
 			r.Inputs = append(r.Inputs, x)
 		},
-		"19 twice":     func(r *pb.ModelInferRequest) { r.Inputs = append(r.Inputs, r.Inputs[0]) },
-		"19 case":      func(r *pb.ModelInferRequest) { r.Inputs[0].Name = "Price" },
-		"19 none":      func(r *pb.ModelInferRequest) { r.Inputs = nil },
-		"19 long name": func(r *pb.ModelInferRequest) { r.Inputs[0].Name = strings.Repeat("x", 1<<16) },
+		"19 twice":                 func(r *pb.ModelInferRequest) { r.Inputs = append(r.Inputs, r.Inputs[0]) },
+		"19 twice in another case": func(r *pb.ModelInferRequest) { r.Inputs[1].Name = "Price" },
+		"19 none":                  func(r *pb.ModelInferRequest) { r.Inputs = nil },
+		"19 long name":             func(r *pb.ModelInferRequest) { r.Inputs[0].Name = strings.Repeat("x", 1<<16) },
 		"20 unknown output": func(r *pb.ModelInferRequest) {
 			r.Outputs = []*pb.ModelInferRequest_InferRequestedOutputTensor{{Name: "y"}}
 		},

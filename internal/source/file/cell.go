@@ -229,6 +229,9 @@ func parseNoList([]byte, *cell) string { return "list expected" }
 // parserOf returns how text becomes a value of type t, or nil when it cannot. Lists are
 // filled by the formats that have them.
 func parserOf(t arrow.DataType, r reading) parseFunc {
+	if r.exact {
+		return exactParser(t, r)
+	}
 	if unit := r.unit; unit != "" {
 		r.unit = ""
 		return parseAmount(unit, parserOf(t, r))

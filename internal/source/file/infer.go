@@ -30,8 +30,9 @@ type reading struct {
 	order Order // of dates
 	// kept refuses what a number would change (007, 9007199254740993 as a float64): the type was
 	// inferred from other rows, nobody has asked for it.
-	kept bool
-	unit string // that stands beside the numbers
+	kept  bool
+	unit  string // that stands beside the numbers
+	exact bool   // see OpenExact
 }
 
 // evidence counts what a column's values could be.

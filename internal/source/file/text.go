@@ -131,11 +131,20 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		d.Sheet, d.Warnings = sheet.Name(), slices.Concat(sheet.Notices(), d.Warnings)
 	}
 	t := &textRows{name: name, opts: opts, decision: d, live: live, sheet: sheet, sc: d.scanner(name, newLines(d.charset.reader(in), opts.MaxLine), &opts)}
+	if err := t.begin(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// begin reads what precedes the rows, and prepares the columns of t.decision.
+func (t *textRows) begin() (err error) {
+	name, d := t.name, t.decision
 	if err := t.sc.begin(); err != nil {
-		return nil, beginError(name, t.sc, err)
+		return beginError(name, t.sc, err)
 	}
 	if t.schema, err = rows.Check(d.schema); err != nil {
-		return nil, err
+		return err
 	}
 	t.how = make(map[string]reading, len(d.Columns))
 	for i, c := range d.Columns {
@@ -145,16 +154,16 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	for i, f := range t.schema.Fields() {
 		parse := parserOf(f.Type, t.how[f.Name])
 		if parse == nil {
-			return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which text cannot be read as", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which text cannot be read as", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
 		}
 		cols[i] = column{cmp.Or(d.members[f.Name], f.Name), f.Type, parse}
 	}
 	if err := t.sc.bind(cols); err != nil {
-		return nil, err
+		return err
 	}
 	t.cols, t.cells = cols, make([]cell, len(cols))
 	t.builders()
-	return t, nil
+	return nil
 }
 
 // builders begins rows of the schema.
