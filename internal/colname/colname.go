@@ -1,26 +1,22 @@
 // Package colname has the rule by which a name in a file, a request or an expression is matched to a column.
 //
 // A name means the column that is spelled exactly like it. If there is none, it means the only column that differs from it in
-// nothing but the case of letters, surrounding spaces, or composed and decomposed accents. If several columns do, it means none.
+// nothing but the case of letters, surrounding spaces, or composed and decomposed accents. If several columns do, it means the only one
+// whose letters are the same one by one, or else none.
 package colname
 
 import (
+	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"golang.org/x/text/cases"
 	"golang.org/x/text/unicode/norm"
 )
 
 // fold returns the same text for all names that may mean the same column.
 func fold(name string) string {
-	return strings.Map(func(r rune) rune {
-		least := r
-		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-			least = min(least, other)
-		}
-		return least
-	}, norm.NFC.String(strings.TrimSpace(name)))
+	return cases.Fold().String(norm.NFC.String(strings.TrimSpace(name)))
 }
 
 // Set is the names of some columns. The zero value has none. It is safe for concurrent use.
@@ -46,7 +42,11 @@ func (s Set) Find(name string) (column string, ok bool) {
 	if s.exact[name] {
 		return name, true
 	}
-	if alike := s.folded[fold(name)]; len(alike) == 1 {
+	alike := s.folded[fold(name)]
+	if len(alike) > 1 { // MASSE is masse rather than maße
+		alike = slices.DeleteFunc(slices.Clone(alike), func(c string) bool { return !strings.EqualFold(c, name) })
+	}
+	if len(alike) == 1 {
 		return alike[0], true
 	}
 	return name, false

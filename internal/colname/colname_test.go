@@ -8,14 +8,14 @@ import (
 
 func TestRule(t *testing.T) {
 	var fields []arrow.Field
-	for _, name := range []string{"day", "Größe", "id", "ID", "user.Plan", "ΟΔΟΣ"} {
+	for _, name := range []string{"day", "Größe", "id", "ID", "user.Plan", "ΟΔΟΣ", "maße", "masse"} {
 		fields = append(fields, arrow.Field{Name: name, Type: arrow.BinaryTypes.String})
 	}
 	schema := arrow.NewSchema(fields, nil)
 	set := NewSet(append(Of(schema), "day")...)
 	for name, want := range map[string]string{
 		"day": "day", "DAY": "day", " Day\u00a0": "day", "gro\u0308ße": "Größe", "USER.PLAN": "user.Plan", "οδος": "ΟΔΟΣ",
-		"id": "id", "ID": "ID", "Id": "", "days": "", "d ay": "", "": "",
+		"GRÖSSE": "Größe", "MASSE": "masse", "id": "id", "ID": "ID", "Id": "", "days": "", "d ay": "", "": "",
 	} {
 		if got, ok := set.Find(name); ok != (want != "") || ok && got != want || !ok && got != name {
 			t.Errorf("Find(%q) = %q, %t; want %q", name, got, ok, want)
