@@ -27,12 +27,12 @@ type Request struct {
 	Key string
 	// Decoding is called before Body is decoded, and may wait. The function that it returns is called afterwards. It may be nil.
 	Decoding func(context.Context) (done func(), err error)
-	// Hold is told how many more bytes the decoded rows take. An error from it refuses the request. It may be nil.
+	// Hold is called with the size of each decoded part, in bytes. An error from it refuses the request. It may be nil.
 	Hold func(bytes int64) error
 }
 
 // Append adds the rows of a request to cfg.Topic, which it creates or extends as Run does. Of cfg it also uses Read, Partitions,
-// KeyColumn, Warn and the limits. Warn is also told of each new column.
+// KeyColumn, Warn and the limits. Warn also receives a notice for each new column.
 //
 // All rows are checked first: a malformed one refuses the request, and nothing is changed. If the stream fails, some rows may be stored;
 // the same request with the same Key adds the others. Another request under that Key is refused with tidemill.ErrExists.

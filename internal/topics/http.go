@@ -23,7 +23,7 @@ import (
 
 // Limits of an append over HTTP.
 const (
-	maxDecodedBytes     = 4 * httpbody.DefaultMax // of the rows of one request in memory
+	maxDecodedBytes     = 4 * httpbody.DefaultMax // bounds the decoded rows of one request
 	maxIdempotencyKey   = 512                     // bytes
 	appendsPerProcessor = 64                      // requests that are handled at a time
 	streamTimeout       = 30 * time.Second        // for one call to the stream

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pyarrow as pa
 import pytest
 
+from tidemill.columns import to_table
 from tidemill.predict import Tensor, spelling
 
 
@@ -30,6 +31,12 @@ def test_lists_of_different_lengths() -> None:
     assert (t.shape(4), t.lengths(0, 4), t.missing(0, 4), len(t.rows(0, 4))) == ([4, 3], "2,-1,0,3", "2", 40)
     assert (t.shape(2, 3), t.lengths(3, 2), t.missing(3, 2), len(t.rows(3, 2))) == ([2, 3], "", "0", 48)
     assert (t.shape(1, 1), t.lengths(1, 1), t.rows(1, 1)) == ([1, 0], "-1", b"")
+
+
+def test_only_empty_lists() -> None:
+    odd: dict[str, str] = {}
+    t = Tensor("tags", "BYTES", to_table([{"tags": []}], odd=odd, empty_lists=True).column("tags"))
+    assert (odd, t.shape(1), t.lengths(0, 1), t.rows(0, 1)) == ({}, [1, 0], "", b"")
 
 
 def test_columns_are_matched_in_other_letters() -> None:

@@ -34,11 +34,11 @@ def write_arrow(table: pa.Table, path: Path) -> None:
         writer.write_table(table, max_chunksize=65_536)
 
 
-def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None = None) -> pa.Table:
+def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None = None, *, empty_lists: bool = False) -> pa.Table:
     """Returns rows as a table of plain types: no dictionaries, no views, no 64-bit offsets, no
     metadata; members of structs are columns `a.b`. A two-dimensional numpy array gets the column names
     `names`, one for each of its columns. Columns of types that topics do not have are refused, or with
-    `odd` left out: it gets the reasons by name."""
+    `odd` left out: it gets the reasons by name. `empty_lists` keeps columns of lists without any element."""
     try:
         t = convert(data, names, odd)
     except InvalidError:
@@ -58,7 +58,7 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
     for f, c in zip(t.schema, t.columns, strict=True):
         try:
             column = simple(f, c)
-            if odd is not None and not pa.types.is_null(column.type):
+            if odd is not None and not pa.types.is_null(column.type) and not (empty_lists and column.type == pa.list_(pa.null())):
                 type_name(f.name, column.type)
         except InvalidError as e:
             if odd is None:

@@ -111,7 +111,7 @@ class Question:
         wants = [i for i in meta.inputs if i.name not in fills]  # the event time is listed as both
         names = [i.name for i in wants]
         odd: dict[str, str] = {}  # which matter only where the model wants them
-        table = to_table([self.rows] if is_row(self.rows) else self.rows, names, odd)
+        table = to_table([self.rows] if is_row(self.rows) else self.rows, names, odd, empty_lists=True)
         taken, given = [*names, *fills], [*table.column_names, *(c for c in odd if c not in table.column_names)]
         have = {name: c for name in taken if (c := spelling(name, given, taken)) is not None}
         for c in have.values():
