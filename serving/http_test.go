@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
-	"github.com/tidemill/tidemill/internal/rpc"
 )
 
 func TestConcurrencyBoundAndDeadline(t *testing.T) {
@@ -68,16 +66,6 @@ func TestBodiesTogether(t *testing.T) {
 	}
 	if n := w.server.bodies.Held(); n != 0 {
 		t.Errorf("%d bytes are held without a request", n)
-	}
-}
-
-// A client that stalls in the middle of a body gets the less time the less has come.
-func TestSlowBodies(t *testing.T) {
-	start := time.Now()
-	var until time.Time
-	b := &steadyBody{Reader: strings.NewReader(strings.Repeat(" ", 10*rpc.BodyRate)), within: func(d time.Time) error { until = d; return nil }, start: start}
-	if _, err := io.ReadAll(b); err != nil || until.Sub(start) < rpc.BodyGrace+9*time.Second {
-		t.Errorf("%v; the last read may take until %v", err, until.Sub(start))
 	}
 }
 

@@ -4,7 +4,8 @@ import pyarrow as pa
 import pytest
 
 from tidemill._pb import inference_pb2
-from tidemill.predict import Question, Tensor
+from tidemill.columns import to_table
+from tidemill.predict import Question, Tensor, spelling
 
 
 @pytest.mark.parametrize("lists", [[[], []], [["a"], ["b"]], [["a", "b"], ["c", "d"]]])
@@ -35,3 +36,23 @@ def test_an_answer_names_its_own_classes() -> None:
     q = Question("m", None, [], 1)
     assert q.answer(meta, [answer], 2).classes == ("a", "b", "c")
     assert q.answer(meta, [], 1).classes == ("a", "b")
+
+
+def test_lists_of_different_lengths() -> None:
+    t = Tensor("sizes", "INT64", pa.array([[1, 2], None, [], [None, 3, 4], [5, 6, 7]]))
+    assert (t.shape(4), t.lengths(0, 4), t.missing(0, 4), len(t.rows(0, 4))) == ([4, 3], "2,-1,0,3", "2", 40)
+    assert (t.shape(2, 3), t.lengths(3, 2), t.missing(3, 2), len(t.rows(3, 2))) == ([2, 3], "", "0", 48)
+    assert (t.shape(1, 1), t.lengths(1, 1), t.rows(1, 1)) == ([1, 0], "-1", b"")
+
+
+def test_only_empty_lists() -> None:
+    odd: dict[str, str] = {}
+    t = Tensor("tags", "BYTES", to_table([{"tags": []}], odd=odd, empty_lists=True).column("tags"))
+    assert (odd, t.shape(1), t.lengths(0, 1), t.rows(0, 1)) == ({}, [1, 0], "", b"")
+
+
+def test_columns_are_matched_in_other_letters() -> None:
+    assert spelling("day", ["DAY", "price"], ["day"]) == "DAY"
+    assert spelling("day", ["DAY", "day"], ["day"]) == "day"
+    assert spelling("day", ["DAY", "Day"], ["day"]) is None
+    assert spelling("day", ["DAY"], ["day", "DAY"]) is None

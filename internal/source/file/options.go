@@ -77,6 +77,8 @@ type Options struct {
 	// Empty: a csv or tsv with a header alone has no rows, if Types say what its columns are. Without it such a file is an
 	// error.
 	Empty bool
+	// Plain: the input is not decompressed or unpacked, whatever it begins with.
+	Plain bool
 	// Sums fills Chunk.Sums.
 	Sums bool
 	// Missing are words of csv and tsv that stand for no value, such as NA; an empty field always does.
@@ -87,8 +89,8 @@ type Options struct {
 	// Types of columns by name, where inference should not decide; columns that the file
 	// lacks are ignored.
 	Types map[string]arrow.DataType
-	// Names of columns that are known to whoever reads, beside those of Types and Schema: a column that a csv, tsv, Arrow or
-	// Parquet file spells in other letters, as in Amount for amount, is renamed.
+	// Names of columns that are known to whoever reads, beside those of Types and Schema: a column that the file spells
+	// differently, as in Amount for amount, is renamed (package colname).
 	Names []string
 	// Columns that somebody has described: each has to be there, but for those of jsonl, which may
 	// come late. They go before Types.
