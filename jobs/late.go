@@ -57,7 +57,9 @@ func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Doc
 	}
 	var st SubmitStatus
 	if untilEnd {
-		err = svc.awaitPipe(ctx, rows.Name)
+		var leftOut []string
+		leftOut, err = svc.awaitPipe(ctx, rows.Name)
+		started.Notes = append(started.Notes, leftOut...)
 	}
 	if err == nil {
 		st, err = svc.submit(ctx, doc, s.From, "")
@@ -109,19 +111,27 @@ func (svc *Service) standIn(ctx context.Context, scratch source.Stream, doc *spe
 		return nil, err
 	}
 	fields := slices.DeleteFunc(info.Schema.Fields(), func(f arrow.Field) bool { return f.Name == rows.Label })
-	fields = append(fields, arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean, Nullable: true})
+	fields = append(fields, arrow.Field{Name: rows.Label, Type: rows.Function.Type(), Nullable: true})
 	return scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
 }
 
-// awaitPipe waits until a pipe with an end has written all its rows.
-func (svc *Service) awaitPipe(ctx context.Context, name string) error {
-	return svc.until(ctx, func() (bool, error) {
-		now, err := svc.pipe(ctx, name)
+// awaitPipe waits until a pipe with an end has written all its rows. It returns notes on the rows that the pipe left out.
+func (svc *Service) awaitPipe(ctx context.Context, name string) (notes []string, err error) {
+	var now wire.PipeStatus
+	err = svc.until(ctx, func() (done bool, err error) {
+		now, err = svc.pipe(ctx, name)
 		if err == nil && (now.State == tidemill.JobFailed || now.State == tidemill.JobPaused || now.State == tidemill.JobCancelled) {
 			err = fmt.Errorf("pipe %s is %s, and the job was not begun: %s: %w", name, now.State, now.Reason, tidemill.ErrConflict)
 		}
 		return now.State == tidemill.JobFinished, err
 	})
+	for _, text := range wire.DescribeLeftOut(now.LeftOut) {
+		notes = append(notes, fmt.Sprintf("pipe %s left out %s", name, text))
+	}
+	if err == nil && now.Written == 0 && len(notes) > 0 {
+		err = tidemill.Invalid("no row has a final label: %s", "produce a longer history, shorten the interval, or submit without --until-end", strings.Join(notes, "; "))
+	}
+	return notes, err
 }
 
 // undoPipe ends the pipe of a job that did not start. It deletes the pipe and its topic unless they existed before; was is the earlier
@@ -219,7 +229,7 @@ func joinOf(statement, file string) (join, error) {
 	labels := fmt.Sprintf("%q %q", s.Stream.Topic, s.Where)
 	for _, item := range stmt.Items {
 		if l := item.Later; l != nil { // the names of columns ignore case
-			labels += fmt.Sprintf(" %q %v ", l.Topic, l.Within) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
+			labels += fmt.Sprintf(" %q %v %#v ", l.Topic, l.Within, l.Query) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
 		}
 	}
 	return join{labels, s.Stream, stmt.Silence, s.Time.MaxOutOfOrder}, nil

@@ -41,6 +41,8 @@ type PipeStatus struct {
 	OddLabels map[string]int64 `json:"odd_labels,omitempty"`
 	// NotNumbers counts by column, about, the values that are missing because what was computed is no number, or could not be read.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
+	// LeftOut counts, about, the rows that were not written, by reason: outage, young, ahead, late, untimed or repeat.
+	LeftOut map[string]int64 `json:"left_out,omitempty"`
 }
 
 // deletesPipe is the kind of a Deletion of a pipe.
@@ -115,7 +117,7 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 func ofPipe(s *wire.PipeStatus) Status {
 	st := Status{
 		Job: s.Name, Topic: s.Topic, State: s.State, Reason: s.Reason, Cut: s.Cut, Examples: s.Read, Trouble: s.Trouble,
-		Pipe: &PipeStatus{Into: s.Into, Labels: s.Labels, Written: s.Written, Versions: s.Versions, Waiting: s.Waiting, OddLabels: s.Odd, NotNumbers: s.NotNumbers},
+		Pipe: &PipeStatus{Into: s.Into, Labels: s.Labels, Written: s.Written, Versions: s.Versions, Waiting: s.Waiting, OddLabels: s.Odd, NotNumbers: s.NotNumbers, LeftOut: s.LeftOut},
 	}
 	for _, l := range s.Lag {
 		st.Lag, st.Behind, st.Partitions = append(st.Lag, l), append(st.Behind, l.Rows), append(st.Partitions, s.Member)

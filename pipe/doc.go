@@ -17,6 +17,7 @@
 //	query.go   the transformation of rows
 //	past.go    windowed aggregates as of the lane's position in the log
 //	score.go   predictions by the serving version
+//	repeats.go drops rows whose id has come before
 //	labels.go  delayed labels from another topic
 //	stay.go    the disk space used while waiting for labels
 package pipe

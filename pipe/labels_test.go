@@ -28,7 +28,7 @@ func TestLabelsOnceInOrder(t *testing.T) {
 }
 
 func labelled(t *testing.T, r *rand.Rand) {
-	const parts, minute, within, late = 2, 60_000, 30, 5
+	const parts, within, late = 2, 30, 5
 	w := newWorld(t)
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "id", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "n", Type: arrow.PrimitiveTypes.Int64}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true},
@@ -67,6 +67,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 	type owned struct {
 		*lane
 		later *settler
+		cut   tidemill.Cut
 	}
 	take := func(p int) owned {
 		q, err := compile(rec)
@@ -74,15 +75,11 @@ func labelled(t *testing.T, r *rand.Rand) {
 			t.Fatal(err)
 		}
 		s := newSettler(rec, events, labels, w.cfg.Logger)
-		if s.next, err = s.begin(t.Context(), noted); err != nil {
-			t.Fatal(err)
-		}
 		l := &lane{q: q, p: p, from: events, into: &faulty{Topic: into, r: r, calm: &calm}, hand: newHand(q, p, parts, events, nil, nil), later: s, chunk: 1 + r.IntN(20)}
-		l.hand.later = s
 		if _, err := l.begin(t.Context(), 0, noted[p], -1); err != nil {
 			t.Fatal(err)
 		}
-		return owned{l, s}
+		return owned{l, s, noted.Clone()}
 	}
 	var owners []owned
 	for i := range 4 {
@@ -108,7 +105,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 		o := &owners[r.IntN(len(owners))]
 		switch fate := r.IntN(25); {
 		case fate < 3 || calm:
-			if err := o.later.look(t.Context()); err != nil {
+			if err := o.later.look(t.Context(), o.cut); err != nil {
 				t.Fatal(err)
 			}
 		case fate == 3:

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/pipe/core"
@@ -34,11 +35,14 @@ type lane struct {
 	todo       core.Effect
 	reader     source.Reader
 	held       *tidemill.Batch     // read, and not made yet
+	labels     settled             // of held, once the join has decided them
 	rest       *tidemill.Batch     // read after it: rows whose labels are not settled
 	later      *settler            // nil: no label comes later
 	parts      []arrow.RecordBatch // of the chunk that is being appended
 	versions   map[string]int64    // that scored it
 	none       map[string]int64    // values of it that are no numbers, by column; nil: they were told
+	leftOut    map[string]int64    // rows of it that are not written, by reason; likewise
+	remainder  *remainder          // where a pipe with an end and with labels stops; nil until a row cannot be written
 	appended   time.Time           // to the source: its newest row
 
 	moved func(l *lane, read, written int64) // is told how many rows are where they belong, and were written; may be nil
@@ -63,6 +67,9 @@ func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, 
 	if gone = first - l.core.Position(); gone > 0 {
 		cfg.Begin = first
 		l.core = core.New(cfg)
+	}
+	if l.later != nil && l.core.Position() > 0 {
+		l.later.resume()
 	}
 	l.todo, err = l.core.Step(core.Event{Kind: core.Begun})
 	return max(0, gone), err
@@ -92,6 +99,9 @@ func (l *lane) step(ctx context.Context) (over bool, err error) {
 		ev, err = l.fetch(ctx)
 	case core.Append:
 		ev, err = l.append(ctx)
+	}
+	if errors.Is(err, errSettled) {
+		return true, nil
 	}
 	if err != nil {
 		return false, err
@@ -138,12 +148,14 @@ func (l *lane) fetch(ctx context.Context) (core.Event, error) {
 		}
 		l.held = &b
 	}
-	if l.later != nil && l.held.Rows.NumRows() > 0 {
-		if err := l.wait(ctx); err != nil {
+	if l.labels.verdicts == nil { // else the step is being repeated
+		labels, err := l.wait(ctx)
+		if err != nil {
 			return core.Event{}, err
 		}
+		l.labels = labels
 	}
-	m, err := l.hand.make(ctx, *l.held)
+	m, err := l.hand.make(ctx, *l.held, l.labels)
 	if err != nil {
 		return core.Event{}, err
 	}
@@ -156,21 +168,42 @@ func (l *lane) fetch(ctx context.Context) (core.Event, error) {
 		}
 	}
 	l.held.Rows.Release()
-	l.held, l.versions, l.none, l.appended = nil, m.versions, m.none, l.held.Appended
+	l.labels = settled{}
+	l.held, l.versions, l.none, l.leftOut, l.appended = nil, m.versions, m.none, m.leftOut, l.held.Appended
 	return ev, nil
 }
 
-// wait returns once the first rows that were read have settled labels, and puts the others aside.
-func (l *lane) wait(ctx context.Context) error {
-	n, err := l.later.settled(ctx, l.p, l.held.Rows)
-	if err != nil || n == int(l.held.Rows.NumRows()) {
-		return err
+// wait returns once the join has decided the first rows that were read, and puts the others aside.
+func (l *lane) wait(ctx context.Context) (out settled, err error) {
+	all := *l.held
+	if l.later == nil || all.Rows.NumRows() == 0 {
+		return out, nil
 	}
-	all, at := *l.held, l.held.Offset(n)
+	if out, err = l.later.settle(ctx, l.p, all); err != nil {
+		return out, err
+	}
+	n := len(out.verdicts)
+	if l.later.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.Verdict) bool { return v != join.Write }) {
+		r, err := l.later.remainder(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.hand.where.Excluded)
+		if err != nil {
+			return out, err
+		}
+		l.remainder = r
+	}
+	for l.remainder != nil && n > 0 && all.Offset(n-1) >= l.remainder.from {
+		n--
+	}
+	switch n {
+	case 0:
+		return out, errSettled
+	case int(all.Rows.NumRows()):
+		return out, nil
+	}
+	at := all.Offset(n)
 	first, rest := all.Slice(tidemill.Range{First: all.Range.First, Next: at}), all.Slice(tidemill.Range{First: at, Next: all.Range.Next})
 	all.Rows.Release()
 	l.held, l.rest = &first, &rest
-	return nil
+	return out, nil
 }
 
 // deal cuts rows into what is appended together.

@@ -27,6 +27,10 @@ type past struct {
 	pages   *windowed.Pages
 	next    int64 // offset of the row that comes next
 	looker  windowed.Looker
+
+	ids     *past   // finds repeats, which are not remembered; nil: they are
+	repeats []int   // in the last batch
+	recent  []int64 // the times of rows since pages last expired, if this past finds repeats
 }
 
 // mostPages is how many pages of a length are kept of a partition where nothing says how many.
@@ -42,7 +46,12 @@ func (m *past) columns(b tidemill.Batch) ([]arrow.Array, error) {
 	if err != nil {
 		return nil, err
 	}
-	out = slices.Clone(out)
+	if m.ids != nil {
+		if m.repeats, err = m.ids.repeated(b); err != nil {
+			return nil, err
+		}
+	}
+	out = slices.Concat(out, m.repeats)
 	for _, bad := range m.plan.Check(b.Rows) {
 		out = append(out, bad.Row)
 	}
@@ -113,42 +122,21 @@ func (m *past) columns(b tidemill.Batch) ([]arrow.Array, error) {
 func (m *past) pass(r tidemill.Range) {
 	if m != nil {
 		m.next = r.Next
+		m.ids.pass(r)
 	}
 }
 
 // read remembers the rows of a partition up to an offset.
 func (m *past) read(ctx context.Context, topic source.Topic, p int, to int64) error {
-	if m.next >= to {
-		return nil
-	}
-	r, err := topic.Reader(ctx, p, m.next)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for m.next < to {
-		b, err := r.Next(ctx, int(min(chunkRows, to-m.next)))
-		if err != nil {
-			return err
-		}
-		if b.Range.Next > to {
-			part := b.Slice(tidemill.Range{First: b.Range.First, Next: to})
-			b.Rows.Release()
-			b = part
-		}
+	return scan(ctx, topic, p, m.next, to, func(b tidemill.Batch) error {
 		if b.Rows.NumRows() == 0 {
 			m.pass(b.Range)
-			b.Rows.Release()
-			continue
+			return nil
 		}
 		made, err := m.columns(b)
-		b.Rows.Release()
 		release(made)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+		return err
+	})
 }
 
 // pasts remembers what was read from a snapshot for all partitions at once, until each has taken its own.

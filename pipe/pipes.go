@@ -315,7 +315,8 @@ func (t *Pipes) Get(ctx context.Context, name string) (wire.PipeStatus, error) {
 func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st := wire.PipeStatus{
 		Name: rec.Name, Topic: rec.Reads.Stream.Topic, Into: rec.Fills.Topic, State: rec.State, Reason: rec.Reason, SQL: rec.SQL,
-		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Reads.Stream.Kafka == nil,
+		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
+		LeftOut: most(rec.LeftOut, nil),
 	}
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
@@ -328,7 +329,9 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		st.Cut, st.Written = st.Cut.Max(s.Cut), max(st.Written, s.Written)
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
 		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, most(st.NotNumbers, s.NotNumbers)
+		st.LeftOut = most(st.LeftOut, s.LeftOut)
 	}
+	addCounts(st.LeftOut, rec.Remainder)
 	for p, next := range st.Cut {
 		begin := int64(0)
 		if p < len(rec.Reads.Stream.Offsets) {

@@ -263,7 +263,7 @@ func TestSubmitRefuses(t *testing.T) {
 	}
 }
 
-// Rows wait for their labels, and get them in the order of their log, also by who goes on with a pipe. The end settles all.
+// Rows wait for their labels, and get them in the order of their log, also by who goes on with a pipe. At the end, rows whose time is not over are left out.
 func TestLabelsThatComeLater(t *testing.T) {
 	w := newWorld(t)
 	day := time.Now().Add(-24 * time.Hour).UnixMilli()
@@ -345,9 +345,9 @@ func TestLabelsThatComeLater(t *testing.T) {
 	if _, _, err := b.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), UntilEnd: true}, nobody); err != nil {
 		t.Fatal(err)
 	}
-	w.reach(b, "settled", tidemill.JobFinished)
-	if n, _ := labels(); n != 109 {
-		t.Errorf("%d rows are there at the end", n)
+	st := w.reach(b, "settled", tidemill.JobFinished)
+	if n, _ := labels(); n != 100 || st.LeftOut["young"] != 9 {
+		t.Errorf("%d rows are there at the end, and %v are left out", n, st.LeftOut)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/produce"
@@ -26,6 +27,7 @@ type query struct {
 	spec   *tidemill.Spec
 	made   *expr.Columns  // may be nil
 	memory *windowed.Plan // nil: the statement remembers nothing
+	ids    *windowed.Plan // finds repeats; nil: they are kept
 	schema *arrow.Schema  // of what is appended
 	models []string       // that score, each once
 	deal   *produce.Dealer
@@ -48,6 +50,9 @@ func compile(rec *Record) (*query, error) {
 		if q.memory, err = windowed.Compile(q.spec, topic, nil); err != nil {
 			return nil, err
 		}
+	}
+	if q.ids, err = rec.Reads.idPlan(topic); err != nil {
+		return nil, err
 	}
 	for _, it := range rec.Select {
 		if it.Model != "" && !slices.Contains(q.models, it.Model) {
@@ -73,8 +78,7 @@ type hand struct {
 	score  *champions
 	pasts  *pasts
 	where  *expr.Maker
-	own    *past            // of the statement; nil: to be read
-	later  *settler         // nil: no label comes later
+	own    *past            // of the statement's windows, or else of its ids; nil: to be read
 	models map[string]*mind // by model
 }
 
@@ -105,10 +109,12 @@ type made struct {
 	offsets  []int64
 	versions map[string]int64 // that scored them, by model
 	none     map[string]int64 // values that are no numbers, by column
+	leftOut  map[string]int64 // rows that are not written although WHERE accepts them, by reason
 }
 
-// make makes the rows that are appended of b, whose rows stay the caller's. The same batch may come again.
-func (h *hand) make(ctx context.Context, b tidemill.Batch) (m made, err error) {
+// make makes the rows that are appended of b, whose rows stay the caller's. The same batch may come again. labels is empty for a
+// pipe without a label join.
+func (h *hand) make(ctx context.Context, b tidemill.Batch, labels settled) (m made, err error) {
 	if b.Rows.NumRows() == 0 { // a gap between offsets
 		for _, x := range h.models {
 			x.past.pass(b.Range)
@@ -140,18 +146,11 @@ func (h *hand) make(ctx context.Context, b tidemill.Batch) (m made, err error) {
 		}
 		pinned[name], m.versions[name] = v, v.number
 	}
-	var own []arrow.Array
-	defer func() { release(own) }()
-	if h.q.memory != nil {
-		if h.own == nil || h.own.next != b.Range.First {
-			if h.own, err = h.windowsAt(ctx, h.q.memory, h.where.Excluded, "", "", b.Range.First); err != nil {
-				return made{}, err
-			}
-		}
-		if own, err = h.own.columns(b); err != nil {
-			return made{}, err
-		}
+	own, repeats, err := h.windows(ctx, b)
+	if err != nil {
+		return made{}, err
 	}
+	defer release(own)
 	for _, name := range h.q.models {
 		if err := h.follow(ctx, name, pinned[name], b); err != nil {
 			return made{}, err
@@ -162,19 +161,54 @@ func (h *hand) make(ctx context.Context, b tidemill.Batch) (m made, err error) {
 		return made{}, err
 	}
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
+	m.leftOut = map[string]int64{}
+	var results []float64
 	for i, next := 0, 0; i < int(b.Rows.NumRows()); i++ {
 		if next < len(out) && out[next] == i {
 			next++
 			continue
 		}
+		if _, is := slices.BinarySearch(repeats, i); is {
+			m.leftOut[repeatReason]++
+			continue
+		}
+		if labels.verdicts != nil {
+			if v := labels.verdicts[i]; v != join.Write {
+				m.leftOut[v.String()]++
+				continue
+			}
+			results = append(results, labels.labels[i])
+		}
 		kept = append(kept, i)
 		m.offsets = append(m.offsets, b.Offset(i))
 	}
 	if len(kept) == 0 {
-		return made{}, nil
+		return made{leftOut: m.leftOut}, nil
 	}
-	m.rows, m.none, err = h.choose(b.Rows, own, kept)
+	m.rows, m.none, err = h.choose(b.Rows, own, kept, results)
 	return m, err
+}
+
+// windows returns the statement's windowed columns for all rows of b, and the numbers of the rows that are repeats.
+func (h *hand) windows(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
+	plan, without := h.q.memory, h.where.Excluded
+	if plan == nil {
+		plan, without = h.q.ids, noRows
+	}
+	if plan == nil {
+		return nil, nil, nil
+	}
+	if h.own == nil || h.own.next != b.Range.First {
+		if h.own, err = h.windowsAt(ctx, plan, without, "", "", b.Range.First); err != nil {
+			return nil, nil, err
+		}
+	}
+	if plan == h.q.ids {
+		repeats, err = h.own.repeated(b)
+		return nil, repeats, err
+	}
+	columns, err = h.own.columns(b)
+	return columns, h.own.repeats, err
 }
 
 func release(all []arrow.Array) {
@@ -252,12 +286,17 @@ func (h *hand) windowsAt(ctx context.Context, plan *windowed.Plan, without func(
 			return nil, err
 		}
 	}
+	if plan == h.q.memory && h.q.ids != nil {
+		if m.ids, err = h.windowsAt(ctx, h.q.ids, noRows, "", "", m.next); err != nil {
+			return nil, err
+		}
+	}
 	return m, m.read(ctx, h.topic, h.p, offset)
 }
 
 // choose returns the kept rows with the columns of the target, and by column how many values are no numbers. own are the columns that
-// remember, of all rows.
-func (h *hand) choose(all arrow.RecordBatch, own []arrow.Array, kept []int) (arrow.RecordBatch, map[string]int64, error) {
+// remember, of all rows. labels are the results of the join for the kept rows.
+func (h *hand) choose(all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.memory != nil {
 		remembered = h.q.memory.Made()
@@ -292,9 +331,8 @@ func (h *hand) choose(all arrow.RecordBatch, own []arrow.Array, kept []int) (arr
 		var a arrow.Array
 		switch {
 		case it.Label:
-			if a, err = h.later.of(few); err != nil {
-				return nil, nil, err
-			}
+			query := h.q.rec.Reads.Labels.query()
+			a = query.Column(labels)
 			held = append(held, a)
 		case it.Version:
 			a = numbers(h.models[it.Model].v.number, len(kept))

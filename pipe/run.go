@@ -46,17 +46,20 @@ type run struct {
 	log   *slog.Logger
 	lease *lease.Session
 
-	mu       sync.Mutex
-	cut      tidemill.Cut // by partition of the source
-	ends     tidemill.Cut
-	came     []time.Time      // when the newest row was appended that was read
-	written  int64            // in all, as far as is known
-	none     map[string]int64 // values that are no numbers, by column, likewise
-	versions map[string]int64
-	trouble  map[int]string // by partition; -1: of the pipe
-	widest   *windowed.Plan // that looks back farthest; nil: nothing remembers
-	said     wire.Piping
-	later    *settler // nil: no label comes later
+	mu        sync.Mutex
+	cut       tidemill.Cut // by partition of the source
+	ends      tidemill.Cut
+	came      []time.Time      // when the newest row was appended that was read
+	written   int64            // in all, as far as is known
+	none      map[string]int64 // values that are no numbers, by column, likewise
+	leftOut   map[string]int64 // rows that were not written, by reason, likewise
+	remainder map[string]int64 // rows that lanes have stopped before, by reason
+	ids       *windowed.Plan   // finds repeats; nil: they are kept
+	versions  map[string]int64
+	trouble   map[int]string // by partition; -1: of the pipe
+	widest    *windowed.Plan // that looks back farthest; nil: nothing remembers
+	said      wire.Piping
+	later     *settler // nil: no label comes later
 }
 
 // serve runs a pipe for as long as its lease is held and ctx lasts.
@@ -195,7 +198,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 		} else if err := checkIdentity(&is, l.Identity); err != nil {
 			return tidemill.JobFailed, err
 		}
-		later = newSettler(r.rec, from, labels, r.log)
+		later = newSettler(noted, from, labels, r.log)
 		lanes.Go(func() {
 			err := later.run(ctx, noted.Cut)
 			select {
@@ -207,7 +210,6 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	begin := func(p int) {
 		running++
 		l := &lane{q: q, p: p, from: from, into: into, hand: newHand(q, p, info.Partitions, from, r.t.score, memory), later: later, moved: r.moved}
-		l.hand.later = later
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -228,7 +230,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	r.mu.Lock()
 	r.cut, r.ends, r.trouble, r.came = make(tidemill.Cut, info.Partitions), info.Next.Clone(), map[int]string{}, make([]time.Time, info.Partitions)
 	r.later, r.written = later, max(r.written, noted.Written)
-	r.none = most(r.none, noted.NotNumbers)
+	r.none, r.leftOut, r.remainder, r.ids = most(r.none, noted.NotNumbers), most(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
 	parts := info.Partitions
@@ -324,6 +326,7 @@ func (r *run) drive(ctx context.Context, l *lane, first, noted, end int64) error
 				r.troubled(l.p, nil)
 			}
 			if over {
+				r.ended(l)
 				return nil
 			}
 			continue
@@ -358,6 +361,15 @@ func (r *run) begun(l *lane, gone int64) {
 	}
 }
 
+// ended takes the news that a lane has reached its end.
+func (r *run) ended(l *lane) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if l.remainder != nil {
+		addCounts(r.remainder, l.remainder.counts)
+	}
+}
+
 // moved takes the news of a lane.
 func (r *run) moved(l *lane, read, written int64) {
 	r.mu.Lock()
@@ -369,10 +381,9 @@ func (r *run) moved(l *lane, read, written int64) {
 	}
 	r.written += written
 	if read > 0 {
-		for name, n := range l.none {
-			r.none[name] += n
-		}
-		l.none = nil
+		addCounts(r.none, l.none)
+		addCounts(r.leftOut, l.leftOut)
+		l.none, l.leftOut = nil, nil
 	}
 	if !l.appended.IsZero() {
 		r.came[l.p] = l.appended
@@ -390,12 +401,12 @@ func (r *run) moved(l *lane, read, written int64) {
 // say tells everybody how the pipe stands, if that has changed.
 func (r *run) say() {
 	r.mu.Lock()
-	s := wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.none), Versions: r.versions}
+	s := wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.none), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
 	}
 	if r.later != nil {
-		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.later.trouble()), r.later.odd()
+		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.later.warning()), r.later.odd()
 		for p := range s.Lag { // they are not late, but wait
 			if r.later.waiting(p) {
 				s.Waiting += s.Lag[p].Rows
@@ -438,6 +449,7 @@ func (r *run) lag(now time.Time) []wire.Lag {
 func (r *run) note(ctx context.Context, state, reason string) error {
 	r.mu.Lock()
 	cut, written, none := r.cut.Clone(), r.written, maps.Clone(r.none)
+	leftOut, remainder, later := maps.Clone(r.leftOut), maps.Clone(r.remainder), r.later
 	r.mu.Unlock()
 	was := ""
 	err := r.t.change(ctx, r.rec.Name, func(rec *Record) error {
@@ -446,8 +458,15 @@ func (r *run) note(ctx context.Context, state, reason string) error {
 		}
 		was = rec.State
 		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), most(rec.NotNumbers, none)
+		rec.LeftOut = most(rec.LeftOut, leftOut)
+		if later != nil {
+			rec.FirstTime = cmp.Or(later.firstTime(), rec.FirstTime)
+		}
 		if state != "" && !tidemill.JobOver(was) {
 			rec.State, rec.Reason = state, reason
+			if state == tidemill.JobFinished {
+				rec.Remainder = remainder
+			}
 		}
 		return nil
 	})
@@ -461,6 +480,13 @@ func (r *run) note(ctx context.Context, state, reason string) error {
 		r.t.happened(r.rec.Name, state, cmp.Or(reason, "was "+was))
 	}
 	return nil
+}
+
+// addCounts adds counts to those in dst.
+func addCounts(dst, counts map[string]int64) {
+	for name, n := range counts {
+		dst[name] += n
+	}
 }
 
 // most returns the larger count of each name.
@@ -486,7 +512,8 @@ type keeper struct {
 func (k *keeper) look(ctx context.Context) error {
 	r := k.r
 	r.mu.Lock()
-	cut, widest := r.cut.Clone(), r.widest
+	cut := r.cut.Clone()
+	plans := slices.DeleteFunc([]*windowed.Plan{r.widest, r.ids}, func(p *windowed.Plan) bool { return p == nil })
 	r.mu.Unlock()
 	if time.Since(k.noteAt) < noteEvery || slices.Equal(cut, k.noted) {
 		return nil
@@ -500,11 +527,11 @@ func (k *keeper) look(ctx context.Context) error {
 		return nil
 	}
 	k.noted = cut
-	if (widest != nil || r.later != nil) && time.Since(k.keep) < time.Minute { // finding where a window begins reads some rows
+	if (len(plans) > 0 || r.later != nil) && time.Since(k.keep) < time.Minute { // finding where a window begins reads some rows
 		return nil
 	}
 	k.keep = time.Now()
-	needed, err := r.needed(ctx, k.from, cut, widest)
+	needed, err := r.needed(ctx, k.from, cut, plans)
 	if err == nil && !slices.Equal(needed, k.kept) {
 		err = k.from.Retain(ctx, r.rec.Name, needed)
 	}
@@ -519,9 +546,10 @@ func (k *keeper) look(ctx context.Context) error {
 	return nil
 }
 
-// needed returns where the rows begin that the pipe would read if it began anew behind cut.
-func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, widest *windowed.Plan) (tidemill.Cut, error) {
-	if widest == nil {
+// needed returns where the rows begin that the pipe would read if it began anew behind cut. Each plan looks back from where the one
+// before it begins.
+func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, plans []*windowed.Plan) (tidemill.Cut, error) {
+	if len(plans) == 0 {
 		return cut, nil
 	}
 	info, err := from.Info(ctx)
@@ -530,8 +558,10 @@ func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, w
 	}
 	cut = cut.Clone()
 	for p := range min(len(cut), len(info.First)) {
-		if cut[p], err = model.WindowBack(ctx, from, p, info.First[p], cut[p], widest, r.rec.Reads.Time.MaxOutOfOrder.Milliseconds()); err != nil {
-			return nil, err
+		for _, plan := range plans {
+			if cut[p], err = model.WindowBack(ctx, from, p, info.First[p], cut[p], plan, r.rec.Reads.Time.MaxOutOfOrder.Milliseconds()); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return cut, nil

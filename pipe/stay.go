@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -34,17 +35,17 @@ func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, 
 	for p := 0; p < info.Partitions; p += step {
 		looked++
 		first, end := info.First[p], info.Next[p]
-		if end-first <= lastRows {
+		if end-first <= join.ClockRows {
 			continue
 		}
-		now, err := s.clockAt(ctx, p, end-lastRows, end)
+		now, err := s.clockAt(ctx, p, end-join.ClockRows, end)
 		if err != nil {
 			return stay{}, err
 		}
 		from, behind := first, end // the rows from behind on wait, and those before from do not
-		for behind-from > lastRows {
+		for behind-from > join.ClockRows {
 			mid := from + (behind-from)/2
-			then, err := s.clockAt(ctx, p, mid, min(end, mid+lastRows))
+			then, err := s.clockAt(ctx, p, mid, min(end, mid+join.ClockRows))
 			if err != nil {
 				return stay{}, err
 			}
@@ -54,7 +55,7 @@ func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, 
 				behind = mid
 			}
 		}
-		oldest, err := s.clockAt(ctx, p, from, min(end, from+lastRows))
+		oldest, err := s.clockAt(ctx, p, from, min(end, from+join.ClockRows))
 		if err != nil {
 			return stay{}, err
 		}
@@ -71,6 +72,13 @@ func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, 
 	}
 	share := float64(info.Partitions) / float64(max(looked, 1))
 	return stay{all.rows * share, all.bytes * share}, nil
+}
+
+// clockAt returns the median time of some rows, or 0 if none has a time.
+func (s *settler) clockAt(ctx context.Context, p int, from, end int64) (int64, error) {
+	times, err := s.times(ctx, p, from, end)
+	t, _ := join.Median(times)
+	return t, err
 }
 
 // costs says how much disk it takes that rows wait for their labels.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -72,7 +73,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	_, _ = rand.Read(lineage[:])
 	s.rec = &Record{
 		Format: Format, Name: s.stmt.Name, SQL: string(bytes.TrimSpace(o.SQL)), Lineage: hex.EncodeToString(lineage[:]), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning,
-		Reads: Reads{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where, MaxRows: s.spec.Train.MaxRows},
+		Reads: Reads{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where, MaxRows: s.spec.Train.MaxRows, Rules: s.spec.Rules},
 		Fills: Fills{Topic: s.stmt.Into, Key: s.stmt.Key},
 	}
 	if err := snapshot.CheckName("pipe", s.rec.Name); err != nil {
@@ -222,6 +223,9 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 	if untilEnd || s.spec.Train.UntilEnd {
 		r.End = s.info.Next.Clone()
 	}
+	if err := s.dedup(); err != nil {
+		return err
+	}
 	if !s.spec.Remembers() {
 		return nil
 	}
@@ -296,7 +300,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 			err = add(i, Item{Name: name, Column: f.Name}, f.Type)
 		case it.Later != nil:
 			if err = s.labels(ctx, it.Later); err == nil {
-				err = add(i, Item{Name: it.Name, Label: true}, arrow.FixedWidthTypes.Boolean)
+				err = add(i, Item{Name: it.Name, Label: true}, it.Later.Query.Function.Type())
 			}
 		case it.Model != "":
 			var t arrow.DataType
@@ -321,9 +325,6 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 	return schema, nil
 }
 
-// defaultSilence is how long labels may say nothing where the statement does not say.
-const defaultSilence = 24 * time.Hour
-
 // labels checks the topic in which the labels come later, and says what the waiting takes.
 func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 	wrong := func(remedy, what string, args ...any) error {
@@ -341,7 +342,16 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 	if err != nil {
 		return err
 	}
-	out := &Labels{Topic: info.Name, Identity: info.Identity, Within: l.Within, Silence: cmp.Or(s.stmt.Silence, defaultSilence)}
+	out := &Labels{Topic: info.Name, Identity: info.Identity, Within: l.Within, Silence: s.stmt.Silence, Where: l.Query.Where, Function: string(l.Query.Function), Value: l.Query.Value}
+	if l.Query.HasDefault {
+		out.Default = &l.Query.Default
+	}
+	if _, err := join.NewReader(&l.Query, info.Schema); err != nil {
+		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
+			return wrong(in.Remedy, "%s", in.What)
+		}
+		return err
+	}
 	var types [4]expr.Type
 	for i, c := range []struct {
 		schema *arrow.Schema
@@ -608,6 +618,7 @@ func (s *submission) goesOn(was *Record) error {
 		return s.stmt.Wrong(at, fmt.Sprintf("pipe %s has dealt topic %s %s, and every row would come again", was.Name, was.Fills.Topic, by), "fill another topic")
 	}
 	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers
+	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // one topic has windows of one edition
 	if begin := s.rec.Cut; !slices.Equal(begin, begin.Max(was.Cut)) {
 		s.rec.Cut = begin.Max(was.Cut)
 		if note := fmt.Sprintf("it goes on where pipe %s ended; one of another name would begin anew", was.Name); !slices.Contains(s.notes, note) {

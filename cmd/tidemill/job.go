@@ -404,7 +404,11 @@ func (a *app) watch(ctx context.Context, c *cluster, name string) error {
 // jobLine is a job in one line.
 func jobLine(st jobs.Status) string {
 	if p := st.Pipe; p != nil {
-		return fmt.Sprintf("%s %s  %s rows read, %s written to %s", st.Job, st.State, count(st.Examples), count(p.Written), p.Into)
+		s := fmt.Sprintf("%s %s  %s rows read, %s written to %s", st.Job, st.State, count(st.Examples), count(p.Written), p.Into)
+		for _, text := range wire.DescribeLeftOut(p.LeftOut) {
+			s += "; left out " + text
+		}
+		return s
 	}
 	s := fmt.Sprintf("%s %s  %s examples  snapshot %d  live %s", st.Job, st.State, count(st.Examples), st.Snapshot, version(st.Champion))
 	if f := st.Served; f != nil {
@@ -450,6 +454,9 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	}
 	if n := st.Pipe.Waiting; n > 0 {
 		row("waiting", "%s rows, whose labels may still come", count(n))
+	}
+	for _, text := range wire.DescribeLeftOut(st.Pipe.LeftOut) {
+		row("left out", "%s", text)
 	}
 	for _, why := range slices.Sorted(maps.Keys(st.Pipe.OddLabels)) {
 		row("odd labels", "%s %s", count(st.Pipe.OddLabels[why]), map[string]string{

@@ -9,16 +9,14 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/sql"
-	"github.com/tidemill/tidemill/pipe/core"
 )
 
-// A Join is the label join of a statement: a row's label is true if another topic has a row with its key within an interval.
+// A Join is the label join of a statement: a row's label comes from the rows of another topic that have its key, within an interval.
 type Join struct {
 	Rows   string // the topic with the events
 	Labels string // the topic with the labels
@@ -26,6 +24,7 @@ type Join struct {
 	column                     string // the label's name
 	key, time, rowKey, rowTime string
 	within                     time.Duration
+	query                      join.Query
 }
 
 // joinOf returns the join that a statement's pipe would compute.
@@ -35,7 +34,7 @@ func joinOf(rows *sql.Rows, file string) (*Join, error) {
 		return nil, rows.Located(err)
 	}
 	l := pipe.Items[slices.IndexFunc(pipe.Items, func(it sql.Item) bool { return it.Later != nil })].Later
-	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within}, nil
+	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil
 }
 
 // A joiner adds the labels to rows that come in time order. It holds the labels of one interval.
@@ -43,10 +42,11 @@ type joiner struct {
 	reader      *spoolReader // nil after the last label
 	newest      int64        // the time of the last label that was read
 	key, rowKey int          // columns
-	labels      core.Labels
+	labels      join.Set
+	query       *join.Query
 	schema      *arrow.Schema // the schema of the joined rows
 	kept        []int         // the columns of the rows that the result has, before its label
-	keys        feature.Reader
+	labeller    *join.Reader
 }
 
 func newJoiner(j *Join, events, labels *history) (*joiner, error) {
@@ -64,8 +64,11 @@ func newJoiner(j *Join, events, labels *history) (*joiner, error) {
 			key.Name, labels.source.Name, a, rowKey.Name, events.source.Name, b)
 	}
 	out := &joiner{
-		reader: labels.reader(), newest: math.MinInt64, labels: core.Labels{Within: j.within.Milliseconds()},
+		reader: labels.reader(), newest: math.MinInt64, labels: join.Set{Within: j.within.Milliseconds(), Function: j.query.Function}, query: &j.query,
 		key: labels.schema.FieldIndices(key.Name)[0], rowKey: events.schema.FieldIndices(rowKey.Name)[0],
+	}
+	if out.labeller, err = join.NewReader(&j.query, labels.schema); err != nil {
+		return nil, err
 	}
 	var fields []arrow.Field
 	for i, f := range events.schema.Fields() {
@@ -73,7 +76,7 @@ func newJoiner(j *Join, events, labels *history) (*joiner, error) {
 			fields, out.kept = append(fields, f), append(out.kept, i)
 		}
 	}
-	out.schema = arrow.NewSchema(append(fields, arrow.Field{Name: j.column, Type: arrow.FixedWidthTypes.Boolean, Nullable: true}), nil)
+	out.schema = arrow.NewSchema(append(fields, arrow.Field{Name: j.column, Type: j.query.Function.Type(), Nullable: true}), nil)
 	return out, nil
 }
 
@@ -85,20 +88,15 @@ func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, 
 		}
 		j.labels.Forget(times[0])
 	}
-	key, keys := rec.Column(j.rowKey), make([]uint64, len(times))
-	if err := j.keys.Keys(keys, 1, key); err != nil {
+	results, err := j.labels.Results(rec.Column(j.rowKey), times)
+	if err != nil {
 		return nil, err
-	}
-	label := array.NewBooleanBuilder(memory.DefaultAllocator)
-	defer label.Release()
-	for i, k := range keys {
-		label.Append(key.IsValid(i) && j.labels.Of(k, times[i]))
 	}
 	var columns []arrow.Array
 	for _, i := range j.kept {
 		columns = append(columns, rec.Column(i))
 	}
-	return array.NewRecordBatch(j.schema, append(columns, label.NewArray()), rec.NumRows()), nil
+	return array.NewRecordBatch(j.schema, append(columns, j.query.Column(results)), rec.NumRows()), nil
 }
 
 func (j *joiner) readLabels() error {
@@ -110,14 +108,12 @@ func (j *joiner) readLabels() error {
 	if err != nil {
 		return err
 	}
-	key, keys := rec.Column(j.key), make([]uint64, len(times))
-	if err := j.keys.Keys(keys, 1, key); err != nil {
+	labels, err := j.labeller.Labels(rec, rec.Column(j.key), times)
+	if err != nil {
 		return err
 	}
-	for i, k := range keys {
-		if key.IsValid(i) {
-			j.labels.Add(k, times[i])
-		}
+	for _, l := range labels {
+		j.labels.Add(l)
 	}
 	j.newest = times[len(times)-1]
 	return nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -105,6 +106,12 @@ func TestModelWithLaterLabels(t *testing.T) {
 			labels.Field(0).(*array.Int64Builder).Append(int64(i))
 			labels.Field(1).(*array.TimestampBuilder).Append(rows.Column(3).(*array.Timestamp).Value(i) + arrow.Timestamp(i*500_000)) // up to three days later
 		}
+	}
+	const hour = arrow.Timestamp(time.Hour / time.Millisecond)
+	times := rows.Column(3).(*array.Timestamp)
+	for at := times.Value(0); at < times.Value(n-1)+8*24*hour; at += hour { // chargebacks of other payments, until all windows are over
+		labels.Field(0).(*array.Int64Builder).Append(-1)
+		labels.Field(1).(*array.TimestampBuilder).Append(at)
 	}
 	events := array.NewRecordBatch(arrow.NewSchema(append(payments.Fields(), id), nil), append(slices.Clone(rows.Columns()), ids.NewArray()), n)
 	s := start(t, t.TempDir(), node.Config{Slots: 1})

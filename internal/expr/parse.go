@@ -177,6 +177,9 @@ func (p *Parser) node(op Op, at int, name string, args ...*Node) *Node {
 // Expr reads an expression as far as it goes.
 func (p *Parser) Expr() *Node { return p.expr(0) }
 
+// Conjunct reads an expression up to the next AND or OR that is not in brackets.
+func (p *Parser) Conjunct() *Node { return p.expr(bindAnd) }
+
 // wrongSymbols are operators of other languages.
 var wrongSymbols = map[string]string{
 	"==": "write =", "=<": "write <=", "=>": "write >=", "&&": "write AND", "//": "write FLOOR(a / b)", "**": "write POWER(a, b)", "^": "write POWER(a, b)",

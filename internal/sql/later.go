@@ -2,10 +2,12 @@ package sql
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/join"
 )
 
 // Later is a label that comes in another topic, after the row that it is about.
@@ -14,7 +16,8 @@ type Later struct {
 	Key, Time       string // columns of a label
 	RowKey, RowTime string // columns of the row
 	Within          time.Duration
-	at              int // the name of the topic
+	Query           join.Query // the condition on a label, and the value that is taken from it
+	at              int        // the name of the topic
 }
 
 // laterForm is a whole label.
@@ -27,19 +30,155 @@ type side struct {
 	column string
 }
 
-// later reads EXISTS (…).
+// valueForm is a whole label with a value.
+const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY), 0) AS label"
+
+// laterFunctions are the aggregates of labels.
+var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
+
+// atLater reports whether a label from another topic comes next.
+func (r *reader) atLater() bool {
+	return r.Is("EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.hasWhere()
+}
+
+// hasWhere reports whether the brackets that open next contain a WHERE. Other subqueries are refused as expressions.
+func (r *reader) hasWhere() bool {
+	for i, open := 0, 0; ; i++ {
+		switch t := r.PeekAt(i); {
+		case isToken(t, "WHERE"):
+			return true
+		case isToken(t, "("):
+			open++
+		case t.Kind == expr.End, isToken(t, ")") && open == 1:
+			return false
+		case isToken(t, ")"):
+			open--
+		}
+	}
+}
+
+// isToken reports whether t is a keyword or symbol.
+func isToken(t expr.Token, text string) bool {
+	return (t.Kind == expr.Word || t.Kind == expr.Symbol) && strings.EqualFold(t.Text, text)
+}
+
+// later reads EXISTS (…), (SELECT value …) or COALESCE((SELECT value …), number).
 func (r *reader) later() *Later {
-	exists := r.Next()
+	if !r.Accept("COALESCE", "(") {
+		return r.subquery()
+	}
+	l := r.subquery()
+	r.Expect(",", "write "+valueForm)
+	sign := ""
+	if r.Accept("-") {
+		sign = "-"
+	}
+	t := r.Next()
+	v, err := strconv.ParseFloat(sign+strings.ReplaceAll(t.Text, "_", ""), 64)
+	if t.Kind != expr.Number || err != nil {
+		r.Fail(t.At, "write a number, such as 0", "%s cannot be the label of a row without labels", t)
+	}
+	r.Expect(")", "write "+valueForm)
+	l.Query.Default, l.Query.HasDefault = v, true
+	return l
+}
+
+// selected reads the SELECT list of a subquery that has a value.
+func (r *reader) selected() (q join.Query) {
+	tables := r.Tables
+	defer func() { r.Tables = tables }()
+	own := r.tables()
+	r.Tables = own[max(0, len(own)-1):] // a second name hides the first
+	q.Function = join.First
+	f, aggregate := laterFunctions[strings.ToUpper(r.Peek().Text)]
+	if aggregate = aggregate && isToken(r.PeekAt(1), "("); aggregate {
+		q.Function = f
+		r.Next()
+		r.Next()
+	}
+	if r.Is("DISTINCT") {
+		r.Fail(r.Peek().At, "leave it out", "there is no DISTINCT in a label")
+	}
+	if q.Function != join.Count || !r.Accept("*") {
+		if t, found := r.otherTopic(r.Tables); found {
+			r.Fail(t.At, "write "+valueForm, "the value can read only columns of the label")
+		}
+		q.Value = r.Expr().String()
+	}
+	if aggregate {
+		r.Expect(")", "write "+valueForm)
+	}
+	return q
+}
+
+// otherTopic finds a column with the name of another topic than own before it, in the condition or value that comes next.
+func (r *reader) otherTopic(own []string) (t expr.Token, found bool) {
+	for i, open, between := 0, 0, false; ; i++ {
+		switch t = r.PeekAt(i); {
+		case t.Kind == expr.End:
+			return t, false
+		case isToken(t, "."): // the name after it is no topic and no keyword
+			i++
+		case isToken(r.PeekAt(i+1), "."):
+			if !slices.ContainsFunc(own, func(n string) bool { return strings.EqualFold(n, t.Text) }) {
+				return t, true
+			}
+		case isToken(t, "("), isToken(t, "CASE"):
+			open++
+		case open > 0 && (isToken(t, ")") || isToken(t, "END")):
+			open--
+		case open > 0:
+		case isToken(t, "BETWEEN"), between && isToken(t, "AND"):
+			between = !between
+		case isToken(t, "AND"), isToken(t, "OR"), isToken(t, ")"), isToken(t, "FROM"), isToken(t, "ORDER"):
+			return t, false
+		}
+	}
+}
+
+// condition reads a condition on the label's columns.
+func (r *reader) condition(own string) string {
+	tables := r.Tables
+	defer func() { r.Tables = tables }()
+	r.Tables = []string{own}
+	n := r.Conjunct()
+	if n.Op == expr.OpOr {
+		return "(" + n.String() + ")"
+	}
+	return n.String()
+}
+
+// order reads ORDER BY c.ts [ASC | DESC] LIMIT 1, which chooses among the labels of a row.
+func (r *reader) order(l *Later, own string) {
+	form := "write ORDER BY " + own + "." + expr.Quote(l.Time) + " LIMIT 1, with DESC for the latest label"
+	if by := r.side(own); !by.label || !strings.EqualFold(by.column, l.Time) {
+		r.Fail(by.at, form, "labels can be ordered only by their time")
+	}
+	if !r.Accept("ASC") && r.Accept("DESC") {
+		l.Query.Function = join.Last
+	}
+	if !r.Accept("LIMIT") || r.Next().Text != "1" {
+		r.Fail(r.Peek().At, form, "LIMIT 1 is missing")
+	}
+}
+
+// subquery reads EXISTS (…) or (SELECT value …).
+func (r *reader) subquery() *Later {
+	exists := r.Peek()
+	valued := !r.Accept("EXISTS")
 	r.Expect("(", "write "+laterForm)
 	r.Expect("SELECT", "write "+laterForm)
-	if !r.Accept("1") && !r.Accept("*") {
+	var q join.Query
+	if valued {
+		q = r.selected()
+	} else if !r.Accept("*") {
 		if t := r.Next(); t.Kind != expr.Number {
-			r.Fail(t.At, "write SELECT 1: whether there is one is all that counts", "EXISTS selects nothing")
+			r.Fail(t.At, "write SELECT 1; for a value of the label, leave out the word EXISTS", "EXISTS selects nothing")
 		}
 	}
 	r.Expect("FROM", "write "+laterForm)
 	n := r.name("the topic", "write "+laterForm)
-	l := &Later{Topic: n.text, at: n.at}
+	l := &Later{Topic: n.text, Query: q, at: n.at}
 	own := n.text // a second name hides the first
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && !r.Is("WHERE") && !follows(r.Peek()) {
 		own = r.name("the topic", "write "+laterForm).text
@@ -48,32 +187,20 @@ func (r *reader) later() *Later {
 		r.Fail(t.At, "name one topic", "two topics")
 	}
 	r.Expect("WHERE", "write "+laterForm)
-	for {
-		first := r.side(own)
-		switch {
-		case r.Accept("="):
-			second := r.side(own)
-			if first.label == second.label {
-				r.Fail(second.at, "compare a column of the label with one of the row: c.payment = payments.id", "both are of one topic")
-			}
-			if l.Key != "" {
-				r.Fail(first.at, "put both into a column of their own", "a label has one key")
-			}
-			if !first.label {
-				first, second = second, first
-			}
-			l.Key, l.RowKey = first.column, second.column
-		case r.Accept("BETWEEN"):
-			r.between(l, first, own)
-		default:
-			r.Fail(r.Peek().At, "write "+laterForm, "%s is not expected here", r.Peek())
-		}
-		if !r.Accept("AND") {
-			break
+	var conditions []string
+	for more := true; more; more = r.Accept("AND") {
+		if _, found := r.otherTopic([]string{own}); found {
+			r.relation(l, own)
+		} else {
+			conditions = append(conditions, r.condition(own))
 		}
 	}
+	l.Query.Where = strings.Join(conditions, " AND ")
 	if r.Is("OR") {
-		r.Fail(r.Peek().At, "write AND", "a label is found by its key and its time")
+		r.Fail(r.Peek().At, "write AND, or put the OR of conditions on the label in brackets", "a label is found by its key and its time")
+	}
+	if q.Function == join.First && l.Time != "" && r.Accept("ORDER", "BY") {
+		r.order(l, own)
 	}
 	r.Expect(")", "write "+laterForm)
 	switch {
@@ -84,6 +211,36 @@ func (r *reader) later() *Later {
 		r.Fail(exists.At, "bound it: AND "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY", "a label may come at any time")
 	}
 	return l
+}
+
+// relation reads a comparison of the label with the row: of their keys, or of their times.
+func (r *reader) relation(l *Later, own string) {
+	const remedy = "compare only the key and the time with the row, and write other conditions on the label alone: " + laterForm
+	if r.Is("(") || r.Is("NOT") || isToken(r.PeekAt(1), "(") {
+		r.Fail(r.Peek().At, remedy, "this condition reads the row")
+	}
+	first := r.side(own)
+	switch {
+	case r.Accept("="):
+		if !first.label && !isToken(r.PeekAt(1), ".") && r.Peek().Kind != expr.Word {
+			r.Fail(first.at, "put it in the WHERE of the statement", "this condition reads only the row")
+		}
+		second := r.side(own)
+		if first.label == second.label {
+			r.Fail(second.at, "compare a column of the label with one of the row: c.payment = payments.id", "both are of one topic")
+		}
+		if l.Key != "" {
+			r.Fail(first.at, "put both into a column of their own", "a label has one key")
+		}
+		if !first.label {
+			first, second = second, first
+		}
+		l.Key, l.RowKey = first.column, second.column
+	case r.Accept("BETWEEN"):
+		r.between(l, first, own)
+	default:
+		r.Fail(r.Peek().At, remedy, "%s is not expected here", r.Peek())
+	}
 }
 
 // between reads what follows c.ts BETWEEN: payments.ts AND payments.ts + INTERVAL '7' DAY.

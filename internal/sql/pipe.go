@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"regexp"
@@ -24,7 +25,11 @@ type Pipe struct {
 	Partitions int           // of the topic; 0: it says nothing
 	Silence    time.Duration // for how long labels that come later may say nothing; 0: it says nothing
 	Items      []Item
-	at         map[string]int
+
+	Dedup       string        // the column with a row's id; "": repeats are kept
+	DedupWithin time.Duration // the window in which repeats are dropped
+
+	at map[string]int
 }
 
 // Item is a part of a pipe's SELECT list. One that has none of Column, Model and Later is made: the job's columns have it.
@@ -43,6 +48,9 @@ const (
 	AtKey        = "key"
 	AtPartitions = "partitions"
 	AtSilence    = "labels.silence"
+
+	AtDedup       = "dedup.column"
+	AtDedupWithin = "dedup.within"
 )
 
 // Fills reports whether a text begins like a statement that fills a topic.
@@ -122,7 +130,7 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 }
 
 // pipeOptions are keys of the job's file that say how a topic is read. Those that end in a dot have more below them.
-var pipeOptions = []string{"stream.", "time.max_out_of_order", "columns.", "train.until_end", "train.max_rows"}
+var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "columns.", "train.until_end", "train.max_rows"}
 
 // own takes the options of the pipe itself, and returns those of the job's file.
 func (r *reader) own(s *statement, p *Pipe) (reads []option) {
@@ -143,21 +151,19 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 			}
 			p.Partitions, p.at[full] = n, o.from
 		case AtSilence:
-			text := ""
-			_ = json.Unmarshal([]byte(o.value), &text)
-			d, err := spec.Duration(text)
-			if err != nil || d <= 0 {
-				r.Fail(o.from, "write labels.silence = '3d'", "%s is no duration", strings.Trim(o.value, `"`))
-			}
-			p.Silence, p.at[full] = d, o.from
+			p.Silence, p.at[full] = r.duration(&o, "write labels.silence = '3d'"), o.from
+		case AtDedup:
+			p.Dedup, p.at[full] = r.word(&o, "write dedup.column = 'id'"), o.from
+		case AtDedupWithin:
+			p.DedupWithin, p.at[full] = r.duration(&o, "write dedup.within = '1h'"), o.from
 		case "stream.topic":
 			r.Fail(o.at, "FROM names the topic", "%s has no place in WITH", full)
 		case "into", "topic":
 			r.Fail(o.at, "the name behind INSERT INTO is the topic's", "%s has no place in WITH", full)
 		default:
 			if !slices.ContainsFunc(pipeOptions, func(k string) bool { return full == k || strings.HasSuffix(k, ".") && strings.HasPrefix(full, k) }) {
-				remedy := "there are name, key, partitions, stream.from, train.until_end and time.max_out_of_order"
-				if near := tidemill.Nearest(full, []string{AtName, AtKey, AtPartitions, "stream.from", "stream.offsets", "train.until_end", "train.max_rows", "time.max_out_of_order"}); near != "" {
+				remedy := "there are name, key, partitions, dedup.column, stream.from, train.until_end and time.max_out_of_order"
+				if near := tidemill.Nearest(full, []string{AtName, AtKey, AtPartitions, AtSilence, AtDedup, AtDedupWithin, "time.column", "stream.from", "stream.offsets", "train.until_end", "train.max_rows", "time.max_out_of_order"}); near != "" {
 					remedy = "did you mean " + near + "?"
 				}
 				r.Fail(o.at, remedy, "a statement that fills a topic has no option %s", full)
@@ -165,7 +171,22 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 			reads = append(reads, o)
 		}
 	}
+	if p.Dedup == "" && p.DedupWithin != 0 {
+		r.Fail(p.at[AtDedupWithin], "add dedup.column = 'id'", "dedup.within needs the column that identifies a row")
+	}
+	p.DedupWithin = cmp.Or(p.DedupWithin, time.Hour)
 	return reads
+}
+
+// duration returns the positive duration of an option.
+func (r *reader) duration(o *option, remedy string) time.Duration {
+	text := ""
+	_ = json.Unmarshal([]byte(o.value), &text)
+	d, err := spec.Duration(text)
+	if err != nil || d <= 0 {
+		r.Fail(o.from, remedy, "%s is no duration", strings.Trim(o.value, `"`))
+	}
+	return d
 }
 
 // word returns the text of an option.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/join"
 )
 
 // rowsEnd is behind the name of a model whose labels come later, in that of the topic that it learns from, and of the pipe that fills it.
@@ -20,8 +21,9 @@ type Rows struct {
 	Label string // column
 	SQL   string // the pipe
 
-	Within time.Duration // how long after its row a label may come
-	Time   string        // column with a row's event time
+	Within   time.Duration // how long after its row a label may come
+	Time     string        // column with a row's event time
+	Function join.Function // gives the label its type
 
 	t     *Translation
 	parts []copied
@@ -66,7 +68,7 @@ func (r *reader) rowsOf(s *statement) *Rows {
 	if it == nil {
 		return nil
 	}
-	rows := &Rows{Name: s.model.text + rowsEnd, Topic: s.topic.text, Label: it.name.text, Within: it.late.Within, Time: it.late.RowTime}
+	rows := &Rows{Name: s.model.text + rowsEnd, Topic: s.topic.text, Label: it.name.text, Within: it.late.Within, Time: it.late.RowTime, Function: it.late.Query.Function}
 	var b strings.Builder
 	add := func(from, to int) {
 		text := strings.TrimSpace(r.text[from:to])

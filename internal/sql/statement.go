@@ -57,7 +57,7 @@ type item struct {
 	known bool    // nulls are passed over
 	all   bool    // *
 	asks  name    // the model of PREDICT
-	late  *Later  // EXISTS
+	late  *Later  // a label from another topic
 }
 
 // window is what a memory looks back at.
@@ -388,7 +388,7 @@ func (r *reader) item(s *statement) {
 		it.asks = r.predict()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
-	case r.Is("EXISTS", "("):
+	case r.atLater():
 		it.late = r.later()
 		it.to = r.Peek().At
 	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":

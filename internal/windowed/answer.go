@@ -174,7 +174,7 @@ func (w *answering) keep(p *Plan, a *Asked, group, k int, x *span, from, to int,
 				continue
 			}
 			if a.made[c].valid[i] = false; at[own] != absent {
-				a.made[c].keep(i, m, m.look(&g.windows[of.window], pages[:own+1], x.first, x.tile), a.times[i])
+				a.made[c].keep(i, m, m.look(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
 			}
 		}
 		if at[own] != absent && m.keep.before() {

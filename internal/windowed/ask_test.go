@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -77,9 +78,16 @@ func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.R
 // Workers, who have pages elsewhere, and requests, which only look, get the values of who reads the log alone, and the same pages
 // are left however the log is cut into batches. Partitions do not see each other.
 func TestOneFunction(t *testing.T) {
+	oneFunction(t, tidemill.RulesTrees)
+	oneFunction(t, tidemill.RulesLanes)
+}
+
+func oneFunction(t *testing.T, rules int) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
-	p := compile(t, job(append(columns, kept...)...))
+	s := job(append(columns, kept...)...)
+	s.Rules = rules
+	p := compile(t, s)
 	logs := [][]payment{random(r, 600), random(r, 900)}
 	var want []arrow.RecordBatch
 	for _, log := range logs {

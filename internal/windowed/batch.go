@@ -223,9 +223,9 @@ func (p *Plan) see(m *making, group, i int, pages [][]float32, first, tile int64
 		return
 	}
 	m.totals, m.kepts = resize(m.totals, len(g.windows)), resize(m.kepts, len(g.windows))
-	g.looks(m.kepts, pages, first, tile, true)
+	g.looks(m.kepts, pages, first, tile, m.times[i], true)
 	m.Beyond += g.add(own, int(tile-floor(tile, pageTiles)*pageTiles), &m.groups[group], i)
-	g.looks(m.kepts, pages, first, tile, false)
+	g.looks(m.kepts, pages, first, tile, m.times[i], false)
 	for k := range g.windows {
 		if g.measures[g.windows[k].measure].keep == keepNone {
 			m.totals[k] = g.total(&g.windows[k], pages, first, tile)
@@ -235,10 +235,10 @@ func (p *Plan) see(m *making, group, i int, pages [][]float32, first, tile int64
 }
 
 // looks fills in the windows of measures that keep values: those that a row is no part of before it is added, the others after that.
-func (g *group) looks(all []kept, pages [][]float32, first, tile int64, before bool) {
+func (g *group) looks(all []kept, pages [][]float32, first, tile, ms int64, before bool) {
 	for k := range g.windows {
 		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.keep.before() == before {
-			all[k] = m.look(&g.windows[k], pages, first, tile)
+			all[k] = m.look(&g.windows[k], pages, first, tile, ms)
 		}
 	}
 }

@@ -36,8 +36,11 @@ var keeps = map[string]keep{
 func (k keep) before() bool { return k == keepLag || k == keepSince }
 
 // words is how many a tile takes beside its count: 64 bits in three, each a whole number of 22 bits that a 32-bit float holds, or a set.
-func (k keep) words() int {
-	switch k {
+func (m *measure) words() int {
+	if m.ordered {
+		return latestRows * latestRow
+	}
+	switch m.keep {
 	case keepNone:
 		return 0
 	case keepDistinct:
@@ -65,14 +68,16 @@ func keptOf(w []float32) (bits uint64, null bool) {
 
 // raws are the values that such a measure has of rows: the bits of a whole number, of another one, or a hash.
 type raws struct {
-	bits []uint64
-	null []bool // the row has none
+	bits  []uint64
+	null  []bool // the row has none
+	times []int64
 }
 
 // read fills in what measure m has of rows whose values are col; nil: their times alone.
 func (r *raws) read(m *measure, reader *feature.Reader, col arrow.Array, times []int64) error {
 	r.bits, r.null = resize(r.bits, len(times)), resize(r.null, len(times))
 	clear(r.null)
+	r.times = times
 	if col != nil {
 		for i := range r.null {
 			r.null[i] = col.IsNull(i)
@@ -120,6 +125,10 @@ func (m *measure) put(page []float32, tile int, r *raws, i int) bool {
 	if r.null[i] && !m.nulls {
 		return true
 	}
+	if m.ordered {
+		putLatest(page, tile, r.bits[i], r.null[i], r.times[i])
+		return true
+	}
 	count := &page[tile]
 	if m.keep == keepDistinct {
 		insert(page[pageTiles+setWords*tile:][:setWords], r.bits[i])
@@ -144,8 +153,11 @@ type kept struct {
 	distinct int64
 }
 
-// look returns what a window has in pages, the first of which has the number first, for a row whose tile is given.
-func (m *measure) look(w *window, pages [][]float32, first, tile int64) (k kept) {
+// look returns what a window has in pages, the first of which has the number first, for a row whose tile and time are given.
+func (m *measure) look(w *window, pages [][]float32, first, tile, ms int64) (k kept) {
+	if m.ordered {
+		return m.lookLatest(w, pages, first, tile, ms)
+	}
 	var sets [][]float32
 	newest := m.keep == keepLast || m.keep == keepLag // comes first
 	for at := range pages {

@@ -55,13 +55,13 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 				if !any && (added || h < len(of)-1) {
 					continue
 				}
-				g.looks(some, pages[:last-first+1], first, tile, true)
+				g.looks(some, pages[:last-first+1], first, tile, ms, true)
 				if !added { // the row comes where its key is
 					copy(l.own, pages[last-first])
 					g.add(l.own, int(tile-last*pageTiles), &l.groups[k], i)
 					pages[last-first], added = l.own, true
 				}
-				g.looks(some, pages[:last-first+1], first, tile, false)
+				g.looks(some, pages[:last-first+1], first, tile, ms, false)
 				for w := range g.windows {
 					if m := &g.measures[g.windows[w].measure]; m.keep != keepNone {
 						l.kepts[w].join(m, some[w])

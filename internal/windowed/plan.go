@@ -76,6 +76,8 @@ type measure struct {
 	at     int // first word of a page
 	keep   keep
 	nulls  bool // are kept
+
+	ordered bool // by event time within a tile (order.go)
 }
 
 // Compile checks the columns of s that remember against a topic's schema and returns their plan. place says where a path of the
@@ -106,7 +108,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		}
 	}
 	for i := range p.groups {
-		p.groups[i].lay()
+		p.groups[i].lay(s.Rules)
 	}
 	for i := range p.columns {
 		c := &p.columns[i]
@@ -194,19 +196,22 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 }
 
 // lay gives the group's measures their words. The seed names all that decides what a page means.
-func (g *group) lay() {
+func (g *group) lay(rules int) {
 	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at = g.words
+		m.at, m.ordered = g.words, m.keep.before() && rules >= tidemill.RulesLanes
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles
 		}
-		g.words += pageTiles * m.keep.words()
+		g.words += pageTiles * m.words()
 		what = fmt.Appendf(what, " %q %v %v", m.column, m.summed, m.whole)
 		if m.keep != keepNone {
 			what = fmt.Appendf(what, " %d %v", m.keep, m.nulls)
+		}
+		if m.ordered {
+			what = append(what, " ordered"...)
 		}
 	}
 	g.seed = xxh3.Hash(what)

@@ -1,6 +1,10 @@
 package wire
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -28,8 +32,32 @@ type Piping struct {
 	Odd     map[string]int64 `json:"odd,omitempty"`
 	// NotNumbers counts by column the values that are missing because what was computed is no number, or could not be read.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
+	// LeftOut counts the rows that were not written, by reason. DescribeLeftOut has the reasons.
+	LeftOut map[string]int64 `json:"left_out,omitempty"`
 	// Trouble says why it does not go on at present.
 	Trouble string `json:"trouble,omitempty"`
+}
+
+// leftOutReasons describes the keys of Piping.LeftOut.
+var leftOutReasons = map[string]string{
+	"outage":  "whose labels may have been lost in an outage of the label topic (if such gaps are normal, set labels.silence)",
+	"young":   "whose label window ends after the newest event of both topics",
+	"ahead":   "whose time is far ahead of the rows that follow",
+	"late":    "that arrived too late to be joined (to wait longer, raise time.max_out_of_order)",
+	"untimed": "without a time",
+	"repeat":  "whose id had come before",
+}
+
+// DescribeLeftOut returns a phrase for each count of Piping.LeftOut, such as "3 rows without a time".
+func DescribeLeftOut(counts map[string]int64) (phrases []string) {
+	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+		rows := "rows"
+		if counts[reason] == 1 {
+			rows = "row"
+		}
+		phrases = append(phrases, fmt.Sprintf("%d %s %s", counts[reason], rows, cmp.Or(leftOutReasons[reason], "("+reason+")")))
+	}
+	return phrases
 }
 
 // Lag is how far a partition is behind its log.
@@ -61,6 +89,7 @@ type PipeStatus struct {
 	Waiting       int64            // see Piping
 	Odd           map[string]int64 // likewise
 	NotNumbers    map[string]int64 // likewise
+	LeftOut       map[string]int64 // likewise
 	Member        string           // who runs it; "": nobody at present
 	Trouble       string
 	Submitted     time.Time

@@ -3529,6 +3529,7 @@ type Pipe struct {
 	OddLabels     map[string]int64       `protobuf:"bytes,5,rep,name=odd_labels,json=oddLabels,proto3" json:"odd_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`    // that changed nothing: early, outside, late, lone
 	Labels        string                 `protobuf:"bytes,6,opt,name=labels,proto3" json:"labels,omitempty"`                                                                                                      // topic in which the rows' labels come later
 	NotNumbers    map[string]int64       `protobuf:"bytes,7,rep,name=not_numbers,json=notNumbers,proto3" json:"not_numbers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by column: values that are missing since what was computed is no number, about
+	LeftOut       map[string]int64       `protobuf:"bytes,8,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`          // rows that were not written, about, by reason: outage, young, ahead, late, untimed, repeat
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3608,6 +3609,13 @@ func (x *Pipe) GetLabels() string {
 func (x *Pipe) GetNotNumbers() map[string]int64 {
 	if x != nil {
 		return x.NotNumbers
+	}
+	return nil
+}
+
+func (x *Pipe) GetLeftOut() map[string]int64 {
+	if x != nil {
+		return x.LeftOut
 	}
 	return nil
 }
@@ -4667,7 +4675,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x1b\n" +
 	"\tfrom_addr\x18\x03 \x01(\tR\bfromAddr\x12\x17\n" +
-	"\ato_addr\x18\x04 \x01(\tR\x06toAddr\"\xfa\x03\n" +
+	"\ato_addr\x18\x04 \x01(\tR\x06toAddr\"\xf9\x04\n" +
 	"\x04Pipe\x12\x12\n" +
 	"\x04into\x18\x01 \x01(\tR\x04into\x12\x18\n" +
 	"\awritten\x18\x02 \x01(\x03R\awritten\x12C\n" +
@@ -4677,7 +4685,8 @@ const file_trainer_proto_rawDesc = "" +
 	"odd_labels\x18\x05 \x03(\v2(.tidemill.trainer.v1.Pipe.OddLabelsEntryR\toddLabels\x12\x16\n" +
 	"\x06labels\x18\x06 \x01(\tR\x06labels\x12J\n" +
 	"\vnot_numbers\x18\a \x03(\v2).tidemill.trainer.v1.Pipe.NotNumbersEntryR\n" +
-	"notNumbers\x1a;\n" +
+	"notNumbers\x12A\n" +
+	"\bleft_out\x18\b \x03(\v2&.tidemill.trainer.v1.Pipe.LeftOutEntryR\aleftOut\x1a;\n" +
 	"\rVersionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a<\n" +
@@ -4685,6 +4694,9 @@ const file_trainer_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
 	"\x0fNotNumbersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a:\n" +
+	"\fLeftOutEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"n\n" +
 	"\x05Reign\x12\x18\n" +
@@ -4789,7 +4801,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -4855,7 +4867,8 @@ var file_trainer_proto_goTypes = []any{
 	nil,                     // 61: tidemill.trainer.v1.Pipe.VersionsEntry
 	nil,                     // 62: tidemill.trainer.v1.Pipe.OddLabelsEntry
 	nil,                     // 63: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 64: tidemill.trainer.v1.Bad.CountsEntry
+	nil,                     // 64: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 65: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -4897,53 +4910,54 @@ var file_trainer_proto_depIdxs = []int32{
 	61, // 36: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
 	62, // 37: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
 	63, // 38: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	64, // 39: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	56, // 40: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 41: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	8,  // 42: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	13, // 43: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	22, // 44: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	24, // 45: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 46: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 47: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 48: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 49: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 50: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	29, // 51: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	30, // 52: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	31, // 53: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	32, // 54: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	34, // 55: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	36, // 56: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 57: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	36, // 58: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 59: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	40, // 60: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 61: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	9,  // 62: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	17, // 63: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	23, // 64: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	25, // 65: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 66: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	44, // 67: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	44, // 68: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	26, // 69: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	27, // 70: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	44, // 71: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	44, // 72: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	44, // 73: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	33, // 74: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	35, // 75: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	37, // 76: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	38, // 77: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	39, // 78: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	15, // 79: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	41, // 80: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	61, // [61:81] is the sub-list for method output_type
-	41, // [41:61] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	64, // 39: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	65, // 40: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	56, // 41: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 42: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	8,  // 43: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	13, // 44: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	22, // 45: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	24, // 46: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 47: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 48: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 49: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 50: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 51: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	29, // 52: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	30, // 53: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	31, // 54: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	32, // 55: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	34, // 56: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	36, // 57: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 58: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	36, // 59: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 60: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	40, // 61: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 62: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	9,  // 63: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	17, // 64: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	23, // 65: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	25, // 66: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 67: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	44, // 68: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	44, // 69: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	26, // 70: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	27, // 71: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	44, // 72: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	44, // 73: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	44, // 74: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	33, // 75: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	35, // 76: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	37, // 77: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	38, // 78: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	39, // 79: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	15, // 80: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	41, // 81: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	62, // [62:82] is the sub-list for method output_type
+	42, // [42:62] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -4963,7 +4977,7 @@ func file_trainer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

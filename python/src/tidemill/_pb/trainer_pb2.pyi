@@ -655,7 +655,7 @@ class Blocked(_message.Message):
     def __init__(self, to: _Optional[str] = ..., from_addr: _Optional[str] = ..., to_addr: _Optional[str] = ..., **kwargs) -> None: ...
 
 class Pipe(_message.Message):
-    __slots__ = ("into", "written", "versions", "waiting", "odd_labels", "labels", "not_numbers")
+    __slots__ = ("into", "written", "versions", "waiting", "odd_labels", "labels", "not_numbers", "left_out")
     class VersionsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -677,6 +677,13 @@ class Pipe(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class LeftOutEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     INTO_FIELD_NUMBER: _ClassVar[int]
     WRITTEN_FIELD_NUMBER: _ClassVar[int]
     VERSIONS_FIELD_NUMBER: _ClassVar[int]
@@ -684,6 +691,7 @@ class Pipe(_message.Message):
     ODD_LABELS_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     NOT_NUMBERS_FIELD_NUMBER: _ClassVar[int]
+    LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
     into: str
     written: int
     versions: _containers.ScalarMap[str, int]
@@ -691,7 +699,8 @@ class Pipe(_message.Message):
     odd_labels: _containers.ScalarMap[str, int]
     labels: str
     not_numbers: _containers.ScalarMap[str, int]
-    def __init__(self, into: _Optional[str] = ..., written: _Optional[int] = ..., versions: _Optional[_Mapping[str, int]] = ..., waiting: _Optional[int] = ..., odd_labels: _Optional[_Mapping[str, int]] = ..., labels: _Optional[str] = ..., not_numbers: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    left_out: _containers.ScalarMap[str, int]
+    def __init__(self, into: _Optional[str] = ..., written: _Optional[int] = ..., versions: _Optional[_Mapping[str, int]] = ..., waiting: _Optional[int] = ..., odd_labels: _Optional[_Mapping[str, int]] = ..., labels: _Optional[str] = ..., not_numbers: _Optional[_Mapping[str, int]] = ..., left_out: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class Reign(_message.Message):
     __slots__ = ("version", "rows", "loss", "constant_loss")

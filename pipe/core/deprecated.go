@@ -8,6 +8,8 @@ import "slices"
 // A row of time t is settled once the events' own clock is past t + Within + Slack, and the labels were read to their end after that.
 // The labels' clock is not asked: they may be silent for days. Silent for longer than Silence, nothing is settled, since an outage would
 // make everything negative.
+//
+// Deprecated: Pipes no longer use Labels, because it does not detect an outage that has ended or is shorter than Silence.
 type Labels struct {
 	Within, Slack, Silence int64
 	Odd                    Odd

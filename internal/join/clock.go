@@ -1,0 +1,98 @@
+package join
+
+import (
+	"math"
+	"slices"
+
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// NoTime stands for the time of a row that has none.
+const NoTime = feature.NoTime
+
+const (
+	second = 1000
+	minute = 60 * second
+	hour   = 60 * minute
+	day    = 24 * hour
+
+	// farthest bounds the times that are computed with, so that no sum or difference overflows. It is about a million years.
+	farthest = 1 << 55
+
+	// ClockRows is how many rows give the event time at a place in a partition. It is small because, in a topic with little traffic,
+	// half of these rows are old.
+	ClockRows = 15
+	// Lookahead is how many of the following rows show whether a row's time is wrong.
+	Lookahead = 32
+)
+
+func clamp(t int64) int64 { return min(max(t, -farthest), farthest) }
+
+// sorted returns the times that are not NoTime, in ascending order.
+func sorted(times []int64) []int64 {
+	out := make([]int64, 0, len(times))
+	for _, t := range times {
+		if t != NoTime {
+			out = append(out, clamp(t))
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// Median returns the lower median of the times that are not NoTime, and their number.
+func Median(times []int64) (median int64, n int) {
+	s := sorted(times)
+	if len(s) == 0 {
+		return 0, 0
+	}
+	return s[(len(s)-1)/2], len(s)
+}
+
+// outlier reports whether t is later than the following times by more than tolerance plus three times their interquartile range.
+// The range keeps the rows of an unsorted file from being outliers.
+func outlier(t int64, following []int64, tolerance int64) bool {
+	s := sorted(following)
+	if len(s) < 2 {
+		return false
+	}
+	low, high := s[len(s)/4], s[(len(s)-1)*3/4]
+	return t > high+3*(high-low)+tolerance
+}
+
+// newest collects the latest distinct times of two topics.
+type newest struct{ times []int64 } // ascending
+
+const (
+	newestKept  = 128
+	newestWrong = 32  // so many of the latest times may be wrong
+	newestJump  = 100 // a wrong time is later than the one before it by so many usual distances
+)
+
+func (n *newest) add(t int64) {
+	if len(n.times) == newestKept && t < n.times[0] {
+		return
+	}
+	if at, found := slices.BinarySearch(n.times, t); !found {
+		n.times = slices.Insert(n.times, at, t)
+		n.times = n.times[max(0, len(n.times)-newestKept):]
+	}
+}
+
+// time returns the latest time, except for a few that lie far beyond all others. A distance up to tolerance is never far.
+func (n *newest) time(tolerance int64) int64 {
+	if len(n.times) == 0 {
+		return math.MinInt64
+	}
+	distances := make([]int64, len(n.times)-1)
+	for i := range distances {
+		distances[i] = n.times[i+1] - n.times[i]
+	}
+	usual, _ := Median(distances)
+	for i := max(len(distances)/2, len(distances)-newestWrong); i < len(distances); i++ {
+		if distances[i] > tolerance && distances[i]/newestJump > usual {
+			return n.times[i]
+		}
+	}
+	return n.times[len(distances)]
+}

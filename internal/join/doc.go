@@ -1,0 +1,25 @@
+// Package join labels events with the rows of another topic: those with the event's key, from the event's time until a window later.
+// It does no I/O and has no clock of its own. Times are Unix milliseconds.
+//
+// Invariant: an event is labelled only if its window is over and no outage of the label topic touches the window. Any other event
+// waits or is left out, so a missing label does not become a negative one. A single wrong time, in either topic, neither stops the
+// join nor hides an outage.
+//
+// A pipe repeats these steps. A backtest needs only a Reader and a Set.
+//
+//	j.AddTail(p, times)       // the times of the last events of each partition
+//	j.AddLabels(p, labels)    // then the label topic, up to its end
+//	j.Advance(now)
+//	j.Decide(p, times, n)     // for events that were in the topic before AddTail
+//	j.Labels.Of(key, time)
+//
+// The files:
+//
+//	query.go     the definition of a label; reads labels from rows and builds the label column
+//	labels.go    the labels that are held in memory, by key
+//	timeline.go  gaps between labels, and which of them are outages
+//	clock.go     estimates of event time that wrong times do not move
+//	join.go      the verdict on each event
+//
+// docs/design/pipes.md#delayed-labels gives the reasons for the rules.
+package join

@@ -1,0 +1,185 @@
+package join
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
+)
+
+const monday = 20_514 * day // 2026-03-02
+
+// poisson returns the times of labels from 0 to end. rate gives the labels per hour, and is at most peak.
+func poisson(r *rand.Rand, end int64, peak float64, rate func(t int64) float64) (times []int64) {
+	for t := int64(0); ; {
+		if t += int64(r.ExpFloat64() * hour / peak); t >= end {
+			return times
+		}
+		if rate == nil || r.Float64()*peak < rate(t) {
+			times = append(times, t)
+		}
+	}
+}
+
+// loaded returns a Join that has read the labels, and events from 0 to end. Times count from monday.
+func loaded(cfg Config, labels []int64, end int64) *Join {
+	j := New(cfg)
+	j.Begin(monday)
+	j.AddTail(0, []int64{monday + end, monday + end, monday + end})
+	all := make([]Label, len(labels))
+	for i, t := range labels {
+		all[i] = Label{Key: uint64(i), Time: monday + t, Match: true}
+	}
+	j.AddLabels(0, all, monday+end)
+	j.Advance(monday + end)
+	return j
+}
+
+// share returns the part of the events from one time to another that get a verdict.
+func share(j *Join, from, to int64, v Verdict) float64 {
+	n := 0
+	for i := range int64(1000) {
+		if j.Verdict(monday+from+(to-from)*i/1000) == v {
+			n++
+		}
+	}
+	return float64(n) / 1000
+}
+
+// Topics whose gaps are normal for them keep working. Chance may still make a rare gap look like an outage, so the mean is checked.
+func TestNormalGapsAreNoOutages(t *testing.T) {
+	const end, runs = 28 * day, 8
+	seed := testrun.Seed(t)
+	r := rand.New(rand.NewPCG(seed, 0))
+	when := func(open func(t int64) bool, high, low float64) func() []int64 {
+		return func() []int64 {
+			return poisson(r, end, high, func(t int64) float64 {
+				if open(t) {
+					return high
+				}
+				return low
+			})
+		}
+	}
+	daytime := func(t int64) bool { return t%day < 16*hour }
+	for name, labels := range map[string]func() []int64{
+		"steady":           func() []int64 { return poisson(r, end, 20, nil) },
+		"two a day":        func() []int64 { return poisson(r, end, 2.0/24, nil) },
+		"three in all":     func() []int64 { return []int64{3 * day, 11 * day, 20 * day} },
+		"slow at night":    when(daytime, 30, 1),
+		"closed at night":  when(daytime, 20, 0),
+		"office hours":     when(func(t int64) bool { return t%day < 8*hour && t/day%7 < 5 }, 30, 0),
+		"no weekends":      when(func(t int64) bool { return t/day%7 < 5 }, 10, 0),
+		"a batch each day": when(func(t int64) bool { return t%day < 20*minute }, 90, 0),
+		"bursts": func() (all []int64) {
+			for _, t := range poisson(r, end, 1.0/12, nil) {
+				for range 40 {
+					all = append(all, t+r.Int64N(10*minute))
+				}
+			}
+			return all
+		},
+	} {
+		for _, within := range []int64{30 * minute, 7 * day} {
+			written := 0.0
+			for range runs {
+				written += share(loaded(Config{Within: within}, labels(), end), 0, end-within-5*day, Write) / runs
+			}
+			if written < 0.97 {
+				t.Errorf("seed %d, %s, window of %d minutes: %.3f of the events are written", seed, name, within/minute, written)
+			}
+		}
+	}
+}
+
+// A gap of 40 mean gaps is detected wherever it lies, at any rate.
+func TestLengthOfGapThatIsDetected(t *testing.T) {
+	seed := testrun.Seed(t)
+	r := rand.New(rand.NewPCG(seed, 0))
+	const runs = 600
+	missed := 0
+	for i := range runs {
+		mean := []int64{10 * second, 5 * minute, 6 * hour}[r.IntN(3)]
+		end, length := 1000*mean, 40*mean
+		from := []int64{0, 400 * mean, end - length}[i%3]
+		labels := slices.DeleteFunc(poisson(r, end, hour/float64(mean), nil), func(t int64) bool { return t >= from && t < from+length })
+		if share(loaded(Config{Within: 10 * mean, Bounded: i%2 == 0}, labels, end), max(0, from-10*mean), from+length, Write) > 0 {
+			missed++
+		}
+	}
+	if t.Logf("%d of %d gaps were missed", missed, runs); missed > runs/100 {
+		t.Errorf("seed %d: too many", seed)
+	}
+}
+
+func TestSilence(t *testing.T) {
+	labels := poisson(rand.New(rand.NewPCG(1, 0)), 6*hour, 60, nil)
+	for _, c := range []struct {
+		name    string
+		labels  []int64
+		silence int64
+		end     int64
+		want    Verdict // on an event at 7 hours
+	}{
+		{"frequent labels stop", labels, 0, 12 * hour, Wait},
+		{"a label from next year follows", append(slices.Clone(labels), 365*day), 0, 12 * hour, Wait},
+		{"a stray follows", append(slices.Clone(labels), 11*hour), 0, 12 * hour, Wait},
+		{"labels resume", append(slices.Clone(labels), 11*hour, 11*hour+minute), 0, 12 * hour, Outage},
+		{"the statement allows the gap", labels, day, 12 * hour, Write},
+		{"the statement does not", []int64{hour}, 2 * hour, 12 * hour, Wait},
+		{"one label, recently", []int64{hour}, 0, 12 * hour, Write},
+		{"one label, days ago", []int64{hour}, 0, 2 * day, Wait},
+		{"no label", nil, 0, 12 * hour, Wait},
+	} {
+		j := loaded(Config{Within: 30 * minute, Silence: c.silence}, c.labels, c.end)
+		_, out := j.Silence()
+		if got := j.Verdict(monday + 7*hour); got != c.want || c.want != Outage && out != (c.want == Wait) {
+			t.Errorf("%s: %v, want %v; silent: %v", c.name, got, c.want, out)
+		}
+	}
+}
+
+func TestEventsThatAreLeftOut(t *testing.T) {
+	const end = 12 * hour
+	j := loaded(Config{Within: 30 * minute, Silence: day}, []int64{end}, end)
+	times := []int64{monday + 365*day, monday + 6*hour, NoTime, monday + end - minute, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + end, math.MaxInt64}
+	if got, want := j.Decide(0, times, len(times)), []Verdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+	if j.Advance(monday + end); j.Verdict(monday+5*hour+40*minute) != Write || j.Verdict(monday+5*hour) != Late {
+		t.Error("an event may be late by one window, and no more")
+	}
+}
+
+// The end of a bounded join is the newest time of both topics that is not far beyond all others.
+func TestEndOfBoundedJoin(t *testing.T) {
+	var labels []int64
+	for i := range int64(200) {
+		labels = append(labels, i*minute)
+	}
+	j := New(Config{Within: 30 * minute, Bounded: true})
+	j.AddTail(0, []int64{monday, monday + 100*minute, monday + 101*minute, monday + 20*day, math.MaxInt64})
+	for _, at := range append(labels, 9*day) {
+		j.AddLabels(0, []Label{{Time: monday + at}}, monday+100*day)
+	}
+	j.Advance(monday + 100*day)
+	if a, b := j.Verdict(monday+169*minute), j.Verdict(monday+169*minute+1); a != Write || b != Young {
+		t.Errorf("%v and %v", a, b)
+	}
+}
+
+func TestOddLabels(t *testing.T) {
+	s := Set{Within: 30}
+	for key, at := range []int64{5, -3, 40, 20} {
+		s.Add(Label{Key: uint64(key), Time: at, Match: true})
+	}
+	s.Add(Label{Key: 1, Time: 5})
+	if s.Of(0, 0) != 1 || s.Of(1, 0) != 0 || s.Of(2, 0) != 0 {
+		t.Error("only a matching label within the window counts")
+	}
+	if s.Forget(100); s.Odd() != (Odd{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
+		t.Errorf("%+v, %d keys are left", s.Odd(), len(s.byKey))
+	}
+}

@@ -1,0 +1,135 @@
+package join
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// A Label is a row of the label topic.
+type Label struct {
+	Key   uint64
+	Time  int64
+	Value float64 // NaN stands for null
+	// Match is false if the row has no key or fails the query's condition. Such a row only shows that the topic was receiving rows.
+	Match bool
+}
+
+// Odd counts labels that no event has used.
+type Odd struct {
+	Early   int64 // before their event
+	Outside int64 // after the end of their event's window
+	Late    int64 // read after their event was decided
+	Lone    int64 // without an event
+}
+
+// A Set holds labels by key. Within and Function must be set before the first call.
+type Set struct {
+	Within   int64
+	Function Function
+
+	byKey     map[uint64][]held // in the order of time, then of value
+	forgotten int64             // labels before this time are gone, if hasForgot
+	hasForgot bool
+	odd       Odd
+}
+
+type held struct {
+	time           int64
+	value          float64
+	early, outside bool
+	accounted      bool // it was used, or must not be counted as odd
+}
+
+// Add stores a label, if it matches.
+func (s *Set) Add(l Label) { s.add(l, false) }
+
+func (s *Set) add(l Label, accounted bool) {
+	if !l.Match || s.lost(l.Time) {
+		return
+	}
+	if s.byKey == nil {
+		s.byKey = map[uint64][]held{}
+	}
+	all, h := s.byKey[l.Key], held{time: l.Time, value: l.Value, accounted: accounted}
+	at, _ := slices.BinarySearchFunc(all, h, func(a, b held) int { return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.value, b.value), -1) })
+	s.byKey[l.Key] = slices.Insert(all, at, h)
+}
+
+// lost reports whether labels of time t have been forgotten.
+func (s *Set) lost(t int64) bool { return s.hasForgot && t < s.forgotten }
+
+// Of returns the Function of the labels in the window of an event. Exists gives 0 or 1, and NaN stands for null. The result does not
+// depend on the order in which labels were added.
+func (s *Set) Of(key uint64, t int64) float64 {
+	result, n := math.NaN(), 0
+	all := s.byKey[key]
+	for i := range all {
+		h := &all[i]
+		switch {
+		case h.time < t:
+			h.early = true
+			continue
+		case h.time-s.Within > t:
+			h.outside = true
+			continue
+		}
+		h.accounted = true
+		if math.IsNaN(h.value) && s.Function != First && s.Function != Last {
+			continue
+		}
+		switch n++; {
+		case n == 1, s.Function == Last:
+			result = h.value
+		case s.Function == Sum, s.Function == Mean:
+			result += h.value
+		case s.Function == Min:
+			result = min(result, h.value)
+		case s.Function == Max:
+			result = max(result, h.value)
+		}
+	}
+	switch s.Function {
+	case Exists:
+		return float64(min(n, 1))
+	case Count:
+		return float64(n)
+	case Mean:
+		return result / float64(n)
+	}
+	return result
+}
+
+// Forget drops the labels before time t, and counts the unused ones. It visits all labels, so it does nothing until t has advanced by
+// a sixteenth of the window.
+func (s *Set) Forget(t int64) { s.forget(t, math.MinInt64) }
+
+// forget is Forget, but does not count labels up to the time uncounted.
+func (s *Set) forget(t, uncounted int64) {
+	if s.hasForgot && t < s.forgotten+s.Within/16 {
+		return
+	}
+	s.forgotten, s.hasForgot = t, true
+	for key, all := range s.byKey {
+		n := 0
+		for ; n < len(all) && all[n].time < t; n++ {
+			switch h := &all[n]; {
+			case h.accounted || h.time <= uncounted:
+			case h.early:
+				s.odd.Early++
+			case h.outside:
+				s.odd.Outside++
+			default:
+				s.odd.Lone++
+			}
+		}
+		if n == len(all) {
+			delete(s.byKey, key)
+		} else if n > 0 {
+			s.byKey[key] = slices.Delete(all, 0, n)
+		}
+	}
+}
+
+// Odd returns the counts of unused labels.
+func (s *Set) Odd() Odd { return s.odd }

@@ -1,0 +1,240 @@
+package join
+
+import (
+	"slices"
+	"sort"
+)
+
+// The rules for outages. docs/guide/sql.md states them, and has to change with them.
+const (
+	// A gap up to a 24th of the window, or up to 10 seconds, is never an outage.
+	shortestShare, shortestGap = 24, 10 * second
+	// resolution is the number of ticks in that shortest gap.
+	resolution = 24
+	// fewLabels is the number of gaps from which a topic has a known rate.
+	fewLabels = 20
+	// A gap is compared with the time around it: so many of its own lengths on each side.
+	surroundings = 16
+	// An outage is longer than the gaps in a quarter of that time by this factor.
+	outageFactor = 20
+	// An outage is also longer than the median of the neighbours on each side by neighbourFactor.
+	neighbours, neighbourFactor = 15, 15
+	// Labels are frequent if most gaps are no longer than this, or than the shortest outage.
+	frequentGap = 10 * minute
+	// fewLabelsSilence is the least silence that holds events back if the rate is unknown.
+	fewLabelsSilence = day
+
+	// The timeline keeps this much history before the events that wait, but no fewer and no more ticks than given.
+	history, fewestKept, mostKept = 15 * day, 256, 1 << 20
+)
+
+// A timeline records when the label topic had rows. Its unit is the tick, so its size does not grow with the rate of labels.
+//
+// Gap k lies between ticks[k-1] and ticks[k]. Gap 0 begins with the first event, and gap n ends at the present.
+type timeline struct {
+	tick     int64 // in milliseconds
+	shortest int64 // gaps up to so many ticks are no outages
+	fixed    bool  // every longer gap is one
+
+	ticks []int64 // those with a label, ascending
+	added []int64 // since the last call of advance
+
+	begin, end int64 // the ticks of the first event and of the present
+	n          int   // ticks[:n] are not in the future
+	long       []gap // the gaps 1 to n that are longer than shortest
+}
+
+type gap struct {
+	k              int
+	judged, outage bool
+}
+
+// newTimeline returns the timeline for a window. silence is the length above which every gap is an outage; 0 derives it from the labels.
+func newTimeline(within, silence int64) timeline {
+	shortest := max(within/shortestShare, shortestGap)
+	if silence > 0 {
+		tick := max(1, min(shortest, silence)/resolution)
+		return timeline{tick: tick, shortest: silence/tick + 1, fixed: true}
+	}
+	return timeline{tick: shortest / resolution, shortest: resolution}
+}
+
+func (l *timeline) tickOf(t int64) int64 {
+	if t < 0 {
+		t -= l.tick - 1
+	}
+	return t / l.tick
+}
+
+func (l *timeline) add(t int64) {
+	if tick := l.tickOf(t); len(l.added) == 0 || l.added[len(l.added)-1] != tick {
+		l.added = append(l.added, tick)
+	}
+}
+
+// advance takes in the added labels, and sets the times of the first event and of the present.
+func (l *timeline) advance(begin, end int64) {
+	if len(l.added) > 0 {
+		from, _ := slices.BinarySearch(l.ticks, slices.Min(l.added))
+		l.ticks = append(l.ticks, l.added...)
+		slices.Sort(l.ticks[from:])
+		l.ticks, l.added = l.ticks[:from+len(slices.Compact(l.ticks[from:]))], nil
+	}
+	l.begin, l.end = l.tickOf(begin), l.tickOf(end)
+	l.n, _ = slices.BinarySearch(l.ticks, l.end+1)
+	l.long = l.long[:0]
+	for k := 1; k <= l.n; k++ {
+		if from, to := l.span(k); to-from > l.shortest {
+			l.long = append(l.long, gap{k: k})
+		}
+	}
+}
+
+// forget drops history that no event from time t on needs. A call of advance must follow.
+func (l *timeline) forget(t int64) {
+	at, _ := slices.BinarySearch(l.ticks, l.tickOf(t))
+	old, _ := slices.BinarySearch(l.ticks, l.tickOf(t-history))
+	l.ticks = l.ticks[max(0, at-mostKept, min(old, at-fewestKept)):]
+}
+
+// span returns the ends of gap k, for k from 1 to n.
+func (l *timeline) span(k int) (from, to int64) {
+	if k == l.n {
+		return l.ticks[k-1], l.end
+	}
+	return l.ticks[k-1], l.ticks[k]
+}
+
+// gapAt returns the gap that a tick lies in or, if the tick has a label, the gap after it.
+func (l *timeline) gapAt(tick int64) int {
+	k, _ := slices.BinarySearch(l.ticks[:l.n], tick+1)
+	return k
+}
+
+// firstOutage returns the first outage among the gaps lo to hi. Gap 0 begins at the tick since, if that precedes the first event.
+func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
+	if lo <= 0 {
+		to := l.end
+		if l.n > 0 {
+			to = l.ticks[0]
+		}
+		if l.isOutage(0, min(l.begin, since), to) {
+			return 0, true
+		}
+	}
+	for i := sort.Search(len(l.long), func(i int) bool { return l.long[i].k >= lo }); i < len(l.long) && l.long[i].k <= hi; i++ {
+		g := &l.long[i]
+		if !g.judged {
+			from, to := l.span(g.k)
+			g.judged, g.outage = true, l.isOutage(g.k, from, to)
+		}
+		if g.outage {
+			return g.k, true
+		}
+	}
+	return 0, false
+}
+
+// isOutage reports whether gap k, which has the given ends, is far longer than the rate of labels makes plausible.
+func (l *timeline) isOutage(k int, from, to int64) bool {
+	length := to - from
+	if length <= l.shortest {
+		return false
+	}
+	return l.fixed || !l.likeNeighbours(k, length) && l.busyAround(k, from, to) && !l.recurs(from, to)
+}
+
+// lengths returns those of the gaps between labels from lo to hi, in ascending order.
+func (l *timeline) lengths(lo, hi int) []int64 {
+	var out []int64
+	for k := max(lo, 1); k <= min(hi, len(l.ticks)-1); k++ {
+		out = append(out, l.ticks[k]-l.ticks[k-1])
+	}
+	slices.Sort(out)
+	return out
+}
+
+// likeNeighbours reports whether labels are slow on either side of gap k, as they are at night.
+func (l *timeline) likeNeighbours(k int, length int64) bool {
+	for _, side := range [][]int64{l.lengths(k-neighbours, k-1), l.lengths(k+1, k+neighbours)} {
+		if len(side) > neighbours/2 && length/neighbourFactor <= side[(len(side)-1)/2] {
+			return true
+		}
+	}
+	return false
+}
+
+// overlapping calls f for each gap between labels that overlaps the ticks lo to hi, with the length of the overlap.
+func (l *timeline) overlapping(lo, hi int64, f func(k int, length, overlap int64)) {
+	k, _ := slices.BinarySearch(l.ticks, lo+1)
+	for k = max(k, 1); k < len(l.ticks) && l.ticks[k-1] < hi; k++ {
+		f(k, l.ticks[k]-l.ticks[k-1], min(hi, l.ticks[k])-max(lo, l.ticks[k-1]))
+	}
+}
+
+// busyAround reports whether labels were far more frequent during a quarter of the time around a gap. Gaps are weighted by their
+// length, so labels that come in bursts or batches do not make a topic busy.
+func (l *timeline) busyAround(gap int, from, to int64) bool {
+	own := to - from
+	var busy, all, longest int64
+	gaps := 0
+	l.overlapping(from-surroundings*own, to+surroundings*own, func(k int, length, overlap int64) {
+		switch outside := l.ticks[k-1] < l.begin || l.ticks[k] > l.end; {
+		case k == gap, outside && length > own/outageFactor: // a label beyond the events may have a wrong time
+			return
+		case length <= own/outageFactor:
+			busy += overlap
+		default:
+			longest = max(longest, overlap)
+		}
+		all += overlap
+		gaps++
+	})
+	return gaps >= fewLabels && 4*busy >= all-longest // the longest may be another outage
+}
+
+// recurs reports whether the topic was also quiet at the same time on two nearby days, or in a nearby week.
+func (l *timeline) recurs(from, to int64) bool {
+	own, votes := to-from, 0
+	for _, days := range []int64{-1, 1, -2, 2, -7, 7, -14, 14} {
+		shift := days * day / l.tick
+		if max(shift, -shift) < own {
+			continue
+		}
+		quiet := int64(0)
+		l.overlapping(from+shift, to+shift, func(k int, length, overlap int64) {
+			if length > own/8 && length < 4*own && l.ticks[k-1] >= l.begin && l.ticks[k] <= l.end {
+				quiet += overlap
+			}
+		})
+		switch {
+		case 4*quiet < 3*own:
+		case days%7 == 0:
+			votes += 2
+		default:
+			votes++
+		}
+	}
+	return votes >= 2
+}
+
+// frequent reports whether the next label can be expected soon, going by the latest ones.
+func (l *timeline) frequent() bool {
+	return l.n > fewLabels && l.lengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= max(l.shortest, frequentGap/l.tick)
+}
+
+// silent reports whether the topic is out at present.
+func (l *timeline) silent() bool {
+	if len(l.ticks) == 0 {
+		return true
+	}
+	if _, out := l.firstOutage(l.n, l.n, l.begin); out {
+		return true
+	}
+	if l.fixed || l.n == 0 || l.n > fewLabels {
+		return false
+	}
+	from, to := l.span(l.n)
+	usual, _ := Median(l.lengths(1, l.n-1))
+	return to-from > fewLabelsSilence/l.tick && (to-from)/neighbourFactor > usual
+}

@@ -1,0 +1,68 @@
+package windowed
+
+import "math"
+
+// This file computes lag and since in the order of event time, which rules 3 and later use. Earlier rules go by the log within a tile.
+//
+// A tile holds its latest rows by time, newest first, each as a value and a time. Its count says how many rows it has had, up to one
+// more than it holds.
+
+const (
+	latestRows = 3
+	latestRow  = 5 // words: three for the value, two for the time
+	// timeMask keeps the bits of a time that are stored. They order the rows of one tile.
+	timeMask = 1<<(2*wordBits) - 1
+)
+
+func latestOf(page []float32, tile int) []float32 {
+	return page[pageTiles+latestRows*latestRow*tile:][:latestRows*latestRow]
+}
+
+// latestUpTo returns the place of the newest of n held rows that is not later than ms, or n. Of rows with equal times, the one that
+// came last is the newest.
+func latestUpTo(held []float32, n int, ms int64) (at int) {
+	for ; at < n; at++ {
+		if w := held[at*latestRow:]; int64(w[3])|int64(w[4])<<wordBits <= ms&timeMask {
+			break
+		}
+	}
+	return at
+}
+
+// putLatest adds a row to a tile.
+func putLatest(page []float32, tile int, bits uint64, null bool, ms int64) {
+	held, n := latestOf(page, tile), int(page[tile])
+	if at := latestUpTo(held, min(n, latestRows), ms); at < latestRows {
+		w := held[at*latestRow:]
+		copy(w[latestRow:], w)
+		putKept(w, bits, null)
+		w[3], w[4] = float32(ms&(nullWord-1)), float32(ms&timeMask>>wordBits)
+	}
+	page[tile] = float32(min(n+1, latestRows+1))
+}
+
+// lookLatest is look for an ordered measure: it returns the newest row that is not later than ms. There is none if the row's own tile
+// holds only later rows and has had more.
+func (m *measure) lookLatest(w *window, pages [][]float32, first, tile, ms int64) kept {
+	for p := len(pages) - 1; p >= 0; p-- {
+		if pages[p] == nil {
+			continue
+		}
+		page, number := pages[p][m.at:], first+int64(p)
+		from, to := w.covers(tile, number)
+		for t := to - 1; t >= from; t-- {
+			held, n, upTo := latestOf(page, t), int(page[t]), int64(math.MaxInt64)
+			if number*pageTiles+int64(t) == tile {
+				upTo = ms
+			}
+			if at := latestUpTo(held, min(n, latestRows), upTo); at < min(n, latestRows) {
+				bits, null := keptOf(held[at*latestRow:])
+				return kept{bits: bits, null: null, has: true}
+			}
+			if n > latestRows {
+				return kept{}
+			}
+		}
+	}
+	return kept{}
+}

@@ -1,0 +1,267 @@
+package pipe
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/testrun"
+)
+
+const minute, hour, day = 60_000, 60 * 60_000, 24 * 60 * 60_000
+
+// A stamped is a row of the topics in these tests.
+type stamped struct{ id, ts, v int64 }
+
+// put appends rows to a partition. It creates the topic if necessary.
+func (w *world) put(name string, partitions, p int, rows ...stamped) source.Topic {
+	w.Helper()
+	schema := arrow.NewSchema([]arrow.Field{
+		{Name: "id", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true},
+		{Name: "v", Type: arrow.PrimitiveTypes.Int64, Nullable: true},
+	}, nil)
+	topic, err := w.stream.Create(w.Context(), name, partitions, schema)
+	if err != nil {
+		w.Fatal(err)
+	}
+	if len(rows) == 0 {
+		return topic
+	}
+	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	defer b.Release()
+	for _, r := range rows {
+		b.Field(0).(*array.Int64Builder).AppendValues([]int64{r.id}, []bool{r.id >= 0})
+		b.Field(1).(*array.TimestampBuilder).Append(arrow.Timestamp(r.ts))
+		b.Field(2).(*array.Int64Builder).Append(r.v)
+	}
+	if _, err := topic.Append(w.Context(), p, b.NewRecordBatch(), ""); err != nil {
+		w.Fatal(err)
+	}
+	return topic
+}
+
+// column returns a column of a topic as text, one partition after the other.
+func (w *world) column(name, column string) (all []string) {
+	w.Helper()
+	topic, err := w.stream.Open(w.Context(), name)
+	if err != nil {
+		w.Fatal(err)
+	}
+	info, err := topic.Info(w.Context())
+	for p := 0; err == nil && p < info.Partitions; p++ {
+		err = scan(w.Context(), topic, p, 0, info.Next[p], func(b tidemill.Batch) error {
+			for a, i := b.Rows.Column(b.Rows.Schema().FieldIndices(column)[0]), 0; i < a.Len(); i++ {
+				all = append(all, a.ValueStr(i))
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		w.Fatal(err)
+	}
+	return all
+}
+
+// A process runs all lanes of a pipe, step by step.
+type process struct {
+	w     *world
+	later *settler
+	lanes []*lane
+	began tidemill.Cut
+}
+
+func (w *world) process(rec *Record, chunk int) *process {
+	w.Helper()
+	open := func(name string) source.Topic {
+		topic, err := w.stream.Open(w.Context(), name)
+		if err != nil {
+			w.Fatal(err)
+		}
+		return topic
+	}
+	q, err := compile(rec)
+	if err != nil {
+		w.Fatal(err)
+	}
+	from, x := open(rec.Reads.Stream.Topic), &process{w: w, began: rec.Cut.Clone()}
+	if l := rec.Reads.Labels; l != nil {
+		x.later = newSettler(rec, from, open(l.Topic), w.cfg.Logger)
+	}
+	for p, at := range rec.Cut {
+		l := &lane{q: q, p: p, from: from, into: open(rec.Fills.Topic), hand: newHand(q, p, len(rec.Cut), from, nil, nil), later: x.later, chunk: chunk}
+		end := int64(-1)
+		if rec.Reads.End != nil {
+			end = rec.Reads.End[p]
+		}
+		if _, err := l.begin(w.Context(), 0, at, end); err != nil {
+			w.Fatal(err)
+		}
+		x.lanes = append(x.lanes, l)
+	}
+	return x
+}
+
+// run reads the labels, and advances each lane until it has to wait.
+func (x *process) run() {
+	x.w.Helper()
+	if x.later != nil {
+		if err := x.later.look(x.w.Context(), x.began); err != nil {
+			x.w.Fatal(err)
+		}
+	}
+	none, cancel := context.WithCancel(x.w.Context()) // a step that would wait returns
+	cancel()
+	for _, l := range x.lanes {
+		for over, err := false, error(nil); !over && !errors.Is(err, context.Canceled); {
+			if over, err = l.step(none); err != nil && !errors.Is(err, context.Canceled) {
+				x.w.Fatal(err)
+			}
+		}
+	}
+}
+
+// kill ends the process. With note it saves its position in rec first.
+func (x *process) kill(rec *Record, note bool) {
+	for p, l := range x.lanes {
+		if l.close(); note {
+			rec.Cut[p] = l.core.Position()
+		}
+	}
+	if note && x.later != nil {
+		rec.FirstTime = x.later.firstTime()
+	}
+}
+
+// The label topic starts late and has outages, whose labels are lost or come afterwards. Both topics have wrong times and several
+// partitions, and the process is killed at random. No row is written with a wrong label, and every row is written that no outage
+// touches. Outages have at least the length that the guide promises to detect: 80 mean gaps, since a stray label may fall into them.
+func TestOutagesAndWrongTimes(t *testing.T) {
+	seed := testrun.Seed(t)
+	for i := range testrun.Size[uint64](24, 600) {
+		t.Run(fmt.Sprintf("seed %d", seed+i), func(t *testing.T) { outages(t, rand.New(rand.NewPCG(seed+i, 0))) })
+	}
+}
+
+func outages(t *testing.T, r *rand.Rand) {
+	const length, step, within, shortest = 48 * hour, 10 * minute, 30 * minute, 80 * minute // one label a minute
+	w, begin := newWorld(t), time.Now().UnixMilli()-r.Int64N(2)*30*day-length
+	parts, labelParts, bounded := 1+r.IntN(3), 1+r.IntN(3), r.IntN(3) == 0
+
+	type outage struct {
+		from, to int64
+		lost     bool
+	}
+	var down []outage
+	for i := range int64(4) { // at most one in each 12 hours; the first may be a late start, and the last may not end
+		o := outage{from: i*12*hour + 2*hour + r.Int64N(4*hour), lost: r.IntN(2) == 0}
+		o.to = o.from + shortest + r.Int64N(3*hour)
+		if i == 0 && r.IntN(2) == 0 {
+			o = outage{0, o.to - o.from, true}
+		} else if i == 3 && r.IntN(2) == 0 {
+			o = outage{length - (o.to - o.from), length + day, true}
+		}
+		if r.IntN(3) > 0 {
+			down = append(down, o)
+		}
+	}
+	wrong := func(ts int64) int64 {
+		if r.IntN(500) > 0 {
+			return ts
+		}
+		return []int64{0, ts + 365*day, ts - 365*day, ts + 3*day, ts + 3*hour, ts - 3*hour, math.MaxInt64, math.MinInt64 + 1}[r.IntN(8)]
+	}
+
+	type arrival struct {
+		stamped
+		at    int64 // since begin
+		p     int
+		label bool
+	}
+	var log []arrival
+	truth, expected := map[string]bool{}, map[string]bool{}
+	for id, at := int64(0), int64(0); at < length; id, at = id+1, at+r.Int64N(30_000) {
+		e := stamped{id: id, ts: wrong(begin + at - r.Int64N(minute))}
+		log = append(log, arrival{e, at, r.IntN(parts), false})
+		name := fmt.Sprint(id)
+		expected[name] = e.ts > begin+at-minute && e.ts <= begin+at && at > hour && at < length-2*hour &&
+			!slices.ContainsFunc(down, func(o outage) bool { return o.lost && at > o.from-within-hour && at < o.to+hour })
+		if r.IntN(4) > 0 {
+			continue
+		}
+		clicked := at + r.Int64N(10*minute)
+		l := arrival{stamped{id: id, ts: wrong(begin + clicked)}, clicked, r.IntN(labelParts), true}
+		truth[name] = l.ts >= e.ts && uint64(l.ts-e.ts) <= within
+		k := slices.IndexFunc(down, func(o outage) bool { return l.at >= o.from && l.at < o.to+int64(l.p)*step && (l.at < o.to || !o.lost) })
+		if k >= 0 && !down[k].lost {
+			l.at = down[k].to + int64(l.p)*step // the partitions catch up one after the other
+		}
+		if k < 0 || !down[k].lost {
+			log = append(log, l)
+		}
+	}
+	slices.SortStableFunc(log, func(a, b arrival) int { return cmp.Compare(a.at, b.at) })
+	deliver := func(until int64) {
+		events, labels := make([][]stamped, parts), make([][]stamped, labelParts)
+		for ; len(log) > 0 && log[0].at < until; log = log[1:] {
+			if a := log[0]; a.label {
+				labels[a.p] = append(labels[a.p], a.stamped)
+			} else {
+				events[a.p] = append(events[a.p], a.stamped)
+			}
+		}
+		for p, rows := range events {
+			w.put("events", parts, p, rows...)
+		}
+		for p, rows := range labels {
+			w.put("labels", labelParts, p, rows...)
+		}
+	}
+
+	now := []int64{0, r.Int64N(length), length}[r.IntN(3)] // the pipe starts with so much history
+	if bounded {
+		now = length
+	}
+	catchingUp := func() bool {
+		return slices.ContainsFunc(down, func(o outage) bool { return !o.lost && now > o.to && now <= o.to+int64(labelParts)*step })
+	}
+	for catchingUp() { // a new process cannot tell that a partition is about to catch up
+		now += step
+	}
+	deliver(now)
+	rec := w.submit(fmt.Sprintf(`INSERT INTO out WITH (time.max_out_of_order = '1m', train.until_end = %v)
+		SELECT id, EXISTS (SELECT 1 FROM labels l WHERE l.id = e.id AND l.ts BETWEEN e.ts AND e.ts + INTERVAL '30' MINUTE) AS label FROM events e`, bounded))
+	x := w.process(rec, 1+r.IntN(200))
+	for x.run(); !bounded && now < length+5*step; x.run() {
+		now += step
+		if deliver(min(now, length)); r.IntN(40) == 0 && !catchingUp() {
+			x.kill(rec, r.IntN(2) == 0)
+			x = w.process(rec, 1+r.IntN(200))
+		}
+	}
+	x.kill(rec, false)
+
+	written, labels := map[string]bool{}, w.column("out", "label")
+	for i, id := range w.column("out", "id") {
+		if written[id] || labels[i] != fmt.Sprint(truth[id]) {
+			t.Fatalf("row %s is written twice or with the wrong label %s; outages %v, bounded %v", id, labels[i], down, bounded)
+		}
+		written[id] = true
+	}
+	for id, is := range expected {
+		if is && !written[id] {
+			t.Fatalf("row %s is not written, and %d of %d are; outages %v, bounded %v", id, len(written), len(expected), down, bounded)
+		}
+	}
+}

@@ -1,0 +1,82 @@
+package pipe
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/join"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// This file drops repeated rows. A row is a repeat if a windowed count of its id is greater than 1.
+
+// repeatReason is the key under which repeats are counted as left out.
+const repeatReason = "repeat"
+
+// idPlan returns the plan that counts the rows of each id, or nil if the pipe keeps repeats.
+func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
+	if r.Dedup == nil {
+		return nil, nil
+	}
+	s := r.spec()
+	s.Where = ""
+	s.Columns = []tidemill.MemorySpec{{Name: "(rows of this id)", Count: r.Dedup.Column, By: []string{r.Dedup.Column}, Within: r.Dedup.Within}}
+	return windowed.Compile(s, topic, nil)
+}
+
+// dedup checks the options that drop repeats.
+func (s *submission) dedup() error {
+	if s.stmt.Dedup == "" {
+		return nil
+	}
+	f, remedy := find(s.info.Schema, s.stmt.Dedup)
+	if remedy != "" {
+		return s.stmt.Wrong(sql.AtDedup, fmt.Sprintf("topic %s has no column %q", s.info.Name, s.stmt.Dedup), remedy)
+	}
+	r := &s.rec.Reads
+	if r.Time.Column == "" {
+		return s.stmt.Wrong(sql.AtDedup, "repeats are looked for within a window of event time, and the pipe has no time column", "add time.column = 'ts'")
+	}
+	if tile, near := windowed.Tile(s.stmt.DedupWithin); tile == 0 {
+		return s.stmt.Wrong(sql.AtDedupWithin, fmt.Sprintf("a window of %s cannot be divided into tiles", windowed.Span(s.stmt.DedupWithin)), "write "+windowed.Span(near))
+	}
+	r.Dedup = &Dedup{Column: f.Name, Within: s.stmt.DedupWithin}
+	if _, err := r.idPlan(s.info.Schema); err != nil {
+		return s.stmt.Wrong(sql.AtDedup, err.Error(), "")
+	}
+	if s.info.Partitions > 1 {
+		s.notes = append(s.notes, fmt.Sprintf("repeats are found only within a partition, and topic %s has %d: produce it with --key, or repartition it by %s first", s.info.Name, s.info.Partitions, f.Name))
+	}
+	return nil
+}
+
+// noRows excludes no row from a past.
+func noRows(arrow.RecordBatch) ([]int, error) { return nil, nil }
+
+// repeated adds the rows of b to a past whose plan is an idPlan, and returns the numbers of the repeats in ascending order.
+func (m *past) repeated(b tidemill.Batch) (repeats []int, err error) {
+	columns, err := m.columns(b)
+	if err != nil {
+		return nil, err
+	}
+	defer release(columns)
+	counts := columns[0].(*array.Int64)
+	for i := range counts.Len() {
+		if counts.IsValid(i) && counts.Value(i) > 1 {
+			repeats = append(repeats, i)
+		}
+	}
+	// Most ids come once, so their pages are dropped without waiting for the table to be full.
+	if m.recent = append(m.recent, m.plan.Times(nil, b.Rows)...); len(m.recent) >= chunkRows {
+		if t, n := join.Median(m.recent); n > 0 {
+			m.pages.Expire(min(t, time.Now().UnixMilli()) - m.plan.Longest().Milliseconds())
+		}
+		m.recent = m.recent[:0]
+	}
+	return repeats, nil
+}
