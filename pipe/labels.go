@@ -289,7 +289,7 @@ func (s *settler) settle(ctx context.Context, p int, b tidemill.Batch) (out sett
 		for ; n > 0 && b.Offset(n-1) >= seen; known = n {
 			n--
 		}
-		if out.verdicts = s.join.Decide(p, times[:known], n); len(out.verdicts) > 0 {
+		if out.verdicts = s.join.Decide(p, times[:known], n, next >= seen); len(out.verdicts) > 0 {
 			out.labels, err = s.join.Labels.Results(key, own[:len(out.verdicts)])
 		}
 		s.blocked[p] = len(out.verdicts) == 0

@@ -249,6 +249,9 @@ func outages(t *testing.T, r *rand.Rand) {
 			x.kill(rec, r.IntN(2) == 0)
 			x = w.process(rec, 1+r.IntN(200))
 		}
+		for i := r.IntN(2) * 4; i > 0 && !catchingUp(); i-- { // seconds pass without new rows
+			x.run()
+		}
 	}
 	x.kill(rec, false)
 

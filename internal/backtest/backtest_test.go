@@ -205,16 +205,18 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 
 // A label join gives the result of the same labels in a column, at the delay of its interval.
 func TestLabelJoin(t *testing.T) {
-	rows, labels := events(4000), "at,event\n"
+	rows, labels := events(4000), "at,event,kind\n"
 	for _, e := range rows {
 		if e.y == 1 && e.id < 3900 {
-			labels += fmt.Sprintf("%s,%d\n", minute(e.id+e.id%100), e.id)
+			labels += fmt.Sprintf("%s,%d,fraud\n", minute(e.id+e.id%100), e.id)
 		} else if e.id%7 == 0 && e.id < 3800 { // too late to count
-			labels += fmt.Sprintf("%s,%d\n", minute(e.id+121), e.id)
+			labels += fmt.Sprintf("%s,%d,fraud\n", minute(e.id+121), e.id)
+		} else if e.id%5 == 0 && e.id < 3800 { // fails the condition
+			labels += fmt.Sprintf("%s,%d,reversed\n", minute(e.id+1), e.id)
 		}
 	}
 	const statement = `CREATE MODEL m WITH (architecture.kind = 'auto') AS SELECT x, card,
-		EXISTS (SELECT 1 FROM l WHERE l.event = t.id AND l.at BETWEEN t.ts AND t.ts + INTERVAL '2' HOUR) AS label FROM t`
+		EXISTS (SELECT 1 FROM l WHERE l.event = t.id AND l.kind = 'fraud' AND l.at BETWEEN t.ts AND t.ts + INTERVAL '2' HOUR) AS label FROM t`
 	source := fileOf(csvOf(t, rows))
 	cfg := config(t, source, "25%", "", statement)
 	cfg.Labels = fileOf(writeFile(t, labels))

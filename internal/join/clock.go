@@ -56,7 +56,7 @@ func outlier(t int64, following []int64, tolerance int64) bool {
 	if len(s) < 2 {
 		return false
 	}
-	low, high := s[len(s)/4], s[(len(s)-1)*3/4]
+	low, high := s[len(s)/4], s[len(s)*3/4]
 	return t > high+3*(high-low)+tolerance
 }
 

@@ -10,7 +10,7 @@
 //	j.AddTail(p, times)       // the times of the last events of each partition
 //	j.AddLabels(p, labels)    // then the label topic, up to its end
 //	j.Advance(now)
-//	j.Decide(p, times, n)     // for events that were in the topic before AddTail
+//	j.Decide(p, times, …)     // for events that were in the topic before AddTail
 //	j.Labels.Of(key, time)
 //
 // The files:

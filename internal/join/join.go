@@ -244,15 +244,16 @@ func (j *Join) Verdict(t int64) Verdict {
 		return Write
 	case out && k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon): // the outage is over, and the missing labels have not come
 		return Outage
-	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent):
+	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.undecided(first, last):
 		return Wait
 	}
 	return Write
 }
 
 // Decide returns the verdicts on the next events of a partition, up to the first that has to wait, and for at most n events. times
-// has their times, followed by those of up to Lookahead later events. A call may be repeated.
-func (j *Join) Decide(p int, times []int64, n int) []Verdict {
+// has their times, followed by those of up to Lookahead later events. atEnd says that the partition has no further events.
+// A call may be repeated.
+func (j *Join) Decide(p int, times []int64, n int, atEnd bool) []Verdict {
 	s := j.source(p)
 	if all := sorted(slices.Concat(s.recent, times)); len(all) > 1 {
 		s.oldest = all[0]
@@ -260,7 +261,8 @@ func (j *Join) Decide(p int, times []int64, n int) []Verdict {
 	var verdicts []Verdict
 	for i, t := range times[:n] {
 		v := j.Verdict(t)
-		if v == Wait && j.advances > 0 && j.ahead(s, clamp(t), times[i+1:min(len(times), i+1+Lookahead)]) {
+		following := times[i+1 : min(len(times), i+1+Lookahead)]
+		if v == Wait && j.advances > 0 && (atEnd || len(following) == Lookahead) && j.ahead(s, clamp(t), following) {
 			v = Ahead
 		}
 		if v == Wait {

@@ -122,20 +122,23 @@ func TestSilence(t *testing.T) {
 		silence int64
 		end     int64
 		want    Verdict // on an event at 7 hours
+		out     bool
 	}{
-		{"frequent labels stop", labels, 0, 12 * hour, Wait},
-		{"a label from next year follows", append(slices.Clone(labels), 365*day), 0, 12 * hour, Wait},
-		{"a stray follows", append(slices.Clone(labels), 11*hour), 0, 12 * hour, Wait},
-		{"labels resume", append(slices.Clone(labels), 11*hour, 11*hour+minute), 0, 12 * hour, Outage},
-		{"the statement allows the gap", labels, day, 12 * hour, Write},
-		{"the statement does not", []int64{hour}, 2 * hour, 12 * hour, Wait},
-		{"one label, recently", []int64{hour}, 0, 12 * hour, Write},
-		{"one label, days ago", []int64{hour}, 0, 2 * day, Wait},
-		{"no label", nil, 0, 12 * hour, Wait},
+		{"frequent labels stop", labels, 0, 12 * hour, Wait, true},
+		{"a label from next year follows", append(slices.Clone(labels), 365*day), 0, 12 * hour, Wait, true},
+		{"a stray follows", append(slices.Clone(labels), 11*hour), 0, 12 * hour, Wait, true},
+		{"labels resume", append(slices.Clone(labels), 12*hour-2*minute, 12*hour-minute), 0, 12 * hour, Outage, false},
+		{"the statement allows the gap", labels, day, 12 * hour, Write, false},
+		{"the statement does not", []int64{hour}, 2 * hour, 12 * hour, Wait, true},
+		{"one label, recently", []int64{hour}, 0, 12 * hour, Write, false},
+		{"one label, days ago", []int64{hour}, 0, 2 * day, Wait, true},
+		{"the first labels have just come", []int64{12*hour - 2*minute, 12*hour - minute}, 0, 12 * hour, Wait, false},
+		{"the only label is from next year", []int64{365 * day}, 0, 12 * hour, Wait, true},
+		{"no label", nil, 0, 12 * hour, Wait, true},
 	} {
 		j := loaded(Config{Within: 30 * minute, Silence: c.silence}, c.labels, c.end)
 		_, out := j.Silence()
-		if got := j.Verdict(monday + 7*hour); got != c.want || c.want != Outage && out != (c.want == Wait) {
+		if got := j.Verdict(monday + 7*hour); got != c.want || out != c.out {
 			t.Errorf("%s: %v, want %v; silent: %v", c.name, got, c.want, out)
 		}
 	}
@@ -144,8 +147,8 @@ func TestSilence(t *testing.T) {
 func TestEventsThatAreLeftOut(t *testing.T) {
 	const end = 12 * hour
 	j := loaded(Config{Within: 30 * minute, Silence: day}, []int64{end}, end)
-	times := []int64{monday + 365*day, monday + 6*hour, NoTime, monday + end - minute, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + end, math.MaxInt64}
-	if got, want := j.Decide(0, times, len(times)), []Verdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
+	times := []int64{monday + 365*day, monday + 6*hour, NoTime, monday + end - minute, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + 6*hour, monday + end, math.MaxInt64}
+	if got, want := j.Decide(0, times, len(times), true), []Verdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	if j.Advance(monday + end); j.Verdict(monday+5*hour+40*minute) != Write || j.Verdict(monday+5*hour) != Late {

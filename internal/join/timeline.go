@@ -1,6 +1,7 @@
 package join
 
 import (
+	"math"
 	"slices"
 	"sort"
 )
@@ -42,6 +43,9 @@ type timeline struct {
 	begin, end int64 // the ticks of the first event and of the present
 	n          int   // ticks[:n] are not in the future
 	long       []gap // the gaps 1 to n that are longer than shortest
+
+	// The longest gap 0 that was found plausible, and the shortest that was found to be an outage.
+	plausibleStart, lateStart int64
 }
 
 type gap struct {
@@ -82,7 +86,7 @@ func (l *timeline) advance(begin, end int64) {
 	}
 	l.begin, l.end = l.tickOf(begin), l.tickOf(end)
 	l.n, _ = slices.BinarySearch(l.ticks, l.end+1)
-	l.long = l.long[:0]
+	l.long, l.plausibleStart, l.lateStart = l.long[:0], l.shortest, math.MaxInt64
 	for k := 1; k <= l.n; k++ {
 		if from, to := l.span(k); to-from > l.shortest {
 			l.long = append(l.long, gap{k: k})
@@ -113,14 +117,8 @@ func (l *timeline) gapAt(tick int64) int {
 
 // firstOutage returns the first outage among the gaps lo to hi. Gap 0 begins at the tick since, if that precedes the first event.
 func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
-	if lo <= 0 {
-		to := l.end
-		if l.n > 0 {
-			to = l.ticks[0]
-		}
-		if l.isOutage(0, min(l.begin, since), to) {
-			return 0, true
-		}
+	if lo <= 0 && l.startsLate(min(l.begin, since)) {
+		return 0, true
 	}
 	for i := sort.Search(len(l.long), func(i int) bool { return l.long[i].k >= lo }); i < len(l.long) && l.long[i].k <= hi; i++ {
 		g := &l.long[i]
@@ -133,6 +131,25 @@ func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
 		}
 	}
 	return 0, false
+}
+
+// startsLate reports whether gap 0 is an outage if it begins at the tick from.
+func (l *timeline) startsLate(from int64) bool {
+	to := l.end
+	if l.n > 0 {
+		to = l.ticks[0]
+	}
+	switch length := to - from; {
+	case length <= l.plausibleStart:
+		return false
+	case length >= l.lateStart:
+	case l.isOutage(0, from, to):
+		l.lateStart = length
+	default:
+		l.plausibleStart = length
+		return false
+	}
+	return true
 }
 
 // isOutage reports whether gap k, which has the given ends, is far longer than the rate of labels makes plausible.
@@ -218,20 +235,39 @@ func (l *timeline) recurs(from, to int64) bool {
 	return votes >= 2
 }
 
+// undecided reports whether one of the gaps lo to hi has only just ended, and the labels since then are fast enough that it may yet
+// prove to be an outage. A topic that starts late has no rate before then.
+func (l *timeline) undecided(lo, hi int) bool {
+	for k := max(lo, 0, l.n-fewLabels-1); !l.fixed && k <= min(hi, l.n-1); k++ {
+		length := l.ticks[k] - l.begin
+		if k > 0 {
+			length = l.ticks[k] - l.ticks[k-1]
+		}
+		const spare = 3 // labels that chance may have delayed
+		if length > l.shortest && l.end-l.ticks[k] < int64(l.n-k+spare)*min(length/outageFactor, l.soon()) {
+			return true
+		}
+	}
+	return false
+}
+
+// soon returns the longest gap of frequent labels.
+func (l *timeline) soon() int64 { return max(l.shortest, frequentGap/l.tick) }
+
 // frequent reports whether the next label can be expected soon, going by the latest ones.
 func (l *timeline) frequent() bool {
-	return l.n > fewLabels && l.lengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= max(l.shortest, frequentGap/l.tick)
+	return l.n > fewLabels && l.lengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.soon()
 }
 
 // silent reports whether the topic is out at present.
 func (l *timeline) silent() bool {
-	if len(l.ticks) == 0 {
+	if len(l.ticks) == 0 || l.n == 0 && !l.fixed {
 		return true
 	}
 	if _, out := l.firstOutage(l.n, l.n, l.begin); out {
 		return true
 	}
-	if l.fixed || l.n == 0 || l.n > fewLabels {
+	if l.fixed || l.n > fewLabels {
 		return false
 	}
 	from, to := l.span(l.n)

@@ -167,3 +167,24 @@ func TestMistakesInPipes(t *testing.T) {
 		}
 	}
 }
+
+// A value from another topic is a number to predict, unless the statement says otherwise.
+func TestValueOfLaterLabel(t *testing.T) {
+	for with, want := range map[string]string{"": "regression", "WITH (label.type = 'binary')": "binary"} {
+		tr, err := sql.Translate([]byte("CREATE MODEL m "+with+` AS SELECT amount, COALESCE((SELECT MAX(c.lost) FROM backs c
+			WHERE c.payment = p.id AND NOT c.reversed AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY), 0) AS label FROM payments p`), "m.sql")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(tr.YAML), want) || strings.Count(string(tr.YAML), "type:") != 1 {
+			t.Errorf("%q gives\n%s", with, tr.YAML)
+		}
+		p, err := readPipe(tr.Rows().SQL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if q := p.Items[1].Later.Query; q.Where != "NOT reversed" || q.Value != "lost" || q.Function != "max" || !q.HasDefault {
+			t.Errorf("%+v", q)
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -173,6 +174,10 @@ func (r *reader) tree(s *statement) *node {
 	}
 	if label.find("column") == nil {
 		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict", "no column is the label")
+	}
+	// The type cannot be inferred from the rows, because the job may start before its pipe has written any.
+	if it := r.late(s); it != nil && it.late.Query.Function != join.Exists && label.find("type") == nil && label.find("positive") == nil && label.find("classes") == nil {
+		label.add("type", tidemill.Regression, it.at)
 	}
 	if root.find("architecture") == nil {
 		root.add("architecture", "", s.model.at).add("kind", tidemill.Auto, s.model.at)

@@ -85,9 +85,9 @@ func TestOneFunction(t *testing.T) {
 func oneFunction(t *testing.T, rules int) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
-	s := job(append(columns, kept...)...)
-	s.Rules = rules
-	p := compile(t, s)
+	spec := job(append(columns, kept...)...)
+	spec.Rules = rules
+	p := compile(t, spec)
 	logs := [][]payment{random(r, 600), random(r, 900)}
 	var want []arrow.RecordBatch
 	for _, log := range logs {
