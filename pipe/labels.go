@@ -25,13 +25,13 @@ type settler struct {
 	name    string // of the pipe
 	log     *slog.Logger
 	slack   int64
-	from    source.Topic // of the rows
-	topic   source.Topic // of the labels
+	from    source.Topic // has the rows
+	topic   source.Topic // has the labels
 	offsets []int64      // where the pipe began in from
 	bounded bool
 
 	// These fields belong to the goroutine of run.
-	next   tidemill.Cut // of the labels
+	next   tidemill.Cut // the offsets of the next labels to read
 	begun  map[int]bool // partitions of from whose first rows the join knows
 	reader *join.Reader
 	schema *arrow.Schema // that reader was made for

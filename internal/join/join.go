@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// A Verdict says what happens to an event.
+// A Verdict says whether an event waits, is written or is left out.
 type Verdict uint8
 
 // The verdicts. With any but Wait and Write the event is left out.
@@ -42,7 +42,7 @@ type Join struct {
 	line    timeline
 	sources []source // the partitions of the events
 	feeds   []feed   // the partitions of the labels
-	newest  newest   // of a bounded join
+	newest  newest   // finds the end of a bounded join
 
 	advances int   // calls of Advance
 	now      int64 // the wall clock at the last one

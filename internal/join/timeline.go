@@ -161,7 +161,7 @@ func (l *timeline) isOutage(k int, from, to int64) bool {
 	return l.fixed || !l.likeNeighbours(k, length) && l.busyAround(k, from, to) && !l.recurs(from, to)
 }
 
-// lengths returns those of the gaps between labels from lo to hi, in ascending order.
+// lengths returns the lengths of the gaps between labels from lo to hi, in ascending order.
 func (l *timeline) lengths(lo, hi int) []int64 {
 	var out []int64
 	for k := max(lo, 1); k <= min(hi, len(l.ticks)-1); k++ {
