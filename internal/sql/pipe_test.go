@@ -142,7 +142,14 @@ var fillers = []struct{ text, want string }{
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c¦) AS label FROM payments", "WHERE is missing"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE ¦payment = payments.id) AS label FROM payments", "write c.payment or payments.payment"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = ¦q.id) AS label FROM payments", "there are c and payments"},
-	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = ¦c.id) AS label FROM payments", "with one of the row"},
+	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE payments.payment = ¦payments.id) AS label FROM payments", "with one of the row"},
+	{"INSERT INTO large SELECT ¦EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = c.id) AS label FROM payments", "add c.payment = payments.id"},
+	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE ¦(c.amount > payments.amount)) AS label FROM payments", "on the label alone"},
+	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE ¦payments.kind = 'card') AS label FROM payments", "WHERE of the statement"},
+	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.a = 1 ¦OR c.a = 2) AS label FROM payments", "in brackets"},
+	{"INSERT INTO large SELECT (SELECT SUM(c.amount - ¦p.amount) FROM chargebacks c WHERE c.a = p.a) AS label FROM payments p", "only columns of the label"},
+	{"INSERT INTO large SELECT (SELECT c.x FROM l c WHERE c.a = p.a AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY ORDER BY ¦c.x LIMIT 1) AS label FROM p", "only by their time"},
+	{"INSERT INTO large SELECT COALESCE((SELECT c.x FROM l c WHERE c.a = p.a AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY), ¦x) AS label FROM p", "write a number"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE ¦payments.ts BETWEEN c.ts AND c.ts + INTERVAL '7' DAY) AS label FROM payments", "within a time after its row"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.ts BETWEEN payments.ts AND payments.ts¦) AS label FROM payments", "add + INTERVAL '7' DAY"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment ¦> payments.id) AS label FROM payments", "EXISTS (SELECT 1 FROM chargebacks c"},
@@ -157,6 +164,27 @@ func TestMistakesInPipes(t *testing.T) {
 		place := tidemill.Place{File: "pipe.sql", Line: 1, Column: 1 + len([]rune(m.text[:strings.Index(m.text, "¦")]))}.String() + ": "
 		if err == nil || !errors.Is(err, tidemill.ErrInvalid) || !strings.HasPrefix(err.Error(), place) || !strings.Contains(err.Error(), m.want) {
 			t.Errorf("%s\n   says %v\n   want %s… %s", m.text, err, place, m.want)
+		}
+	}
+}
+
+// A value from another topic is a number to predict, unless the statement says otherwise.
+func TestValueOfLaterLabel(t *testing.T) {
+	for with, want := range map[string]string{"": "regression", "WITH (label.type = 'binary')": "binary"} {
+		tr, err := sql.Translate([]byte("CREATE MODEL m "+with+` AS SELECT amount, COALESCE((SELECT MAX(c.lost) FROM backs c
+			WHERE c.payment = p.id AND NOT c.reversed AND c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY), 0) AS label FROM payments p`), "m.sql")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(string(tr.YAML), want) || strings.Count(string(tr.YAML), "type:") != 1 {
+			t.Errorf("%q gives\n%s", with, tr.YAML)
+		}
+		p, err := readPipe(tr.Rows().SQL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if q := p.Items[1].Later.Query; q.Where != "NOT reversed" || q.Value != "lost" || q.Function != "max" || !q.HasDefault {
+			t.Errorf("%+v", q)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func (p *Plan) readLabels(m *making, g *group, i int, x labelSpan, pages [][]flo
 			readRing(to, i, col, pages[0], g.ring, skip)
 		case col.kind == kindKept:
 			of := &g.measures[col.measure]
-			to.keep(i, of, of.look(&g.windows[col.window], pages, x.first, x.tile), 0)
+			to.keep(i, of, of.look(&g.windows[col.window], pages, x.first, x.tile, 0), 0)
 		default:
 			to.set(i, col, g.total(&g.windows[col.window], pages, x.first, x.tile))
 		}

@@ -82,6 +82,8 @@ type measure struct {
 	at     int // first word of a page
 	keep   keep
 	nulls  bool // are kept
+
+	ordered bool // by event time within a tile (order.go)
 }
 
 // Compile checks the columns of s that remember against a topic's schema and returns their plan. place says where a path of the
@@ -244,15 +246,18 @@ func (p *Plan) lay(g *group) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at = g.words
+		m.at, m.ordered = g.words, m.keep.before() && !g.label && p.spec.Rules >= tidemill.RulesLanes
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles
 		}
-		g.words += pageTiles * m.keep.words()
+		g.words += pageTiles * m.words()
 		what = fmt.Appendf(what, " %q %v %v", m.column, m.summed, m.whole)
 		if m.keep != keepNone {
 			what = fmt.Appendf(what, " %d %v", m.keep, m.nulls)
+		}
+		if m.ordered {
+			what = append(what, " ordered"...)
 		}
 	}
 	g.seed = xxh3.Hash(what)
