@@ -108,6 +108,8 @@ type deletedTopic struct {
 	Topic   string `json:"topic"`
 	Rows    int64  `json:"rows"`
 	Deleted bool   `json:"deleted"`
+	// Jobs were trained on the topic. Their versions, snapshots and dead letters still hold some of its rows.
+	Jobs []string `json:"jobs,omitempty"`
 }
 
 func newDeleteTopic(a *app) *cobra.Command {
@@ -123,7 +125,8 @@ func newDeleteTopic(a *app) *cobra.Command {
 will delete and asks for confirmation.
 
 A topic cannot be deleted while a job reads it or may resume reading it: cancel the job first.
-Models that were trained on the topic keep serving, but they can no longer be rebuilt.`,
+Models that were trained on the topic keep serving, but they can no longer be rebuilt. Their versions
+and snapshots still hold some of its rows, until you delete the models and jobs too.`,
 		Example: `  tidemill delete topic clicks
   tidemill delete topic clicks --yes`,
 		Args: args(1, 1, "NAME"),
@@ -152,10 +155,10 @@ func (a *app) deleteTopic(ctx context.Context, p *peer, url, name string, yes bo
 	if err != nil {
 		return err
 	}
-	if err := p.unread(ctx, name); err != nil {
+	gone := deletedTopic{Topic: name, Rows: info.Next.Rows() - info.First.Rows()}
+	if gone.Jobs, err = p.formerReaders(ctx, name); err != nil {
 		return err
 	}
-	gone := deletedTopic{Topic: name, Rows: info.Next.Rows() - info.First.Rows()}
 	if !yes {
 		ok, err := a.agreed(fmt.Sprintf("Delete topic %s with its %s rows in %d partitions, for good?", name, count(gone.Rows), info.Partitions))
 		if err != nil || !ok {
@@ -166,26 +169,30 @@ func (a *app) deleteTopic(ctx context.Context, p *peer, url, name string, yes bo
 		return err
 	}
 	gone.Deleted = true
+	if len(gone.Jobs) > 0 {
+		a.say("the versions, snapshots and dead letters of %s still hold some rows of the topic; `tidemill delete job` and `tidemill delete model` remove them", strings.Join(gone.Jobs, ", "))
+	}
 	return a.result(gone, func(w io.Writer) { fmt.Fprintf(w, "topic %s is deleted, with %s rows\n", name, count(gone.Rows)) })
 }
 
-// unread refuses a topic that a job reads which is not over, or whose last rows are still being judged.
-func (p *peer) unread(ctx context.Context, topic string) error {
+// formerReaders returns the jobs that were trained on a topic. It returns an error if a job still reads the topic, or its last rows are
+// still being judged.
+func (p *peer) formerReaders(ctx context.Context, topic string) (names []string, err error) {
 	c, err := p.connect()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.close()
 	list, err := asked(ctx, c, c.jobs.List)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, j := range list {
 		over := tidemill.JobOver(j.State)
 		reads := j.Topic == topic
 		reads = reads || j.Pipe != nil && j.Pipe.Labels == topic
 		if p := j.Pipe; p != nil && p.Into == topic && !over {
-			return fmt.Errorf("pipe %s is %s and fills topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
+			return nil, fmt.Errorf("pipe %s is %s and fills topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
 		}
 		for _, o := range j.Origins {
 			reads = reads || o.Topic == topic
@@ -193,12 +200,14 @@ func (p *peer) unread(ctx context.Context, topic string) error {
 		switch {
 		case !reads:
 		case !over:
-			return fmt.Errorf("job %s is %s and reads topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
+			return nil, fmt.Errorf("job %s is %s and reads topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
 		case j.Judging:
-			return fmt.Errorf("the last version of job %s is still judged on rows of topic %s; try again in a moment: %w", j.Job, topic, tidemill.ErrConflict)
+			return nil, fmt.Errorf("the last version of job %s is still judged on rows of topic %s; try again in a moment: %w", j.Job, topic, tidemill.ErrConflict)
+		case j.Pipe == nil:
+			names = append(names, j.Job)
 		}
 	}
-	return nil
+	return names, nil
 }
 
 // agreed puts a question to a person. Where nobody can answer it says how to do without.

@@ -37,6 +37,13 @@ func Changes(f *tidemill.FeatureSpec) bool {
 	return false
 }
 
+// Shift returns the constant that a feature subtracts from its column. only is false if it changes the numbers in any other way.
+func Shift(f *tidemill.FeatureSpec) (by float64, only bool) {
+	rest := *f
+	rest.Subtract = 0
+	return f.Subtract, !Changes(&rest)
+}
+
 var subtract = numberStep{
 	key: "subtract", first: true,
 	says: func(f *tidemill.FeatureSpec) string {

@@ -23,7 +23,7 @@ func (n *Node) offeredStream() source.Stream {
 	return limitedStream{Stream: n.stream, reads: has(RoleWorker)}
 }
 
-var errOtherNode = fmt.Errorf("this node's certificate does not allow that with topics; use a node with role stream or trainer (in commands, --server): %w", tidemill.ErrDenied)
+var errOtherNode = fmt.Errorf("this node's certificate does not allow that with topics; give --server of a node with role stream or trainer, or send the request to one: %w", tidemill.ErrDenied)
 
 // limitedStream is a stream that cannot be changed, and perhaps not be read.
 type limitedStream struct {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/feature"
 )
 
 // A window over the label is a number like any other to the parts. They standardize it, clip it and put it into buckets, which loses too
@@ -35,12 +36,13 @@ func earlierLabels(s *tidemill.Spec, shape engine.Shape) []earlier {
 	for _, f := range s.Features {
 		number := slices.Index(shape.DenseNames, f.Name)
 		column := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == f.Column })
-		if number < 0 || column < 0 || f.Log1p || f.Clip != nil || len(all) == mostEarlier {
+		shift, only := feature.Shift(&f)
+		if number < 0 || column < 0 || !only || len(all) == mostEarlier {
 			continue
 		}
 		for _, x := range s.Columns[column].Measures() {
 			if x.Of == s.Label.Column && slices.Contains([]string{tidemill.MeasureLag, tidemill.MeasureLast, tidemill.MeasureFirst, tidemill.MeasureMean}, x.Kind) {
-				all = append(all, earlier{number, f.Subtract - s.Label.Offset})
+				all = append(all, earlier{number, shift - s.Label.Offset})
 			}
 		}
 	}
