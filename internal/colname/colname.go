@@ -8,6 +8,7 @@ package colname
 import (
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"golang.org/x/text/cases"
@@ -16,7 +17,25 @@ import (
 
 // fold returns the same text for all names that may mean the same column.
 func fold(name string) string {
-	return cases.Fold().String(norm.NFC.String(strings.TrimSpace(name)))
+	if name = strings.TrimSpace(name); isASCII(name) {
+		return strings.ToLower(name)
+	}
+	return folder.String(norm.NFC.String(name))
+}
+
+// folder is safe for concurrent use, unlike other Casers.
+var folder = cases.Fold()
+
+func isASCII(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return r >= utf8.RuneSelf })
+}
+
+// foldsTo reports whether fold(name) is key. It allocates nothing for a name in ASCII.
+func foldsTo(name, key string) bool {
+	if isASCII(name) {
+		return strings.EqualFold(strings.TrimSpace(name), key)
+	}
+	return fold(name) == key
 }
 
 // Set is the names of some columns. The zero value has none. It is safe for concurrent use.
@@ -64,7 +83,13 @@ func Of(schema *arrow.Schema) []string {
 // Field returns the column of schema that name means.
 func Field(schema *arrow.Schema, name string) (f arrow.Field, ok bool) {
 	if !schema.HasField(name) {
-		if name, ok = NewSet(Of(schema)...).Find(name); !ok {
+		var alike []string
+		for i, key := 0, fold(name); i < schema.NumFields(); i++ {
+			if column := schema.Field(i).Name; foldsTo(column, key) {
+				alike = append(alike, column)
+			}
+		}
+		if name, ok = NewSet(alike...).Find(name); !ok {
 			return f, false
 		}
 	}
