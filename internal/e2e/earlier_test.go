@@ -64,7 +64,7 @@ func TestEarlierLabels(t *testing.T) {
 
 	// The level jumps to the other side of 0, and stays there.
 	moved := -math.Copysign(5, series[n-1])
-	series = append(series, slices.Repeat([]float64{moved}, 12)...)
+	series = slices.Concat(series, slices.Repeat([]float64{moved}, 12))
 	topic, err := s.Stream().Open(s.ctx, "levels")
 	if err != nil {
 		t.Fatal(err)

@@ -1,7 +1,6 @@
 package feature
 
 import (
-	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
@@ -15,8 +14,6 @@ type labels struct {
 	moments           // of a number, of 0 and 1, or of the class's index
 	counts  []float64 // what the rows of each class weigh; multiclass alone
 }
-
-func (l *labels) clone() labels { return labels{l.moments, slices.Clone(l.counts)} }
 
 func (l *labels) merge(b *labels) {
 	l.moments.merge(b.moments)
