@@ -1,7 +1,6 @@
 package feature
 
 import (
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
 )

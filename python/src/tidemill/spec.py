@@ -103,6 +103,7 @@ class Memory:
     """whose log-odds the score is, of a model with several"""
     inputs: Sequence[str] | None = None
     """the columns that it reads, in order, where the file does not name them"""
+    rows: int | None = None
 
 
 @_orders.released(
