@@ -104,6 +104,7 @@ class Memory:
     inputs: Sequence[str] | None = None
     """the columns that it reads, in order, where the file does not name them"""
     rows: int | None = None
+    """replaces `within` in a window over the label: the number of rows whose labels it holds"""
 
 
 @_orders.released(
