@@ -94,8 +94,8 @@ type QualityResult struct {
 	ServedLoss *float64 `json:"served_loss"`
 	// NewestLoss is the same if every version had served as soon as it was made.
 	NewestLoss *float64 `json:"newest_loss"`
-	// Of the last 30 % of the rows: LaterLoss is that of the model that serves once the others are learned, BoostingLoss that of the
-	// library Booster, fitted on those, and LaterConstant that of their best constant.
+	// These losses are on the last 30 % of the rows, after training on the first 70 %. LaterLoss is the served model's, BoostingLoss is
+	// the library Booster's, and LaterConstant is the best constant's.
 	LaterLoss     *float64 `json:"later_loss"`
 	LaterConstant *float64 `json:"later_constant"`
 	BoostingLoss  *float64 `json:"boosting_loss"`

@@ -24,7 +24,7 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 		return nil
 	}
 	log, err := begin(ctx, s, topic, info, rowsForTrial(s))
-	defer releaseAll(log)
+	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
 	}

@@ -51,19 +51,13 @@ func hasTime(s *tidemill.Spec) bool {
 	return slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime })
 }
 
-func releaseAll(log []arrow.RecordBatch) {
-	for _, r := range log {
-		r.Release()
-	}
-}
-
 // addTrend gives a job the event time as a number, if the newest rows of a sample are predicted better with it.
 func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 	if !hasTime(s) {
 		return nil
 	}
 	var sample []arrow.RecordBatch
-	defer func() { releaseAll(sample) }()
+	defer func() { rows.ReleaseAll(sample) }()
 	probed, size := 0, 0
 	err := j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probed, size = probed+int(rec.NumRows()), size+rows.Size(rec) })
 	if err != nil || size == 0 {
@@ -102,7 +96,7 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 		most = earlierNoteRows
 	}
 	log, err := begin(ctx, s, j.topic, j.info, min(most, rowsForTrial(s)))
-	defer releaseAll(log)
+	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
 	}

@@ -141,8 +141,8 @@ func (r *Rule) covers(verb, name string) bool {
 	return name == "" || len(r.Models) == 0 || slices.ContainsFunc(r.Models, matches)
 }
 
-// Allowed decides whether a caller may do verb with a model; "" is any. For Produce, model names a topic. An error is Unauthenticated where it is not known who asks,
-// tidemill.ErrDenied where it is.
+// Allowed decides whether a caller may do verb with a model; "" is any. For Produce, model names a topic.
+// The error is Unauthenticated for an unknown caller, and tidemill.ErrDenied for a known one.
 func Allowed(rules []Rule, c *Caller, verb, model string) error {
 	known := false
 	for i := range rules {

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// This file tries windows over the label: the last labels of all rows, and those of each key.
+// This file tries windows over the label: the last labels of all rows, and the last labels of each key.
 
 const (
 	minEarlierRows = 400
@@ -67,7 +67,7 @@ func Describe(m *tidemill.MemorySpec) string {
 	return text
 }
 
-// TryEarlier learns the rows of a log with and without windows over the label, and returns those that lower the loss.
+// TryEarlier learns the rows of a log with and without windows over the label, and returns the windows that lower the loss.
 // The features of s were chosen. The result has no columns if none helps.
 func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (Earlier, error) {
 	sets, err := labelWindows(s, schema, log)

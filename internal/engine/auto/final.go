@@ -21,7 +21,7 @@ func (l *learned) end() {
 		by = l.plan.usual
 	}
 	g := l.newGrowth(s.seen, s.room, by)
-	if l.plan.renews { // from edition 3 on
+	if l.plan.renews {
 		g.effort.reach = min(g.effort.reach, s.reachInRuns())
 	}
 	g.run()

@@ -54,7 +54,7 @@ type plan struct {
 	// does not have.
 	plain bool
 	delay tidemill.Delay // the job's label.delay
-	// renews says that the job becomes young again when its loss rises (renew.go).
+	// renews is true from edition 3 on. A rise of the loss then renews the job (renew.go), and its last trees are limited (final.go).
 	renews  bool
 	earlier []earlier // numbers that hold earlier labels; they follow the parts in both mixes
 }

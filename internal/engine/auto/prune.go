@@ -2,7 +2,7 @@ package auto
 
 import "math"
 
-// Jobs with trees drop the pairs that do not help, at this age. A pair costs a table row for every example, and those of columns
+// A job with trees drops unhelpful pairs when its age reaches pruneAt rows. A pair costs a table row for every example, and those of columns
 // with many values are most of the time that a long stream takes.
 const pruneAt = 1 << 17
 

@@ -29,10 +29,10 @@ func Take(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.Record
 	return array.NewRecordBatch(rows.Schema(), cols, int64(len(idx))), nil
 }
 
-// ReleaseAll releases the arrays that are not nil.
-func ReleaseAll(arrays []arrow.Array) {
-	for _, a := range arrays {
-		if a != nil {
+// ReleaseAll releases the arrays or record batches that are not nil.
+func ReleaseAll[T interface{ Release() }](all []T) {
+	for _, a := range all {
+		if any(a) != nil {
 			a.Release()
 		}
 	}
