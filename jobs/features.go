@@ -32,6 +32,13 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	}
 	if j.origin != nil {
 		if was := &j.origin.Spec; was.Choice != nil && was.Label.Column == doc.Spec.Label.Column {
+			if readsLabel(was) && !was.Label.Delay.IsZero() && !j.knowsDelay() {
+				return &tidemill.InputError{
+					Place:  doc.Place("label"),
+					What:   "the job would take over inputs that hold earlier labels, and it does not state how late labels arrive",
+					Remedy: "add label.delay; the job that it starts from had " + was.Label.Delay.String(),
+				}
+			}
 			return doc.Fill(func(s *tidemill.Spec) error {
 				delay := s.Label.Delay
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice

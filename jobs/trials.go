@@ -84,14 +84,23 @@ func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 	return nil
 }
 
+// readsLabel reports whether s has a window over the label.
+func readsLabel(s *tidemill.Spec) bool {
+	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
+}
+
+// knowsDelay reports whether the job's label delay is stated, even as 0, or implied.
+func (j *newJob) knowsDelay() bool {
+	return j.doc.Says("label.delay") || !j.doc.Spec.Label.Delay.IsZero()
+}
+
 // addEarlier gives a job windows over its label, if they help and the job has a stated label delay. Without one it adds only a note: a
 // model that relies on labels which have not arrived yet is worse than one without them.
 func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
-	own := slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
-	if own || s.Label.Delay.Forever || s.Train.Lanes > 1 {
+	if readsLabel(s) || s.Label.Delay.Forever || s.Train.Lanes > 1 {
 		return nil
 	}
-	stated, most := j.doc.Says("label.delay") || !s.Label.Delay.IsZero(), int64(earlierRows)
+	stated, most := j.knowsDelay(), int64(earlierRows)
 	if !stated {
 		most = earlierNoteRows
 	}

@@ -62,6 +62,13 @@ func TestEarlierLabels(t *testing.T) {
 		}
 	}
 
+	// A warm start must not keep the earlier labels and lose their delay.
+	s.command("joined", "savepoint", map[string]string{"label": "end"})
+	_, err := s.submitFrom(parse(t, []byte("model: next\nstream: {topic: levels}\nlabel: {column: level}\n"), nil), "joined/end", false)
+	if err == nil || !strings.Contains(err.Error(), "add label.delay") {
+		t.Errorf("a warm start without a delay: %v", err)
+	}
+
 	// The level jumps to the other side of 0, and stays there.
 	moved := -math.Copysign(5, series[n-1])
 	series = slices.Concat(series, slices.Repeat([]float64{moved}, 12))
