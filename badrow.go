@@ -33,9 +33,15 @@ const (
 	Updated = "updated"
 )
 
+// Repeated and Earlier are the causes for rows that a job skips because of Spec.Dedup and StreamSpec.FromEventTime.
+const (
+	Repeated = "repeat"
+	Earlier  = "earlier"
+)
+
 // PassedOver reports whether rows of a cause are no bad rows: they are counted, and that is all.
 func PassedOver(cause string) bool {
-	return cause == Unlabelled || cause == Excluded || cause == Deleted || cause == Updated
+	return cause == Unlabelled || cause == Excluded || cause == Deleted || cause == Updated || cause == Repeated || cause == Earlier
 }
 
 // NoLabel reports whether a label written as text stands for none.

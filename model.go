@@ -28,6 +28,8 @@ type Spec struct {
 	// Files are those that columns compute with, by their names: SCORE('model.txt'). Each has the SHA-256 by which the object store has it,
 	// set at submit.
 	Files map[string]string `json:"files,omitempty" yaml:"-"`
+	// Dedup makes the job skip events that were sent more than once.
+	Dedup DedupSpec `json:"dedup,omitzero" yaml:"dedup"`
 	// Where is a condition: rows for which it is not true are passed over. A prediction is given for any row.
 	Where        string        `json:"where,omitempty" yaml:"where"`
 	Features     []FeatureSpec `json:"features" yaml:"features"`
@@ -114,7 +116,7 @@ func (s *Spec) Hash() string {
 // StreamSpec says what a job reads and from where.
 type StreamSpec struct {
 	Topic string `json:"topic" yaml:"topic"`
-	// From is earliest (default), latest, or an RFC 3339 time; Offsets, one per partition,
+	// From is earliest (default), latest, or the RFC 3339 time at which rows were appended; Offsets, one per partition,
 	// wins over it.
 	From    string  `json:"from,omitempty" yaml:"from"`
 	Offsets []int64 `json:"offsets,omitempty" yaml:"offsets"`
@@ -122,6 +124,16 @@ type StreamSpec struct {
 	Follow string `json:"follow,omitempty" yaml:"follow"`
 	// Kafka says that the topic lives there, and not in the cluster's own stream.
 	Kafka *KafkaSpec `json:"kafka,omitempty" yaml:"kafka"`
+	// FromEventTime is an RFC 3339 time. Rows with an earlier event time are not trained on.
+	FromEventTime string `json:"from_event_time,omitempty" yaml:"from_event_time"`
+	// Events is the input topic of the label join that fills Topic. The judge monitors it for drift. Set at submit.
+	Events string `json:"events,omitempty" yaml:"-"`
+}
+
+// DedupSpec defines repeats: rows whose id has occurred before, within a window of event time.
+type DedupSpec struct {
+	Column string        `json:"column,omitempty" yaml:"column"` // holds the id; "" keeps repeats
+	Within time.Duration `json:"within,omitempty" yaml:"within"` // default 1h
 }
 
 // Label types.
@@ -600,7 +612,15 @@ type GateSpec struct {
 	MaxExamples int64 `json:"max_examples,omitempty" yaml:"max_examples"`
 	// Every is the time between candidates, at least; 0: each snapshot is one. A job's last always is.
 	Every time.Duration `json:"every,omitempty" yaml:"every"`
+	// History is HistoryHold (default) or HistoryServe. It needs RulesLanes.
+	History string `json:"history,omitempty" yaml:"history"`
 }
+
+// Values of GateSpec.History, which says how the gate treats old events that are appended to a live topic.
+const (
+	HistoryHold  = "hold"  // they are no evidence, and a version that was trained on them must prove itself on current rows
+	HistoryServe = "serve" // they count like any other rows
+)
 
 // Lined reports whether the line of a job's versions is judged, and not each version.
 func (g *GateSpec) Lined() bool { return g.Mode != GateOff && g.Prove == ProveLine }

@@ -44,7 +44,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
 				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
 				j.keepWrittenClasses(s)
-				if s.Label.Delay = delay; delay.Time > 0 && s.Time.Column == "" {
+				if s.Label.Delay = delay; needsTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
 				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // later editions choose the same features
@@ -98,7 +98,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		if err := autospec.Choose(s, schema, sample, labels); err != nil {
 			return err
 		}
-		if s.Label.Delay.Time > 0 && s.Time.Column == "" {
+		if needsTime(s) && s.Time.Column == "" {
 			if s.Time.Column, err = j.inferTimeColumn(ctx, *s); err != nil {
 				return err
 			}

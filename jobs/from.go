@@ -128,7 +128,7 @@ func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info sourc
 	}
 	p := warmstart.New(source, warmstart.Target{
 		Model: to, Topic: doc.Spec.Stream.Topic, Identity: info.Identity, First: info.First, Next: info.Next,
-		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.Says("stream.from"), Offsets: offsets,
+		Begin: tidemill.Cut(doc.Spec.Stream.Offsets), Says: offsets || doc.Says("stream.from") || doc.Says("stream.from_event_time"), Offsets: offsets,
 	})
 	return p, p.Err()
 }

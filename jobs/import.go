@@ -36,7 +36,7 @@ type Import struct {
 	Positive string
 	// Topic and Label begin a new model; "": it has versions, and the file predicts what they do.
 	Topic, Label string
-	// UnseenFrom is a time from which on no row was used to train the file; "": now.
+	// UnseenFrom is an event time from which on no row was used to train the file; "": only future rows are unseen.
 	UnseenFrom string
 	By         string
 }
@@ -97,7 +97,14 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if out.Joins, err = expr.Joins(s, info.Schema, expr.Score(o.File, "", o.Columns)); err != nil {
 		return out, err
 	}
-	v, err := svc.importVersion(ctx, o, m, topic, info)
+	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)
+	if err != nil {
+		return out, err
+	}
+	if note != "" {
+		out.Notes = append(out.Notes, note)
+	}
+	v, err := svc.importVersion(ctx, o, m, cut, info)
 	if err != nil {
 		return out, err
 	}
@@ -286,16 +293,8 @@ func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 }
 
 // importVersion makes the version, with its cut and its probe rows.
-func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, topic source.Topic, info source.Info) (*snapshot.VersionFiles, error) {
+func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, cut tidemill.Cut, info source.Info) (*snapshot.VersionFiles, error) {
 	s := m.Spec
-	unseen := tidemill.StreamSpec{From: "latest"}
-	if o.UnseenFrom != "" {
-		unseen.From = o.UnseenFrom
-	}
-	cut, err := source.Begin(ctx, topic, info, &unseen, func(string) tidemill.Place { return tidemill.Place{} })
-	if err != nil {
-		return nil, err
-	}
 	v, err := importedFiles(m)
 	if err != nil {
 		return nil, err

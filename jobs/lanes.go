@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // defaultLanes is the default of train.lanes for a topic with at least as many partitions. It does not depend on the cluster,
@@ -21,7 +22,7 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 	}
 	switch {
 	case t.Lanes > 0:
-	case s.Architecture.Kind == tidemill.Auto, s.Remembers(), s.Optimizer.ClipNorm > 0:
+	case s.Architecture.Kind == tidemill.Auto, windowed.Needed(s), s.Optimizer.ClipNorm > 0:
 		// auto learns row by row within a batch, a row's windows need the rows just before it, and the norm is that of one push.
 		t.Lanes = 1
 	default:

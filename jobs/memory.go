@@ -26,7 +26,7 @@ const dealtRows = 1 << 16
 // the log read one window back first: those rows are remembered and not trained. It returns what there is to say.
 func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
 	s := doc.Spec
-	if len(s.Columns) == 0 {
+	if !windowed.Needed(s) {
 		return nil, nil
 	}
 	plan, err := windowed.Compile(s, info.Schema, doc.Place)

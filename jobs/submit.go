@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/columnstats"
 	"github.com/tidemill/tidemill/internal/deadletter"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/jobrecord"
@@ -95,6 +96,8 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.fitClasses,
 		j.setLanes,
 		j.findBegin,
+		j.checkCopies,
+		j.findEvents,
 		j.readOrigin, // again: features may have taken long to choose, and only savepoints stay as long
 		j.planCarrying,
 		j.readBack,
@@ -221,11 +224,26 @@ func (j *newJob) check(ctx context.Context) (err error) {
 	return nil
 }
 
-// findBegin finds the offsets from which the job reads where it starts from nothing.
-func (j *newJob) findBegin(ctx context.Context) (err error) {
-	s := &j.doc.Spec.Stream
-	j.offsets = len(s.Offsets) > 0
-	s.Offsets, err = source.Begin(ctx, j.topic, j.info, s, j.doc.Place)
+// checkCopies warns of duplicates in the topic, unless the job drops them.
+func (j *newJob) checkCopies(ctx context.Context) error {
+	s := j.doc.Spec
+	if s.Dedup.Column != "" {
+		return nil
+	}
+	warning, err := columnstats.CheckCopies(ctx, j.topic, j.info)
+	if warning != "" && s.Choice != nil && j.origin == nil {
+		s.Choice.Notes = append(s.Choice.Notes, warning)
+	} else {
+		j.note(warning)
+	}
+	return err
+}
+
+// findEvents records the topic that has the rows of an endless job before their labels are joined.
+func (j *newJob) findEvents(ctx context.Context) (err error) {
+	if s := j.doc.Spec; s.Rules >= tidemill.RulesLanes && s.Stream.Kafka == nil && !s.Train.UntilEnd {
+		s.Stream.Events, err = j.svc.happen(ctx, s.Stream.Topic)
+	}
 	return err
 }
 

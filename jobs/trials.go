@@ -32,9 +32,12 @@ func rowsForTrial(s *tidemill.Spec) int64 {
 
 // tryColumns runs the trials, and adds their columns to s.
 func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
-	if s.Architecture.Kind != tidemill.Auto {
+	if s.Architecture.Kind != tidemill.Auto || s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.Problems(s, j.info.Schema)) > 0) { // check reports these
 		return nil
 	}
+	from := s.Stream.FromEventTime // trials use the topic's first rows, wherever the job starts
+	s.Stream.FromEventTime = ""
+	defer func() { s.Stream.FromEventTime = from }()
 	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || j.rules() < tidemill.RulesLanes {
 		return err
 	}

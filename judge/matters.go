@@ -78,7 +78,7 @@ func (j *Judge) mattersTo(ctx context.Context, v *snapshot.VersionManifest) (*hi
 	for _, c := range m.Columns() {
 		columns = append(columns, c.Name)
 	}
-	if m.Memory() != nil || len(columns) > mostImportant {
+	if m.Memory().Aggregates() || len(columns) > mostImportant {
 		return nil, tidemill.Invalid("a model with windows, or with more than %d columns, is not measured here", "ask tidemill evaluate MODEL ROWS --importance", mostImportant)
 	}
 	sample := attribution.NewSample(mostMeasured)

@@ -98,10 +98,10 @@ func newRun(j *Judge, model string) *run {
 	cfg, log := &j.cfg, j.log.With("model", model)
 	r := &run{
 		j: j, log: log, model: model, kick: make(chan struct{}, 1), news: true,
-		rows:   rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch}),
 		models: models.New(cfg.Bucket, cfg.Tables, model, cfg.Isolator, log),
 		report: report{log: log, logged: map[int64]int64{}},
 	}
+	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal})
 	r.records = &record.Log{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.crowned}
 	return r
 }

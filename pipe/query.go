@@ -228,7 +228,7 @@ func (h *hand) follow(ctx context.Context, name string, v *version, b tidemill.B
 		x.v, x.scorer = v, v.model.NewScorer()
 	}
 	plan := v.model.Memory()
-	if plan == nil {
+	if !plan.Aggregates() {
 		x.past, x.memory = nil, ""
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -16,7 +17,7 @@ import (
 // This file drops repeated rows. A row is a repeat if a windowed count of its id is greater than 1.
 
 // repeatReason is the key under which repeats are counted as left out.
-const repeatReason = "repeat"
+const repeatReason = tidemill.Repeated
 
 // idPlan returns the plan that counts the rows of each id, or nil if the pipe keeps repeats.
 func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
@@ -25,7 +26,7 @@ func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
 	}
 	s := r.spec()
 	s.Where = ""
-	s.Columns = []tidemill.MemorySpec{{Name: "(rows of this id)", Count: r.Dedup.Column, By: []string{r.Dedup.Column}, Within: r.Dedup.Within}}
+	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: r.Dedup.Column, By: []string{r.Dedup.Column}, Within: r.Dedup.Within}}
 	return windowed.Compile(s, topic, nil)
 }
 

@@ -135,7 +135,7 @@ func (c *champions) look(ctx context.Context, model string, s *seat) error {
 	}
 	if v.model.Memory() != nil {
 		spec := v.model.Spec()
-		of, err := json.Marshal([]any{v.model.Version().Job, spec.Columns, spec.Where, spec.Time, spec.Stream.Topic, spec.Stream.Kafka})
+		of, err := json.Marshal([]any{v.model.Version().Job, spec.Columns, spec.Where, spec.Dedup, spec.Time, spec.Stream.Topic, spec.Stream.Kafka})
 		if err != nil {
 			return err
 		}

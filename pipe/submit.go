@@ -225,6 +225,9 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 	if s.rec.Cut, err = source.Begin(ctx, s.from, s.info, &s.spec.Stream, s.doc.Place); err != nil {
 		return s.stmt.Located(err)
 	}
+	if note := source.BeginNote(s.info, &s.spec.Stream, s.rec.Cut); note != "" {
+		s.notes = append(s.notes, note)
+	}
 	s.rec.Cut = s.rec.Cut.Clone()
 	r.Stream.Offsets = s.rec.Cut.Clone()
 	if untilEnd || s.spec.Train.UntilEnd {

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/watermark"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/ps/core"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -79,10 +80,29 @@ type home struct {
 // notes are small facts that a snapshot keeps.
 type notes struct {
 	EventMax []int64 `json:"event_max,omitempty"` // by partition
+	// EventTrials lets later batches take an element of EventMax back. Only jobs of RulesLanes have it.
+	EventTrials map[int]watermark.Trial `json:"event_trials,omitempty"`
 	// Bad lists the rows put aside that are not known to be in the dead-letter topic.
 	Bad []snapshot.BadRow `json:"bad,omitempty"`
 	// BadCounts counts all rows ever put aside, by cause.
 	BadCounts map[string]int64 `json:"bad_counts,omitempty"`
+}
+
+// reach records the event time of a partition's next batch.
+func (n *notes) reach(s *tidemill.Spec, p int, ms int64) {
+	for len(n.EventMax) <= p {
+		n.EventMax = append(n.EventMax, 0)
+	}
+	if s.Rules < tidemill.RulesLanes || ms == 0 {
+		n.EventMax[p] = max(n.EventMax[p], ms)
+		return
+	}
+	if n.EventTrials == nil {
+		n.EventTrials = map[int]watermark.Trial{}
+	}
+	trial := n.EventTrials[p]
+	n.EventMax[p] = trial.Add(n.EventMax[p], ms, s.Time.MaxOutOfOrder)
+	n.EventTrials[p] = trial
 }
 
 // putAside notes rows of one batch. Those without a label are counted and no more.
@@ -541,10 +561,7 @@ func (j *job) mergeTag(req *wire.PushRequest) error {
 	if err := h.progress.Add(log, position, tag.Outcomes, tag.Weights); err != nil {
 		return err
 	}
-	for len(h.notes.EventMax) <= req.Partition {
-		h.notes.EventMax = append(h.notes.EventMax, 0)
-	}
-	h.notes.EventMax[req.Partition] = max(h.notes.EventMax[req.Partition], tag.EventMax)
+	h.notes.reach(&j.assigned.Spec, req.Partition, tag.EventMax)
 	h.notes.putAside(tag.Bad)
 	return nil
 }

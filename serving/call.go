@@ -133,7 +133,7 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	defer v.release()
 	c.sampled = s.cfg.OnSampled != nil && rand.Float64() < s.cfg.Sample
 	created, watermark := v.fresh()
-	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(knows(created, watermark)) > s.cfg.MaxStaleness
+	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(knows(created, watermark)) > s.cfg.MaxStaleness+expectedLag(v.model.Spec())
 	if stale && s.cfg.RefuseStale {
 		return nil, fmt.Errorf("version %d of model %s knows no event after %s, which is too old here: %w", v.number, m.name, knows(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
 	}
@@ -160,6 +160,17 @@ func (v *version) fresh() (created, watermark time.Time) {
 		watermark = time.UnixMilli(made.Watermark)
 	}
 	return made.Created, watermark
+}
+
+// expectedLag returns how far the watermark of a job is behind the present when the job has trained on every row that can have a label.
+func expectedLag(s *tidemill.Spec) time.Duration {
+	switch {
+	case s.Rules < tidemill.RulesLanes:
+		return 0
+	case s.Label.Delay.Time > 0: // a label join waits for late rows too
+		return s.Label.Delay.Time + 2*s.Time.MaxOutOfOrder
+	}
+	return s.Time.MaxOutOfOrder
 }
 
 // knows is up to when a version knows what happened, as well as can be told.

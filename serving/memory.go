@@ -60,11 +60,11 @@ const (
 // remember returns the memory that a version's requests need, nil where it has no columns that remember. forget gives it back.
 func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*past, error) {
 	plan := p.Memory()
-	if plan == nil {
+	if !plan.Aggregates() {
 		return nil, nil
 	}
 	spec := p.Spec()
-	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Time, spec.Stream.Topic, spec.Stream.Follow, spec.Train.Lanes, p.Version().Job, labelOf(plan, spec)})
+	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Dedup, spec.Time, spec.Stream.Topic, spec.Stream.Follow, spec.Train.Lanes, p.Version().Job, labelOf(plan, spec)})
 	if err != nil {
 		return nil, err
 	}

@@ -156,7 +156,7 @@ func inputsOf(m *predict.Model) []inputOf {
 			all = append(all, inputOf{feature.Column{Name: f.Name, Type: f.Type}, r})
 		}
 	}
-	if plan != nil {
+	if plan.Aggregates() {
 		for _, f := range plan.Needs() {
 			add(f, roleSource)
 		}

@@ -48,6 +48,11 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 		r.post(ctx.Done(), core.Event{Kind: core.Lost, Number: req.Number, Member: m.ID})
 		return
 	}
+	if w.Home != nil && r.spec.Time.Column != "" && r.spec.Train.Lanes == 0 && r.spec.Train.End == nil {
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		_, _ = r.cachedInfo(brief) // watermark needs the partitions' ends, and can do with older ones
+		cancel()
+	}
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
 }
 
@@ -108,15 +113,26 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 	if lanes := min(len(a.Lanes), len(newest)); lanes > 0 { // rows are trained in time order, so the newest one counts
 		return max(0, slices.Max(newest[:lanes])-r.spec.Time.MaxOutOfOrder.Milliseconds())
 	}
-	first := true
+	var end tidemill.Cut
+	if known := r.infoCache.end.Load(); known != nil && r.spec.Train.End == nil {
+		end = *known
+	}
+	first, idle := true, int64(0)
 	for p, t := range newest {
 		// Rows that are replayed are late by nature; they do not hold the watermark back.
-		if o := a.Origin(p); p >= len(cut) || cut[p] == o.First || o.Topic != r.spec.Stream.Topic {
+		o := a.Origin(p)
+		if p >= len(cut) || cut[p] == o.First || o.Topic != r.spec.Stream.Topic {
 			continue
 		}
-		if t -= r.spec.Time.MaxOutOfOrder.Milliseconds(); first || t < at {
+		// Nor does a partition that is trained to its end.
+		if t -= r.spec.Time.MaxOutOfOrder.Milliseconds(); o.Partition < len(end) && cut[p] >= end[o.Partition] {
+			idle = max(idle, t)
+		} else if first || t < at {
 			at, first = max(0, t), false
 		}
+	}
+	if first {
+		return idle
 	}
 	return at
 }

@@ -29,6 +29,7 @@ const (
 func (r *run) notice(ctx context.Context) {
 	past, odd := r.census(), &notNumbers{columns: map[string]int{}}
 	var seen tidemill.Cut
+	var copies copiesCheck
 	told := map[string]bool{}
 	tell := func(kind string, n int) {
 		if f := r.t.cfg.Events.Noticed; f != nil {
@@ -38,6 +39,7 @@ func (r *run) notice(ctx context.Context) {
 	none := func() {
 		tell(columnstats.Column, 0)
 		tell(columnstats.Time, 0)
+		tell(columnstats.Repeats, 0)
 	}
 	none()       // the series are there from the start
 	defer none() // nobody looks any more
@@ -54,15 +56,19 @@ func (r *run) notice(ctx context.Context) {
 			}
 			continue
 		}
-		seen = next
+		seen, wait = next, max(lookEvery, lookShare*time.Since(began))
 		var found []wire.Notice
 		for _, f := range now.Findings(past) {
 			found = append(found, wire.Notice(f))
 		}
-		if len(found) == 0 {
+		if !slices.ContainsFunc(found, func(n wire.Notice) bool { return n.Kind == columnstats.Column }) {
 			past.Add(now)
 		}
-		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0}, map[string]bool{}
+		if err := r.checkCopies(ctx, &copies); err != nil && ctx.Err() == nil {
+			r.log.Debug("the topic cannot be checked for duplicates", "err", err)
+		}
+		found = append(found, copies.notices...)
+		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0, columnstats.Repeats: 0}, map[string]bool{}
 		for _, n := range found {
 			kinds[n.Kind]++
 			all[n.Column] = true
@@ -82,7 +88,6 @@ func (r *run) notice(ctx context.Context) {
 		for kind, n := range kinds {
 			tell(kind, n)
 		}
-		wait = max(lookEvery, lookShare*time.Since(began))
 	}
 }
 
@@ -153,7 +158,7 @@ func (r *run) census() *columnstats.Census {
 			}
 		}
 	}
-	for _, name := range []string{r.spec.Label.Column, r.spec.Weight, r.spec.Time.Column} {
+	for _, name := range []string{r.spec.Label.Column, r.spec.Weight, r.spec.Time.Column, r.spec.Dedup.Column} {
 		if name == "" {
 			continue
 		}
@@ -164,6 +169,7 @@ func (r *run) census() *columnstats.Census {
 		}
 	}
 	c := columnstats.New(names, r.spec.Time.Column)
+	c.Expected = r.spec.Label.Delay.Time + r.spec.Time.MaxOutOfOrder
 	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
 		c.Near = func(ahead time.Duration) string { return zone.Near(ahead, time.Now()) }
 	}

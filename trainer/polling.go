@@ -3,8 +3,10 @@ package trainer
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source"
 )
 
@@ -73,6 +75,7 @@ type infoCache struct {
 	at   time.Time
 	seen int64 // what had happened to the job by then
 	info source.Info
+	end  atomic.Pointer[tidemill.Cut] // info.Next, for readers that must not wait for their turn
 }
 
 func newInfoCache() *infoCache {
@@ -102,6 +105,7 @@ func (r *run) cachedInfo(ctx context.Context) (source.Info, error) {
 	info, err := topic.Info(ctx)
 	if err == nil {
 		g.at, g.seen, g.info = time.Now(), seen, info
+		g.end.Store(&info.Next)
 	}
 	return info, err
 }

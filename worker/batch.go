@@ -244,6 +244,7 @@ func (b *batcher) compute(ctx context.Context) error {
 		if err := b.columns(); err != nil {
 			return err
 		}
+		known = b.sparse // false if repeats were dropped
 	}
 	for {
 		if !known {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/watermark"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -96,16 +97,11 @@ type part struct {
 // batch returns the part's rows; the caller releases them.
 func (p *part) batch() tidemill.Batch { return p.Slice(p.rng) }
 
-// newest returns the greatest event time of the part, 0 where there is none.
-func (p *part) newest() int64 {
-	if len(p.times) == 0 {
-		return 0
+// newest returns the event time that a batch with these times has reached, or 0 if it has none.
+func newest(s *tidemill.Spec, times []int64) int64 {
+	if s.Rules >= tidemill.RulesLanes {
+		return watermark.Newest(times, s.Time.MaxOutOfOrder)
 	}
-	return newest(p.times[p.lo:p.hi])
-}
-
-// newest returns the greatest of times, 0 where there is none.
-func newest(times []int64) int64 {
 	most := int64(feature.NoTime)
 	for _, ms := range times {
 		most = max(most, ms)

@@ -225,7 +225,7 @@ func (b *batcher) tell() error {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
 		b.times = arrived(b.m.Plan.Times(b.times, b.rec), b.arrived)
-		b.tag.EventMax = newest(b.times)
+		b.tag.EventMax = newest(b.m.Spec, b.times)
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
 	slices.SortFunc(b.tag.Bad, func(x, y snapshot.BadRow) int { return cmp.Compare(x.Offset, y.Offset) })

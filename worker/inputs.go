@@ -15,10 +15,13 @@ func (b *batcher) share() (err error) {
 			return err
 		}
 	}
-	b.newest = 0
-	for i := range b.parts {
-		b.newest = max(b.newest, b.parts[i].newest())
+	b.times = b.times[:0]
+	for _, p := range b.parts {
+		if len(p.times) > 0 {
+			b.times = append(b.times, p.times[p.lo:p.hi]...)
+		}
 	}
+	b.newest = newest(b.m.Spec, b.times)
 	if len(b.parts) == 1 {
 		b.in = &b.shared
 		b.parts[0].view(b.in, &b.offsets)

@@ -113,7 +113,12 @@ func (b *batcher) columns() error {
 		for i := range b.prepared.asks { // who pulls again needs no pages
 			clear(b.prepared.asks[i].ids[b.tables:])
 		}
-		return b.late()
+		if len(feature.Repeats(b.rec)) == 0 {
+			return b.late()
+		}
+		if err := b.separate(); err != nil {
+			return err
+		}
 	}
 	b.passBy()
 	b.drop(b.m.Plan.Check(b.rec, true))

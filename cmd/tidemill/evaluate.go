@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // evaluateFlags are the flags that evaluate and report share.
@@ -163,7 +164,7 @@ func (a *app) evaluate(ctx context.Context, c *cluster, p *peer, f *evaluateFlag
 	if onTopic {
 		return e.OnTopic(asking, f.path)
 	}
-	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), v.Spec.Remembers())
+	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), windowed.Needed(v.Spec))
 	if err != nil {
 		return nil, err
 	}

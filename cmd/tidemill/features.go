@@ -115,6 +115,8 @@ type featured struct {
 	Untimed int64 `json:"untimed,omitempty"`
 	// Excluded counts rows for which the job's condition is not true; they are left out.
 	Excluded int64 `json:"excluded,omitempty"`
+	// Repeated counts the rows that the job's dedup leaves out.
+	Repeated int64 `json:"repeated,omitempty"`
 	// NotNumbers counts by column the values that are missing because what was computed is no number, or could not be read.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	Future     int64            `json:"future,omitempty"`
@@ -158,11 +160,12 @@ func (a *app) features(ctx context.Context, doc *spec.Document, l *rowLog, forma
 		}
 	}()
 	b := bufio.NewWriterSize(f, 1<<20)
-	w, err := file.NewWriter(b, format, made.Schema(plan.Schema()), parquet.NewWriter)
+	w, err := file.NewWriter(b, format, made.Schema(feature.WithoutCopies(plan.Schema())), parquet.NewWriter)
 	if err != nil {
 		return err
 	}
 	t := tabler{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, most: mostPages, now: time.Now(), out: featured{Output: output, Made: append(made.Names(), plan.Made()...)}}
+	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
 	if m := doc.Spec.Train.MaxRows; m > 0 {
 		t.most = int(min(m, 1<<31))
 	}
@@ -280,8 +283,11 @@ func (t *tabler) add(p int, first int64, pages *windowed.Pages, rows arrow.Recor
 			t.out.NotNumbers[t.made.Names()[i]] += int64(n)
 		}
 	}
-	out := t.made.Join(remembered, columns)
+	joined := t.made.Join(remembered, columns)
+	defer joined.Release()
+	out := feature.DropRepeats(joined)
 	defer out.Release()
+	t.out.Repeated += joined.NumRows() - out.NumRows()
 	t.out.Rows += out.NumRows()
 	return t.w.Write(out)
 }
@@ -306,6 +312,7 @@ func (t *tabler) note(strays int64) {
 		}
 	}
 	say(o.Excluded > 0, "%s rows are left out, as the job's condition is not true for them", count(o.Excluded))
+	say(o.Repeated > 0, "%s rows are left out, as they repeat the id of an earlier row", count(o.Repeated))
 	for _, name := range slices.Sorted(maps.Keys(o.NotNumbers)) {
 		say(true, "%s: %s values are missing, as they are no numbers or cannot be read", name, count(o.NotNumbers[name]))
 	}

@@ -42,7 +42,7 @@ model, --topic and --label specify what it predicts.`,
 	f.StringVar(&o.Positive, "positive", "", "class in the file that corresponds to the positive label (default: the class of the same name)")
 	f.StringVar(&o.Topic, "topic", "", "topic of a new model")
 	f.StringVar(&o.Label, "label", "", "column that a new model predicts")
-	f.StringVar(&o.UnseenFrom, "unseen-from", "", "the file was not trained on rows from this time on, such as 2026-12-01T00:00:00Z (default: now)")
+	f.StringVar(&o.UnseenFrom, "unseen-from", "", "the file was not trained on rows from this event time on, such as 2026-12-01T00:00:00Z (default: now)")
 	return cmd
 }
 

@@ -14,6 +14,12 @@ func showBad(row func(name, format string, args ...any), st jobs.Status) {
 	if deleted, updated := b.Counts[tidemill.Deleted], b.Counts[tidemill.Updated]; deleted+updated > 0 {
 		row("skipped", "%s deletes and tombstones, %s updates", count(deleted), count(updated))
 	}
+	if n := b.Counts[tidemill.Repeated]; n > 0 {
+		row("skipped", "%s repeats of an earlier id", count(n))
+	}
+	if n := b.Counts[tidemill.Earlier]; n > 0 {
+		row("skipped", "%s rows before stream.from_event_time", count(n))
+	}
 	if st.BadRows == 0 {
 		return
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/judge"
 )
 
@@ -68,7 +69,7 @@ func (c *cluster) resolve(ctx context.Context, q *question) (int64, error) {
 // that cannot be reached is no error: the Replay then does without the topic.
 func (p *peer) newReplay(ctx context.Context, c *cluster, url string, v judge.Explanation, needsStream bool) (replay.Replay, func(), error) {
 	r := replay.Replay{Spec: v.Spec, Job: v.Job}
-	if !needsStream && !v.Spec.Remembers() && v.Spec.Where == "" {
+	if !needsStream && !windowed.Needed(v.Spec) && v.Spec.Where == "" {
 		return r, func() {}, nil
 	}
 	var err error
@@ -185,7 +186,7 @@ func (a *app) replayed(ctx context.Context, q *question, name string, in io.Read
 		return err
 	}
 	defer hangUp()
-	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), v.Spec.Remembers())
+	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), windowed.Needed(v.Spec))
 	if err != nil {
 		return err
 	}

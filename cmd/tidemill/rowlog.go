@@ -83,7 +83,7 @@ func fileLog(name, output string, s *tidemill.Spec, opts file.Options) (*rowLog,
 
 // columnsOf lists the columns that a job names, so that those of a file are known in other letters too.
 func columnsOf(s *tidemill.Spec) []string {
-	names := []string{s.Label.Column, s.Time.Column, s.Weight}
+	names := []string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}
 	for i := range s.Features {
 		names = append(names, s.Features[i].Column)
 	}
@@ -147,7 +147,7 @@ func (a *app) topicLog(ctx context.Context, p *peer, url, name string, doc *spec
 	for _, first := range info.First {
 		l.cut = append(l.cut, first > 0)
 	}
-	if s := doc.Spec; info.Partitions > 1 && s.Remembers() && merged.InTimeOrder(s) {
+	if s := doc.Spec; info.Partitions > 1 && windowed.Needed(s) && merged.InTimeOrder(s) {
 		l.merge(t, info, *s)
 	}
 	return l, nil

@@ -97,6 +97,9 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 		case slices.Contains(s.Ignore, f.Name):
 			c.use(f.Name, tidemill.AsLeftOut, whyIgnored)
 			continue
+		case f.Name == s.Dedup.Column && f.Name != s.Time.Column:
+			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
+			continue
 		}
 		col := read(f, parts)
 		c.column(f, col)
@@ -333,6 +336,20 @@ const ofOneHour = " of one hour: later ones will be others"
 // HoldsTimes reports whether a column may be the rows' event time, even if the model does not use it.
 func HoldsTimes(u tidemill.ColumnUse) bool {
 	return u.As == tidemill.AsTime || u.As == tidemill.AsLeftOut && strings.HasSuffix(u.Why, ofOneHour)
+}
+
+// TimeColumns returns the columns that hold dates or moments in a sample: as timestamps, as text or as Unix times.
+func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []string) {
+	for _, f := range schema.Fields() {
+		col := read(f, sample)
+		c := &chooser{s: &tidemill.Spec{}, choice: &tidemill.Choice{}, ends: []int{col.len()}}
+		c.column(f, col)
+		ofDay := len(c.found) > 0 && c.found[0].clock
+		if u := c.choice.Columns[0]; !ofDay && (HoldsTimes(u) || u.As == tidemill.AsDate) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
 }
 
 // leastYears is how many years the times of a column span whose number may tell something.

@@ -47,6 +47,8 @@ type Census struct {
 	alike  map[string]map[string]int
 	time   string          // the column of event times
 	late   []time.Duration // from event to arrival; not of past ones
+	// Expected is how long after its event the job expects a row to arrive, for example because the row waits for its label.
+	Expected time.Duration
 	// Near returns a time zone whose clocks are so far ahead of UTC. It is given where event times were written without one, and are read as if in UTC.
 	Near func(ahead time.Duration) string
 }
@@ -206,7 +208,7 @@ func (c *Census) times() []Finding {
 		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
 			"%d of the newest %d event times are later than the rows' arrival, by up to %s: is a clock wrong, a time zone missing, or the unit another one? They move no watermark", ahead, len(c.late), far(-c.late[0]))}}
 	}
-	if mid := c.late[len(c.late)/2]; mid > farPast {
+	if mid := c.late[len(c.late)/2]; mid > farPast+c.Expected {
 		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
 			"the newest rows came %s after their event times: right for history; of live events, look at the column's unit and the producer's clock", far(mid))}}
 	}
@@ -226,7 +228,7 @@ func (c *Census) shifted() (Finding, bool) {
 		hours -= 15 * time.Minute
 	}
 	steady := c.late[len(c.late)*9/10]-least < soon // else whole hours alone are no chance
-	if hours == 0 || hours > 12*time.Hour || hours < -14*time.Hour || least-hours > soon || hours%time.Hour != 0 && !steady {
+	if hours >= 0 && hours <= c.Expected || hours > 12*time.Hour || hours < -14*time.Hour || least-hours > soon || hours%time.Hour != 0 && !steady {
 		return Finding{}, false
 	}
 	side, by := "before", hours

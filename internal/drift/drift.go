@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -43,36 +44,41 @@ type Alarm struct {
 
 // Watch watches the columns of a model, its label and its loss. It is not safe for concurrent use.
 type Watch struct {
-	columns []string // the last one is the label
-	series  []*series
-	loss    *series
+	columns []string // the label, if there is one, comes last
+	series  []*monitor
+	loss    *monitor
 	rows    int64
 	alarms  []Alarm
 }
 
-// New returns a Watch of the named columns and a label, in a topic of so many partitions.
+// New returns a Watch of the named columns and a label, in a topic of so many partitions. label may be "".
 func New(columns []string, label string, partitions int) *Watch {
 	learn := learnBlocks
 	if partitions > 1 {
 		learn = learnParts
 	}
-	w := &Watch{columns: append(slices.Clone(columns), label), loss: newSeries(slowRows, learnBlocks, slowVar)}
+	w := &Watch{columns: slices.Clone(columns), loss: newMonitor(slowRows, learnBlocks, slowVar)}
 	for range columns {
-		w.series = append(w.series, newSeries(columnRows, learn, columnVar))
+		w.series = append(w.series, newMonitor(columnRows, learn, columnVar))
 	}
-	w.series = append(w.series, newSeries(slowRows, learnBlocks, slowVar))
+	if label != "" {
+		w.columns, w.series = append(w.columns, label), append(w.series, newMonitor(slowRows, learnBlocks, slowVar))
+	}
 	return w
 }
 
 // Add takes rows in their order with the loss of each, and returns the alarms that they raise. A column that rows lack is missing in them.
 func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 	var raised []Alarm
-	raise := func(s *series, c *change, column string, at int) {
+	raise := func(s *monitor, c *change, column string, at int) {
 		if c == nil || c.evidence < bound*float64(max(fewest, len(w.series)+1)) {
 			return
 		}
-		s.again()
-		if column == "" && !c.more { // a loss that falls is what training is for
+		if column == "" && !c.more { // training is meant to lower the loss
+			s.again()
+			return
+		}
+		if !s.alarm(c) {
 			return
 		}
 		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.words(column), Row: w.rows + int64(at) + 1})
@@ -152,8 +158,20 @@ func reader(col arrow.Array) func(row int) value {
 		if t == "" {
 			return value{missing: true}
 		}
+		if isDate(t) { // like a timestamp, it changes as a matter of routine
+			return value{}
+		}
 		return value{x: float64(len(t)), word: xxh3.HashString(t), text: t}
 	}
+}
+
+// isDate reports whether a text begins with a date such as 2026-01-31.
+func isDate(text string) bool {
+	if len(text) < len(time.DateOnly) || text[4] != '-' || text[7] != '-' {
+		return false
+	}
+	_, err := time.Parse(time.DateOnly, text[:len(time.DateOnly)])
+	return err == nil
 }
 
 // change is the share of a series that is least like before, at a block's end.

@@ -5,10 +5,13 @@ import (
 	"encoding/csv"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -219,7 +222,8 @@ func TestElec2(t *testing.T) {
 		t.Errorf("%d alarms, %d where the states were joined", len(raised), joined)
 	}
 	r := rand.New(rand.NewPCG(1, 4))
-	for name, f := range breaks {
+	for _, name := range slices.Sorted(maps.Keys(breaks)) {
+		f := breaks[name]
 		for c, column := range data.names[:last] {
 			found, tried, slowest := 0, 0, int64(0)
 			for at := 6037; at < 44_000; at += 3777 {
@@ -269,6 +273,64 @@ func TestPartitionsByTurns(t *testing.T) {
 		}
 		if raised := data.feed(New(data.names[:2], "y", 4), nil); len(raised) > 1 {
 			t.Errorf("alarms %+v", raised)
+		}
+	}
+}
+
+// An incident raises one alarm each time, whatever its length, and its end raises none.
+func TestIncidentsAlarmEachTime(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 6))
+	incidents := map[string]func(data *table, row int){
+		"shifted":   func(data *table, row int) { data.numbers[0][row] += 2 },
+		"respelled": func(data *table, row int) { data.texts[6][row] = strings.ToLower(data.texts[6][row]) },
+	}
+	for name, f := range breaks {
+		incidents[name] = func(data *table, row int) { data.numbers[0][row] = f(data.numbers[0][row], r) }
+	}
+	for _, name := range slices.Sorted(maps.Keys(incidents)) {
+		for _, length := range []int{1000, 2000, 5000} {
+			first, period := 6000+r.IntN(1000), 6*length+3000+r.IntN(1000)
+			data := made(first+4*period, r)
+			data.numbers[0][4000] = 1e12 // one wild value hides nothing
+			for row := first; row < data.rows(); row++ {
+				if (row-first)%period < length {
+					incidents[name](data, row)
+				}
+			}
+			raised := data.feed(New([]string{"normal", "town"}, "", 1), nil)
+			right := len(raised) == 4
+			for i, a := range raised {
+				after := int(a.Row) - first - i*period
+				right = right && after > 0 && after <= 1000
+			}
+			if !right {
+				t.Errorf("%s for %d rows, every %d from %d on: %+v", name, length, period, first, raised)
+			}
+		}
+	}
+}
+
+// A season alarms in its first cycle at most, a lasting change once, and a new date never.
+func TestRoutineChanges(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 7))
+	for _, day := range []int{4000, 9000, 30_000} {
+		data := made(10*day, r)
+		for row := range data.rows() {
+			if data.numbers[2][row] = 0; row%day > day*2/3 { // the night
+				data.numbers[0][row] += 1.5
+				data.numbers[2][row] = 1
+			}
+			if row > 5*day {
+				data.numbers[4][row] *= 100
+			}
+			data.texts[7][row] = fmt.Sprintf("2026-01-%02d", 1+row/day)
+		}
+		alarms := map[string]int{}
+		for _, a := range data.feed(New(data.names[:8], "y", 1), nil) {
+			alarms[a.Column]++
+		}
+		if alarms["normal"] > 1 || alarms["rare"] > 1 || alarms["gaps"] != 1 || alarms["customer"] > 0 {
+			t.Errorf("days of %d rows: alarms by column %v", day, alarms)
 		}
 	}
 }

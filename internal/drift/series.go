@@ -87,8 +87,9 @@ type share struct {
 	evidence            [len(bets)]float64
 }
 
-func newSeries(block, learn int, usual float64) *series {
-	return &series{block: block, learn: learn, usual: usual, caution: 1}
+// unit returns the deviation that is normal for a share.
+func (s *series) unit(h *share) float64 {
+	return max(math.Sqrt(max(h.variance, chance*s.caution)), h.far/farthest)
 }
 
 // add takes a row, and at a block's end returns what has changed, if anything has.
@@ -150,7 +151,7 @@ func (s *series) begin() {
 		middle := end[len(end)/2] // a time of day rises, too, and begins again
 		s.trends = up > down && middle > numbers[n*4/5] || up < down && middle < numbers[n/5]
 	}
-	s.edges, s.lo, s.hi = s.edges[:0], math.Inf(1), math.Inf(-1)
+	s.edges, s.lo, s.hi = nil, math.Inf(1), math.Inf(-1)
 	if n := len(numbers); n > 0 {
 		s.lo, s.hi = numbers[0], numbers[n-1]
 		for k := range tenths {
@@ -263,9 +264,10 @@ func (s *series) clear() {
 }
 
 // scaled returns a share of the block: chance moves it by 1, however large it is.
-func (s *series) scaled(k int) float64 {
-	n := float64(s.rows)
-	return 2 * math.Sqrt(n) * math.Asin(math.Sqrt(s.count[k]/n))
+func (s *series) scaled(k int) float64 { return scale(s.count[k]/float64(s.rows), s.rows) }
+
+func scale(share float64, rows int) float64 {
+	return 2 * math.Sqrt(float64(rows)) * math.Asin(math.Sqrt(share))
 }
 
 // average returns the mean of the block, or that of those before where it has no value.
@@ -284,8 +286,7 @@ func (s *series) weigh() *change {
 	for k := range s.shares {
 		h := &s.shares[k]
 		strayed[k] = s.scaled(k) - h.mean
-		unit := max(math.Sqrt(max(h.variance, chance*s.caution)), h.far/farthest)
-		z := min(max(strayed[k]/unit, -clip), clip)
+		z := min(max(strayed[k]/s.unit(h), -clip), clip)
 		for i, b := range bets {
 			h.evidence[i] = min(most, (h.evidence[i]+1)*math.Exp(b*z-b*b/2))
 			sums[k] += h.evidence[i] / float64(len(bets))
@@ -313,6 +314,10 @@ func (s *series) weigh() *change {
 		s.shares[k].mean += follow * d
 	}
 	s.mean += follow * (s.average() - s.mean)
+	// The range grows by at most half in each direction, so that one wild value does not hide later ones.
+	if width := (s.hi - s.lo) / 2; width > 0 {
+		s.low, s.high = max(s.low, s.lo-width), min(s.high, s.hi+width)
+	}
 	s.lo, s.hi = min(s.lo, s.low), max(s.hi, s.high)
 	return c
 }

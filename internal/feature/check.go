@@ -20,7 +20,7 @@ type BadRow struct {
 	Row    int // index in the batch
 	Column string
 	Reason string
-	Cause  string // tidemill.BadValue, BadLabel, BadWeight or BadTime, or Unlabelled or Excluded
+	Cause  string // tidemill.BadValue, BadLabel, BadWeight or BadTime, or a cause for which tidemill.PassedOver is true
 }
 
 // Check returns the rows that cannot be used, in increasing order, each once with the first
@@ -34,11 +34,11 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 	defer p.pool.Put(w)
 	var bad []BadRow
 	if training { // of two reasons for one row the first is kept
-		bad = w.excluded(bad, rows)
+		bad = p.skipped(w.excluded(bad, rows), rows)
 	}
 	rows, err := w.bind(p, rows)
 	if err != nil {
-		return bad
+		return inOrder(bad)
 	}
 	for i := range p.columns {
 		c := &p.columns[i]
@@ -70,6 +70,11 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 		bad = p.checkWeight(bad, w, rows)
 		bad = p.checkTime(bad, rows)
 	}
+	return inOrder(bad)
+}
+
+// inOrder sorts bad rows, and keeps the first reason for each.
+func inOrder(bad []BadRow) []BadRow {
 	if len(bad) > 1 {
 		slices.SortStableFunc(bad, func(a, b BadRow) int { return a.Row - b.Row })
 		bad = slices.CompactFunc(bad, func(a, b BadRow) bool { return a.Row == b.Row })

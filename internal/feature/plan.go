@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -41,6 +42,8 @@ type Plan struct {
 	time   int         // index in columns, or -1
 	timed  bool        // the engine needs the examples' event times
 	clock  *zone.Clock // of the job
+	from   time.Time   // stream.from_event_time, or zero
+	dedup  bool        // the job skips repeats
 
 	// What is learned, in the order of the features that learn it.
 	standardized []number // number.moments is the index here
@@ -107,6 +110,8 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	}
 	if s.Time.Column != "" {
 		p.time = p.use(schema, s.Time.Column)
+		p.from, _ = time.Parse(time.RFC3339, s.Stream.FromEventTime)
+		p.dedup = s.Dedup.Column != ""
 		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto
 	}
 	byName := make(map[string]int)

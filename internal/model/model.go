@@ -144,7 +144,7 @@ func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*M
 // Plans returns what makes inputs of rows, and what gives these their columns that remember first; nil: all are the topic's own.
 func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
 	var memory *windowed.Plan
-	if len(spec.Columns) > 0 && schema != nil {
+	if windowed.Needed(spec) && schema != nil {
 		m, err := windowed.Compile(spec, schema, nil)
 		if err != nil {
 			return nil, nil, err

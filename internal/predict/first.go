@@ -56,7 +56,7 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 		var probes []byte
 		if good.NumRows() > 0 {
 			var asked []arrow.Field // of a request, beside features
-			if memory := m.Memory; memory != nil {
+			if memory := m.Memory; memory.Aggregates() {
 				asked = append(memory.Needs(), memory.TimeFields()...)
 			}
 			needed := m.Plan.Only(good, asked)

@@ -19,6 +19,8 @@ func NoUsableRow(s *tidemill.Spec, counts map[string]int64) string {
 	add(counts[tidemill.Excluded], "excluded by where: "+s.Where)
 	add(counts[tidemill.Deleted], "skipped as deletes or tombstones")
 	add(counts[tidemill.Updated], "skipped as updates")
+	add(counts[tidemill.Repeated], "skipped as repeats")
+	add(counts[tidemill.Earlier], "before stream.from_event_time")
 	for _, cause := range tidemill.BadCauses() {
 		add(counts[cause], fmt.Sprintf("bad (%s)", cause))
 	}

@@ -67,6 +67,7 @@ func (e *Evaluation) Remarks(count func(int64) string) []string {
 	add(e.Unlabelled, "have no label that the model knows")
 	add(e.Excluded, "are excluded by the job's condition: "+e.Where)
 	add(e.Untimed, "have no time, which the model's windows need")
+	add(e.Repeated, "repeat the id of an earlier row")
 	add(e.Refused, "have a value that the model cannot take")
 	return append(out, e.Notes...)
 }

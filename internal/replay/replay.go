@@ -33,6 +33,7 @@ type Replay struct {
 type Skipped struct {
 	Excluded int64 `json:"excluded,omitempty"` // the job's condition is not true for them
 	Untimed  int64 `json:"untimed,omitempty"`  // they have no time, which windows need
+	Repeated int64 `json:"repeated,omitempty"` // the job has dedup, and an earlier row has their id
 }
 
 // A Visitor receives one or more rows, which it does not release.
@@ -63,7 +64,7 @@ func (r *Replay) checkRoom(pages *windowed.Pages) {
 
 // windows compiles the job's windowed aggregates. The plan is nil if rows of this schema need none.
 func (r *Replay) windows(schema *arrow.Schema) (*windowed.Plan, error) {
-	if !r.Spec.Remembers() {
+	if !windowed.Needed(r.Spec) {
 		return nil, nil
 	}
 	plan, err := windowed.Compile(r.Spec, schema, nil)
@@ -119,6 +120,15 @@ func (f filter) then(counts *Skipped, next Visitor) Visitor {
 			return err
 		}
 		return without(rows, bad, next)
+	}
+}
+
+// withoutRepeats returns a Visitor for rows with their windowed columns. It passes on those that are no repeats.
+func (r *Replay) withoutRepeats(next Visitor) Visitor {
+	return func(rows arrow.RecordBatch) error {
+		repeats := feature.Repeats(rows)
+		r.Repeated += int64(len(repeats))
+		return without(rows, repeats, next)
 	}
 }
 

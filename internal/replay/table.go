@@ -45,7 +45,7 @@ func (t Table) Alias(column, name string) Table {
 // Rows replays the rows of a table that the job would train on. It adds the windowed aggregates that the table lacks, computed along the
 // table and starting from the topic's rows before it. If the table has no times, the rows are passed on without them, and a note says so.
 func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
-	return r.table(ctx, t, false, f)
+	return r.table(ctx, t, false, r.withoutRepeats(f))
 }
 
 // AllRows is Rows for predictions: it skips no row. A row that the job would leave out gets the aggregates that a request would get at
@@ -110,7 +110,12 @@ var errNoTimes = errors.New("windows need the time of each row")
 
 // tableWindows compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic, if that can be read.
 func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan, own *Log, err error) {
-	if !slices.ContainsFunc(r.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
+	id := r.Spec.Dedup.Column
+	hasIDs := id != "" && t.Schema.HasField(id)
+	if id != "" && !hasIDs {
+		r.note("%s has no column %q, so repeated rows count again", t.Name, id)
+	}
+	if !hasIDs && !slices.ContainsFunc(r.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
 		return nil, nil, nil
 	}
 	schema := t.Schema
@@ -189,7 +194,7 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 	}
 	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
 	narrow := project(batch, func(name string) bool {
-		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(w.plan.LabelColumns(), name)
+		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(w.plan.LabelColumns(), name) || name == w.plan.IDColumn()
 	})
 	defer narrow.Release()
 	input, err := rows.Copy(narrow, nil) // the batch's columns may share one buffer

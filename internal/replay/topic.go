@@ -74,7 +74,7 @@ func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut,
 			return err
 		}
 		defer out.Release()
-		return f(out)
+		return r.withoutRepeats(f)(out)
 	}))
 }
 
@@ -117,7 +117,7 @@ func (r *Replay) Table(l *Log) Table {
 // scan calls f with the rows between two cuts. For a job with windows it merges the partitions by time, because a request sees the rows
 // of all partitions. The order of other jobs' rows does not change any prediction.
 func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visitor) (err error) {
-	if !r.Spec.Remembers() || len(from) == 1 || from.Rows() == to.Rows() {
+	if !windowed.Needed(r.Spec) || len(from) == 1 || from.Rows() == to.Rows() {
 		for p := range from {
 			if err := l.scanPartition(ctx, p, tidemill.Range{First: from[p], Next: to[p]}, func(b tidemill.Batch) error { return f(b.Rows) }); err != nil {
 				return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/timetext"
@@ -48,4 +49,24 @@ func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, 
 		}
 	}
 	return out, nil
+}
+
+// Selected describes the rows of a topic from a cut on.
+func Selected(info Info, from tidemill.Cut) string {
+	const listed = 16 // partitions
+	at := fmt.Sprintf("offsets %v", []int64(from))
+	if len(from) == 1 {
+		at = fmt.Sprintf("offset %d", from[0])
+	} else if len(from) > listed {
+		at = fmt.Sprintf("offsets between %d and %d", slices.Min(from), slices.Max(from))
+	}
+	return fmt.Sprintf("it starts at %s, which selects %d of the %d rows in topic %s", at, info.Next.Rows()-from.Rows(), info.Next.Rows()-info.First.Rows(), info.Name)
+}
+
+// BeginNote returns a note on the cut that Begin has found for a time, or "" if the spec gives no time.
+func BeginNote(info Info, s *tidemill.StreamSpec, from tidemill.Cut) string {
+	if len(s.Offsets) > 0 || s.From == "" || s.From == "earliest" || s.From == "latest" {
+		return ""
+	}
+	return "stream.from goes by the time at which rows were appended: " + Selected(info, from)
 }

@@ -50,6 +50,7 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 		c.add("time.max_out_of_order", "add column: to time", "max_out_of_order has no meaning without a time column")
 	}
 	c.delay(schema != nil)
+	c.eventTime(schema != nil)
 	c.architecture()
 	if s.Architecture.Kind == tidemill.Auto {
 		c.auto()

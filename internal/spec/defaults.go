@@ -20,6 +20,9 @@ func complete(s *tidemill.Spec) {
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"
 	}
+	if s.Dedup.Column != "" {
+		or(&s.Dedup.Within, time.Hour)
+	}
 	orText(&s.Label.Type, tidemill.Binary)
 	for i := range s.Features {
 		feature.Defaults(&s.Features[i])
@@ -83,6 +86,7 @@ func zeros(d *Document) []problem {
 		}
 	}
 	refuse("shards", s.Shards == 0, tidemill.DefaultShards, "")
+	refuse("dedup.within", s.Dedup.Within == 0, "1h", "")
 	trainZeros(&s.Train, refuse)
 	gateZeros(&s.Gate, refuse)
 	serveZeros(&s.Serve, refuse)

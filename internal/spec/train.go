@@ -101,7 +101,9 @@ func (c *checker) lanes() {
 			c.add(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
 		}
 	}
-	if t.Lanes > 1 && c.s.Remembers() {
+	if t.Lanes > 1 && c.s.Dedup.Column != "" {
+		c.add("train.lanes", "leave it out, or drop the repeats in a pipe", "a job with dedup has one lane")
+	} else if t.Lanes > 1 && c.s.Remembers() {
 		c.add("train.lanes", "leave it out; or, if the topic is partitioned by the windows' key, write train.order: off to train each partition by itself",
 			"a job with windowed columns has one lane, because each row's windows need the rows just before it")
 	}

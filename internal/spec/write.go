@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Write returns s as a file that Parse reads as the same job, each default written out. Where features were chosen from the
@@ -27,7 +28,7 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
-	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || c.Remembers()) {
+	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || windowed.Needed(c)) {
 		c.Train.Lanes = 0 // its default
 	}
 	if c.Gate.Clip == gateClip {

@@ -158,6 +158,8 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 			p.DedupWithin, p.at[full] = r.duration(&o, "write dedup.within = '1h'"), o.from
 		case "stream.topic":
 			r.Fail(o.at, "FROM names the topic", "%s has no place in WITH", full)
+		case "stream.from_event_time":
+			r.Fail(o.at, "compare the time column in WHERE", "a statement that fills a topic has no option %s", full)
 		case "into", "topic":
 			r.Fail(o.at, "the name behind INSERT INTO is the topic's", "%s has no place in WITH", full)
 		default:

@@ -37,6 +37,10 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 		a.answering = make([]answering, a.Cores.N())
 	}
 	var next atomic.Int32
+	if p.dedups() { // the other groups need its result
+		p.group(a, &a.answering[0], 0, pages[0])
+		next.Store(1)
+	}
 	hands := a.Cores.Spread(min(len(a.answering), len(p.groups)*len(a.times)/shareRows), func(hand int) {
 		w := &a.answering[hand]
 		w.Counts = Counts{}
@@ -144,7 +148,7 @@ func (w *answering) measure(g *group, k int, x *span, r *reading, from, to int, 
 		if values != nil {
 			one = values[i]
 		}
-		if one == one && !m.add(pages[int(at[own])+m.at:], tile, one, r.wholeSums) {
+		if one == one && !r.repeats(i) && !m.add(pages[int(at[own])+m.at:], tile, one, r.wholeSums) {
 			w.Beyond++
 		}
 		for _, c := range w.cover {
@@ -168,7 +172,11 @@ func (w *answering) keep(p *Plan, a *Asked, group, k int, x *span, from, to int,
 				pages[j] = all[b:]
 			}
 		}
-		add := func() { m.put(pages[own][m.at:], tile, &a.groups[group].raws[k], i) }
+		add := func() {
+			if r := &a.groups[group]; !r.repeats(i) {
+				m.put(pages[own][m.at:], tile, &r.raws[k], i)
+			}
+		}
 		if at[own] != absent && !m.keep.before() {
 			add()
 		}

@@ -67,6 +67,7 @@ type reading struct {
 	values [][]float64 // by measure; nil where every row counts
 	raws   []raws      // by measure, of those that keep values
 	labels []float64   // of a group over the label
+	copies *made       // the counts of the rows' ids; nil for their own group, and without dedup
 
 	wholeSums bool // as making.WholeSums
 }
@@ -108,7 +109,9 @@ func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
 	}
 	var pages [mostPages][]float32
 	for i, ms := range m.times {
-		m.clock.note(ms)
+		if m.clock.note(ms); m.clock.rows%expireIDsEvery == 0 && p.dedups() {
+			m.tables[0].expire(m.clock.now())
+		}
 		for k := range p.groups {
 			g := &p.groups[k]
 			if g.label {
@@ -171,7 +174,13 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 	}
 	for i := range p.groups {
 		g, r := &p.groups[i], &m.groups[i]
-		r.wholeSums = m.WholeSums
+		if r.wholeSums = m.WholeSums; i > 0 && p.dedups() {
+			r.copies = &m.made[0]
+		}
+		if g.ids && !rows.Schema().HasField(p.IDColumn()) {
+			r.setNoIDs(n)
+			continue
+		}
 		if r.keys, err = r.reader.keys(g.by, g.seed, rows); err != nil {
 			return err
 		}
@@ -281,6 +290,9 @@ func (p *Plan) fill(m *making, g *group, i int) {
 
 // add adds row i to a tile of a page, and returns how many of its numbers the tile has no room for.
 func (g *group) add(page []float32, tile int, r *reading, i int) (beyond int64) {
+	if r.repeats(i) {
+		return 0
+	}
 	for k := range g.measures {
 		m, x := &g.measures[k], 0.0
 		if m.keep != keepNone {

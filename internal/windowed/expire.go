@@ -5,9 +5,14 @@ package windowed
 // pages can have expired since the last one.
 func (m *Pages) Expire(now int64) {
 	for i := range m.tables {
-		if t := &m.tables[i]; now >= t.swept+t.horizon/4 {
-			t.drop(func(until int64) bool { return until < now })
-			t.swept = now
-		}
+		m.tables[i].expire(now)
+	}
+}
+
+// expire is Expire for one table. It also runs if the time has gone back, which means that an earlier call had a wrong one.
+func (t *table) expire(now int64) {
+	if now >= t.swept+t.horizon/4 || now < t.swept-t.horizon {
+		t.drop(func(until int64) bool { return until < now })
+		t.swept = now
 	}
 }

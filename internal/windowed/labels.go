@@ -117,7 +117,7 @@ func (p *Plan) readLabels(m *making, g *group, i int, x labelSpan, pages [][]flo
 
 // addLabel adds row i to its own page, and returns how many of its numbers the page has no room for.
 func (g *group) addLabel(page []float32, x labelSpan, r *reading, i int) int64 {
-	if g.ring > 0 {
+	if g.ring > 0 && !r.repeats(i) {
 		addToRing(page, g.ring, r.labels[i])
 		return 0
 	}
@@ -215,7 +215,7 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 		s := *p.spec
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" && OverLabel(p.spec, &m) != label })
 		plan, err := Compile(&s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
-		if err != nil || len(plan.columns) == 0 {
+		if err != nil || !plan.Aggregates() {
 			return nil, err
 		}
 		return plan, nil

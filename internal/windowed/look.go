@@ -39,6 +39,10 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 	for i, ms := range l.times {
 		for k := range p.groups {
 			g := &p.groups[k]
+			if g.ids { // a request is never a repeat
+				l.made[0].valid[i] = false
+				continue
+			}
 			if g.label {
 				p.lookLabel(l, of, k, i)
 				continue
@@ -92,10 +96,13 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), all, int64(n)), nil
 }
 
-// Needs returns the topic's columns that the plan reads beside the rows' time and label, each once.
+// Needs returns the topic's columns that the plan reads beside the rows' time, label and id, each once.
 func (p *Plan) Needs() []arrow.Field {
 	var names []string
 	for i := range p.groups {
+		if p.groups[i].ids {
+			continue
+		}
 		if names = append(names, p.groups[i].by...); p.groups[i].label {
 			continue
 		}

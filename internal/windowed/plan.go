@@ -69,6 +69,7 @@ type group struct {
 	table    int // of the plan
 	columns  []int
 	windows  []window
+	ids      bool // it counts the ids of a job with dedup
 	label    bool // its windows are over the label
 	ring     int  // the slots of its ring, if its windows are in rows; it then has no tiles
 }
@@ -104,13 +105,13 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if Timed(s) {
 		p.time = feature.NewClock(s, schema)
 	}
-	if s.Remembers() {
-		p.counts = fmt.Sprintf("%q %q %q %q", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where)
+	if Needed(s) {
+		p.counts = fmt.Sprintf("%q %q %q %q %v", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where, s.Dedup)
 	}
-	found := places{}
-	for i := range s.Columns {
-		if m := &s.Columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
-			if err := p.add(&s.Columns[i], s.Stream.Topic, schema, found); err != nil {
+	found, columns := places{}, columnsOf(s)
+	for i := range columns {
+		if m := &columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
+			if err := p.add(m, s.Stream.Topic, schema, found); err != nil {
 				return nil, err
 			}
 		}
@@ -135,8 +136,10 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 }
 
 // Timed reports whether s has a window in event time.
-func Timed(s *tidemill.Spec) bool {
-	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
+func Timed(s *tidemill.Spec) bool { return timed(columnsOf(s)) }
+
+func timed(columns []tidemill.MemorySpec) bool {
+	return slices.ContainsFunc(columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
 }
 
 // places holds the index of each group, measure and window of a plan that is being made, by a description of it.
@@ -158,6 +161,8 @@ func (p *Plan) share() {
 		g.horizon = p.reach(g) + g.tile + p.slack.Milliseconds()
 		name, lasts := fmt.Sprintf("memory.%d", g.words), (pageTiles*g.tile+g.horizon)/hour+1
 		switch {
+		case g.ids:
+			name = idTable
 		case g.ring > 0:
 			name, lasts = fmt.Sprintf("%sring.%d", labelTable, g.ring), ringLasts
 		case g.label:
@@ -223,8 +228,9 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	} else {
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
-	if c.group = found.of(len(p.groups), "group %d %q %v", tile.Milliseconds(), m.By, label); c.group == len(p.groups) {
-		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label})
+	ids := m.Name == feature.CopiesColumn && p.IDColumn() != ""
+	if c.group = found.of(len(p.groups), "group %d %q %v %v", tile.Milliseconds(), m.By, label, ids); c.group == len(p.groups) {
+		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids})
 	}
 	g := &p.groups[c.group]
 	if c.measure = found.of(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
@@ -238,6 +244,9 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 // lay gives the group's measures their words. The seed names all that decides what a page means.
 func (p *Plan) lay(g *group) {
 	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
+	if g.ids {
+		what = append(what, " ids"...)
+	}
 	if g.label {
 		what = fmt.Appendf(what, " label %s %d", p.labels.meaning, g.ring)
 	}

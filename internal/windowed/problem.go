@@ -25,11 +25,11 @@ const AllRows = "*"
 // Problems returns everything wrong with the columns of s that remember. With a schema it also checks that the topic has the
 // columns that they are made of.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
-	if !s.Remembers() {
+	if !Needed(s) {
 		return nil
 	}
 	c := checker{s: s, schema: schema, first: map[string]int{}}
-	if s.Time.Column == "" && Timed(s) {
+	if c.dedup(); s.Time.Column == "" && timed(s.Columns) {
 		c.add("columns", "add time: {column: NAME}, the column with the event's time", "a window needs the rows' time, and the job names no time column")
 	}
 	for i := range s.Columns {
@@ -44,6 +44,9 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 // check is Problems, with those of the time column.
 func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	all := Problems(s, schema)
+	if s.Dedup.Column != "" && s.Time.Column == "" {
+		all = append(all, feature.Problem{Path: "dedup.column", What: "dedup.column needs a column with the rows' event time", Remedy: "name the column in time.column"})
+	}
 	for _, p := range feature.Problems(s, schema) {
 		if Timed(s) && p.Path == "time.column" {
 			all = append(all, p)
@@ -228,12 +231,12 @@ func (c *checker) of(path, name string) arrow.DataType {
 // Extend returns the schema of a topic's rows with the columns of s that remember behind them. One that the topic has itself
 // stays what it is.
 func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
-	if !s.Remembers() || schema == nil {
+	if !Needed(s) || schema == nil {
 		return schema
 	}
-	fields := schema.Fields()
-	for i := range s.Columns {
-		m := &s.Columns[i]
+	fields, columns := schema.Fields(), columnsOf(s)
+	for i := range columns {
+		m := &columns[i]
 		if m.Expr != "" || schema.HasField(m.Name) {
 			continue
 		}

@@ -46,6 +46,8 @@ type Offer struct {
 	// Only a Line with a label delay reads them, and Time only if the delay is a duration.
 	Examples int64
 	Time     int64
+	// Present is stored with the state of a Line, so that history is also recognized after a restart.
+	Present Present
 }
 
 // Rows says that rows of one partition were scored.

@@ -92,7 +92,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	return l, nil
 }
 
-// Step implements Rule. A Line takes Offer, Answered, Delayed, Rivals, ByHand, Fallback, Release and End.
+// Step implements Rule. A Line takes Offer, Answered, Delayed, History, Rivals, ByHand, Fallback, Release and End.
 func (l *Line) Step(e Event) ([]Outcome, error) {
 	l.out = nil
 	var err error
@@ -105,6 +105,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		err = l.answered(&e)
 	case Delayed:
 		err = l.delayed(&e)
+	case History:
+		l.holdBack(e)
 	case Rivals:
 		l.setRivals(e.Names)
 	case ByHand:
@@ -230,6 +232,8 @@ func (l *Line) offer(e *Offer) error {
 	case e.Version > l.s.Newest:
 		l.s.Since, l.s.Between = 0, l.s.Since
 		l.s.Parts.close()
+		l.s.Present = e.Present
+		l.s.History.offered(e)
 		if l.s.Label.Stands {
 			l.decide(e.Version, tidemill.Rejected, l.standingStill(), checks)
 			return nil
@@ -460,10 +464,16 @@ func (l *Line) Standings() []Standing {
 	return out
 }
 
+// Stuck reports whether the labels look stuck.
+func (l *Line) Stuck() bool { return l.s.Label.Stands }
+
 // Watch implements Rule.
 func (l *Line) Watch() string {
 	if l.s.Label.Stands {
 		return l.standingStill()
+	}
+	if l.s.History.Rows > 0 && !l.s.ByHand {
+		return l.heldBack()
 	}
 	return ""
 }

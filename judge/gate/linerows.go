@@ -129,7 +129,7 @@ func (l *Line) count(loss [answerers]float64, weight, unit float64, e *Answered)
 	s.Ahead = max(-mostLimit, min(mostLimit, s.Ahead+loss[byConstant]-loss[byNewest]))
 	next, most := s.Serves, 0.0
 	for a := range loss {
-		if a == s.Serves || a == byKept && !compared {
+		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.hides(e.By) {
 			continue
 		}
 		l.account(a, &loss, weight, unit)
@@ -213,7 +213,7 @@ func (l *Line) serve(who int) {
 	case byKept:
 		s.Record[byKept] = max(s.Record[byKept], s.High[byKept])
 	case byNewest:
-		s.Record[byNewest] = 0
+		s.Record[byNewest], s.History = 0, history{}
 	}
 	for a := range answerers {
 		s.clearLost(a)

@@ -53,6 +53,8 @@ type LineState struct {
 	// Delayed has the marked versions and their account. The registry reads Delayed.Marks too, and keeps these versions' files.
 	Delayed delayed `json:"delayed,omitzero"`
 	Figures figures `json:"figures,omitzero"`
+	Present Present `json:"present,omitzero"`
+	History history `json:"history,omitzero"`
 }
 
 // accounts has the fields of LineState that are kept apart for rows with and without live updates.

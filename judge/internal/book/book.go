@@ -82,6 +82,11 @@ func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool
 	}
 	n, checks := v.Version.Number, p.cfg.Models.Admit(v)
 	cut, err := p.rows.CutWithin(ctx, v)
+	if err == nil && !v.Version.Outside() {
+		if err := p.rows.MeasurePresent(ctx, &v.Version, cut); err != nil && ctx.Err() == nil {
+			p.cfg.Logger.Warn("the times of a version's last rows cannot be read", "err", err)
+		}
+	}
 	if err == nil {
 		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.places(p.cfg.Models.Scorer(n))})
 	}
@@ -232,6 +237,7 @@ func sameWant(a, b gate.Want) bool { return a.Version == b.Version && slices.Equ
 
 // scoreBatch scores a batch with every version that wants it, and releases it.
 func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
+	p.rows.WatchInputs(b)
 	b = p.rows.Usable(b)
 	defer b.Rows.Release()
 	e := gate.Rows{Partition: b.Partition, Range: b.Range, Offsets: make([]int64, b.Rows.NumRows()), Losses: map[int64][]float32{}}
@@ -253,7 +259,7 @@ func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.
 		}
 		e.Losses[w.Version], newest = losses, max(newest, w.Version)
 	}
-	p.rows.WatchDrift(b, e.Losses[newest])
+	p.rows.WatchLabels(b, e.Losses[newest])
 	_, err := p.Step(ctx, e)
 	return err
 }

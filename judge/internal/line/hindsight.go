@@ -126,7 +126,8 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 		h.backlogEnd = max(h.backlogEnd, next.Ready.Rows())
 	}
 	behind := untrained(next.Cut, p.line.Counted())
-	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog {
+	// In a live topic even a few rows are counted first, because they may be history.
+	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.leastHistory()) {
 		return false, nil
 	}
 	ranges := make([]tidemill.Range, p.rows.Parts)

@@ -172,6 +172,12 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	if err != nil {
 		return err
 	}
+	if e.Last && !v.Outside() && !e.Elsewhere {
+		if err := p.unlessTransient(ctx, p.rows.MeasurePresent(ctx, v, e.Cut), "the times of a version's last rows cannot be read"); err != nil {
+			return err
+		}
+	}
+	e.Present = p.rows.Present
 	if err := p.apply(ctx, e); err != nil || e.Elsewhere {
 		return err
 	}

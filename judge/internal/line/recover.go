@@ -22,7 +22,7 @@ func New(ctx context.Context, cfg Config) (*Policy, error) {
 	if p.line, err = gate.NewLine(cfg.Gate, p.rows.Spec.Label.Type != tidemill.Regression, state); err != nil {
 		return nil, err
 	}
-	p.resumed = p.line.Caught()
+	p.resumed, p.rows.Present = p.line.Caught(), p.line.Present()
 	if p.quality.imports, err = registry.Imports(ctx, cfg.Records.Bucket, cfg.Gate.Model); err != nil {
 		return nil, err
 	}

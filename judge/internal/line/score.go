@@ -18,12 +18,30 @@ func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 	}
 	p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
 	p.hold.batch = &b
+	if err := p.findHistory(ctx, b); err != nil { // at once, so that live updates stop
+		return err
+	}
 	return p.resume(ctx)
+}
+
+// leastHistory returns the number of old rows that make the gate hold versions back. It grows with the job's age, so that a device which
+// delivers a few old events does not stop the updates of a large job.
+func (p *Policy) leastHistory() int64 { return min(2000, max(100, p.rows.Present.Cut.Rows()/1000)) }
+
+// findHistory tells the gate if a batch shows that history is being appended.
+func (p *Policy) findHistory(ctx context.Context, b tidemill.Batch) error {
+	if e, found := p.rows.FindHistory(b, p.line.Counted(), p.leastHistory()); found {
+		return p.apply(ctx, e)
+	}
+	return nil
 }
 
 // countLive counts the new rows of a batch, and releases the batch.
 func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 	defer b.Rows.Release()
+	if err := p.findHistory(ctx, b); err != nil {
+		return err
+	}
 	counted := p.line.Counted()[b.Partition]
 	if again := (tidemill.Range{First: max(b.Range.First, rows.At(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
 		if err := p.keepAgain(b.Slice(again)); err != nil {
@@ -108,7 +126,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	}
 	if live {
 		e.Prior = p.rows.BaselineLosses(b, e.Labels, e.Weights)
-		p.rows.WatchDrift(b, e.Newest)
+		p.rows.WatchLabels(b, e.Newest)
 		err = p.scoreChallengers(in, &e, answers)
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
@@ -120,6 +138,9 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 // count scores a batch, passes the losses to the gate, and releases the batch.
 func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool) error {
 	newest := p.line.Newest().Version
+	if live {
+		p.rows.WatchInputs(b)
+	}
 	in, err := p.inputsOf(ctx, b, live)
 	defer in.release()
 	if err != nil {
@@ -141,7 +162,7 @@ func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool
 	if err := p.applyDelayed(ctx, delayed); err != nil { // after e, so that a restart cannot count them twice
 		return err
 	}
-	if p.line.Watch() != "" { // stuck labels say nothing about the next version
+	if p.line.Stuck() { // stuck labels say nothing about the next version
 		p.recent.trim(0)
 	}
 	if p.line.Newest().Version != newest { // the gate has gone back to the version from before the labels got stuck

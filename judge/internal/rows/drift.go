@@ -1,55 +1,165 @@
 package rows
 
 import (
+	"cmp"
+	"context"
 	"slices"
-	"sync/atomic"
+	"sync"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	detector "github.com/tidemill/tidemill/internal/drift"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// drift is the state of the drift detector.
+// drift holds the drift detectors. Inputs are monitored on all rows, with or without a label. If labels are joined to the rows later,
+// inputs are monitored on the topic of events, so that an alarm does not wait for the labels.
 type drift struct {
-	watch   *detector.Watch
+	inputs, labels, events monitor
+	// The monitors have had the rows of the job's topic before these cuts.
+	inputsSeen, labelsSeen tidemill.Cut
+}
+
+// monitor is a detector that any goroutine may use.
+type monitor struct {
+	mu      sync.Mutex
+	watch   *detector.Watch // nil before the first rows
 	columns []string
-	seen    tidemill.Cut // the detector has had the rows before it
-	notices atomic.Pointer[[]wire.Notice]
+	label   string
+}
+
+// add passes rows to the detector. It starts a new one if the columns have changed.
+func (m *monitor) add(cfg *Config, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.watch == nil || !slices.Equal(columns, m.columns) || label != m.label {
+		m.watch, m.columns, m.label = detector.New(columns, label, partitions), columns, label
+	}
+	for _, a := range m.watch.Add(rows, losses) {
+		cfg.Logger.Warn("new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)
+		cfg.Alarmed()
+	}
+}
+
+// state returns the monitored columns and the current alarms.
+func (m *monitor) state() ([]string, []detector.Alarm) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.watch == nil {
+		return nil, nil
+	}
+	return m.columns, m.watch.Alarms()
 }
 
 // maxDriftColumns bounds the watched columns. Each takes 30 kB while its distribution is learned.
 const maxDriftColumns = 1000
 
-// WatchDrift passes new usable rows to the drift detector, with the newest version's loss on each.
-func (r *Reader) WatchDrift(b tidemill.Batch, losses []float32) {
-	d := &r.drift
-	var columns []string
+// inputColumns returns the columns that the model reads.
+func (r *Reader) inputColumns() (columns []string) {
 	for _, c := range r.plan.Columns() {
 		if c.Name != r.Spec.Label.Column && len(columns) < maxDriftColumns {
 			columns = append(columns, c.Name)
 		}
 	}
-	if d.watch == nil || !slices.Equal(columns, d.columns) { // the first rows, or a job with other columns
-		d.watch, d.columns = detector.New(columns, r.Spec.Label.Column, r.Parts), columns
+	return columns
+}
+
+// advance moves seen past b, and reports whether b is new. Rows come again when judging restarts.
+func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
+	if *seen = r.Pad(*seen); b.Range.First < (*seen)[b.Partition] {
+		return false
 	}
-	if d.seen = r.Pad(d.seen); b.Range.First < d.seen[b.Partition] { // judging has restarted
+	(*seen)[b.Partition] = b.Range.Next
+	return true
+}
+
+// WatchInputs monitors the model's inputs in new rows of the job's topic, as they were read.
+func (r *Reader) WatchInputs(b tidemill.Batch) {
+	d := &r.drift
+	if !r.advance(&d.inputsSeen, b) {
 		return
 	}
-	d.seen[b.Partition] = b.Range.Next
-	for _, a := range d.watch.Add(b.Rows, losses) {
-		r.cfg.Logger.Warn("what comes is unlike the rows before", "column", a.Column, "kind", a.Kind, "what", a.What)
+	if old := r.historical(b); old != nil {
+		b = Select(b, func(i int) bool { return !old[i] })
+		defer b.Rows.Release()
 	}
-	var notices []wire.Notice
-	for _, a := range d.watch.Alarms() {
-		notices = append(notices, wire.Notice{Kind: wire.NoticeDrift, Column: a.Column, What: a.What})
+	rows := feature.Drop(b.Rows, r.plan.Excluded(b.Rows))
+	defer rows.Release()
+	columns := r.inputColumns()
+	if early, _ := d.events.state(); r.eventsTopic() != "" {
+		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(early, name) })
 	}
-	d.notices.Store(&notices)
+	d.inputs.add(&r.cfg, columns, "", r.Parts, rows, nil)
+}
+
+// WatchLabels monitors the label of new usable rows, and the newest version's loss on each.
+func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
+	if d := &r.drift; r.advance(&d.labelsSeen, b) {
+		d.labels.add(&r.cfg, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
+	}
+}
+
+// eventsTopic returns the topic that has the job's rows before their labels, or "".
+func (r *Reader) eventsTopic() string { return cmp.Or(r.Spec.Stream.Events, r.Spec.Stream.Follow) }
+
+// watchEvents starts a goroutine that monitors new rows of the topic of events until ctx ends.
+func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {
+	if r.eventsTopic() == "" || r.End != nil {
+		return
+	}
+	stream, plan, columns := r.Spec.Stream, r.plan, r.inputColumns()
+	stream.Topic = r.eventsTopic()
+	readers.Go(func() {
+		for wait := (retry.Backoff{First: time.Second, Most: 10 * time.Minute}); ctx.Err() == nil; wait.Wait(ctx) {
+			if err := r.readEvents(ctx, &stream, plan, columns); ctx.Err() == nil {
+				r.cfg.Logger.Warn("events cannot be monitored for drift", "topic", stream.Topic, "err", err)
+			}
+		}
+	})
+}
+
+// readEvents monitors a topic from its present end, until reading fails. It runs beside the Reader's own goroutine.
+func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
+	topic, err := source.OpenSpec(ctx, r.cfg.Source, stream)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	reader, err := merged.NewReader(ctx, topic, info, merged.Following(&tidemill.Spec{}, info.Schema, info.Next.Clone(), nil))
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	columns = slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !info.Schema.HasField(name) })
+	for {
+		b, _, err := reader.Next(ctx, mergedRows)
+		if err != nil {
+			return err
+		}
+		rows := feature.Drop(b.Rows, plan.Excluded(b.Rows))
+		r.drift.events.add(&r.cfg, columns, "", info.Partitions, rows, nil)
+		rows.Release()
+		b.Rows.Release()
+	}
 }
 
 // Notices returns the current drift alarms. Any goroutine may call it.
-func (r *Reader) Notices() []wire.Notice {
-	if n := r.drift.notices.Load(); n != nil {
-		return *n
+func (r *Reader) Notices() (notices []wire.Notice) {
+	for _, m := range []*monitor{&r.drift.events, &r.drift.inputs, &r.drift.labels} {
+		_, alarms := m.state()
+		for _, a := range alarms {
+			notices = append(notices, wire.Notice{Kind: wire.NoticeDrift, Column: a.Column, What: a.What})
+		}
 	}
-	return nil
+	return notices
 }

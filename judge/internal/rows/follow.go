@@ -63,6 +63,7 @@ func (r *Reader) Follow(ctx context.Context, d Demand) error {
 		t.readers.Wait()
 		return err
 	}
+	r.watchEvents(ctx, &t.readers)
 	r.tail = t
 	return nil
 }

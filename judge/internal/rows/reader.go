@@ -9,6 +9,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/eventtime"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/model"
@@ -17,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 // Config has the services that a Reader uses.
@@ -25,6 +27,8 @@ type Config struct {
 	Bucket *blob.Bucket // holds the job's snapshots and score files
 	Logger *slog.Logger
 	Batch  int // the most rows of one batch
+	// Alarmed is called by any goroutine when Notices has a new alarm. It must not block.
+	Alarmed func()
 }
 
 // Reader reads one model's topic. It belongs to one goroutine, except for Notices.
@@ -41,6 +45,8 @@ type Reader struct {
 	First tidemill.Cut
 	// Baseline is the constant prediction that versions have to beat.
 	Baseline *predict.Constant
+	// Present is the event time that the topic has reached, if it is live and the job sets history aside.
+	Present gate.Present
 
 	cfg     Config
 	plan    *feature.Plan  // nil if the topic cannot be read
@@ -48,7 +54,9 @@ type Reader struct {
 	length  tidemill.Cut   // the topic has at least these rows
 	learned tidemill.Cut   // Baseline has learned the rows before it
 	tail    *tail          // nil unless Follow was called
+	clock   *feature.Clock // of the job's time column, named or inferred; nil if it has none
 	drift   drift
+	history history
 }
 
 // New returns a reader that is not open yet.
@@ -57,6 +65,7 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 // Open prepares to read the topic of a version. A missing topic is no error, because promote and rollback work without it.
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan = v.Spec, v.Version.Job, nil
+	r.Present, r.history, r.clock = gate.Present{}, history{}, nil
 	r.Parts = max(1, len(r.OfTopic(&v.Version, &v.Spec)))
 	info, err := r.info(ctx)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
@@ -77,7 +86,9 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	if r.plan, r.windows, err = model.Plans(&r.Spec, info.Schema); err != nil {
 		r.cfg.Logger.Error("versions cannot be judged: the topic does not fit their spec any more", "topic", info.Name, "err", err)
 		r.plan = nil
+		return nil
 	}
+	r.clock = eventtime.Clock(&r.Spec, info.Schema)
 	return nil
 }
 
@@ -162,8 +173,12 @@ func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidem
 	return cut, nil
 }
 
-// Usable returns b without the rows that the job cannot train on. It takes over the rows of b.
+// Usable returns b without the rows that the job cannot train on, and without history. It takes over the rows of b.
 func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
+	if old := r.historical(b); old != nil {
+		defer b.Rows.Release()
+		b = Select(b, func(i int) bool { return !old[i] })
+	}
 	bad := r.plan.Check(b.Rows, true)
 	if len(bad) == 0 {
 		return b

@@ -4,23 +4,26 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
 )
 
 // Times returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.
 func (r *Reader) Times(b tidemill.Batch) []int64 { return r.plan.Times(nil, b.Rows) }
 
 // ReadTimes returns the event times of the rows in one range per partition, as far as the topic still has them. It computes no windows.
-func (r *Reader) ReadTimes(ctx context.Context, ranges []tidemill.Range) (times []int64, err error) {
+func (r *Reader) ReadTimes(ctx context.Context, ranges []tidemill.Range) ([]int64, error) {
 	if r.plan == nil || r.Spec.Time.Column == "" {
 		return nil, nil
 	}
+	return r.readTimes(ctx, ranges)
+}
+
+// readTimes is ReadTimes for a reader with a clock, whose column may be inferred.
+func (r *Reader) readTimes(ctx context.Context, ranges []tidemill.Range) (times []int64, err error) {
 	topic, info, err := r.open(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer topic.Close()
-	clock := feature.NewClock(&r.Spec, info.Schema)
 	for p, rng := range ranges {
 		first, next := max(rng.First, At(info.First, p)), min(rng.Next, At(info.Next, p))
 		if first >= next {
@@ -28,7 +31,7 @@ func (r *Reader) ReadTimes(ctx context.Context, ranges []tidemill.Range) (times 
 		}
 		err := r.scan(ctx, topic, p, []int64{first, next}, func(b tidemill.Batch) error {
 			defer b.Rows.Release()
-			times = append(times, clock.Times(nil, b.Rows)...)
+			times = append(times, r.clock.Times(nil, b.Rows)...)
 			return nil
 		})
 		if err != nil {

@@ -35,6 +35,7 @@ class Stream:
     kafka: Mapping[str, Any] | None = None
     follow: str | None = None
     _: KW_ONLY
+    from_event_time: str | None = None
 
 
 @dataclass
@@ -259,6 +260,7 @@ class Gate:
     every: str | None = None
     """time between candidates, at least, such as `"10m"`; else each snapshot is one"""
     _: KW_ONLY
+    history: str | None = None
 
 
 @dataclass
@@ -305,6 +307,7 @@ class JobSpec:
     where: str | None = None
     """a condition, such as `"country <> 'test'"`: other rows are passed over"""
     _: KW_ONLY
+    dedup: Mapping[str, Any] | None = None
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the spec as its YAML has it, without what is None."""

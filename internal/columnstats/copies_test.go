@@ -1,0 +1,70 @@
+package columnstats
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill/internal/testrun"
+)
+
+func TestCopies(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
+	type row [3]int64
+	withID := func(i int) row { return row{r.Int64N(3000), int64(i), r.Int64N(2)} }
+	users := func(int) row { return row{r.Int64N(10_000), 0, r.Int64N(2)} }
+	never := func(int) int { return 0 }
+	batches := func(i int) int { return 200 * (i % 1200 / 1000) }
+	for name, c := range map[string]struct {
+		event func(i int) row
+		back  func(i int) int // row i is a copy of the row so far before it; 0 means a new event
+		want  string
+	}{
+		"batches":            {withID, batches, "dedup: {column: b}"},
+		"single rows":        {withID, func(i int) int { return i % 30 / 29 * (1 + r.IntN(20)) }, "dedup: {column: b}"},
+		"the whole file":     {withID, func(i int) int { return i / 4000 * 4000 }, "4000 of the newest 8000"},
+		"batches without id": {users, batches, "Remove the copies"},
+		"distinct rows":      {withID, never, ""},
+		"equal by chance":    {users, never, ""},
+		"few categories":     {func(int) row { return row{r.Int64N(5), r.Int64N(9), r.Int64N(2)} }, never, ""},
+		"a rare label":       {func(int) row { return row{r.Int64N(50_000), 0, r.Int64N(100) / 99} }, never, ""},
+		"a cycle":            {func(i int) row { return row{int64(i % 168), 0, int64(i % 2)} }, never, ""},
+	} {
+		whole := arrow.PrimitiveTypes.Int64
+		b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{{Name: "a", Type: whole}, {Name: "b", Type: whole}, {Name: "y", Type: whole}}, nil))
+		all := make([]row, 8000)
+		for i := range all {
+			all[i] = c.event(i)
+			all[i] = all[i-c.back(i)]
+			for k, v := range all[i] {
+				b.Field(k).(*array.Int64Builder).Append(v)
+			}
+		}
+		found := newCopies(b.Schema())
+		found.add(b.NewRecordBatch())
+		if got := found.warning(); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// Rows that wait for their labels look neither like history nor like another time zone.
+func TestExpectedWait(t *testing.T) {
+	for _, wait := range []time.Duration{2 * time.Hour, 7 * 24 * time.Hour} {
+		for expected, want := range map[time.Duration]int{0: 1, wait: 0} {
+			c := New(nil, "ts")
+			c.Expected, c.Near = expected, func(time.Duration) string { return "Etc/GMT+2" }
+			for range 100 {
+				c.Late(wait + time.Second)
+			}
+			if got := c.times(); len(got) != want {
+				t.Errorf("%v late, %v expected: %v", wait, expected, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,238 @@
+package e2e
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/columnstats"
+	"github.com/tidemill/tidemill/internal/eventtime"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// timedEvents returns n lines of ts,id,card,x,y. The log-odds of y are slope times x.
+func timedEvents(r *rand.Rand, n int, from time.Time, step time.Duration, slope float64) (lines []string) {
+	for i := range n {
+		x, y := r.NormFloat64(), 0
+		if r.Float64() < 1/(1+math.Exp(-slope*x)) {
+			y = 1
+		}
+		lines = append(lines, fmt.Sprintf("%s,e%x,c%d,%.3f,%d", from.Add(time.Duration(i)*step).UTC().Format(time.RFC3339Nano), r.Uint64(), r.IntN(20), x, y))
+	}
+	return lines
+}
+
+func (s *system) sendEvents(topic string, partitions int, lines []string) {
+	s.t.Helper()
+	text := strings.NewReader("ts,id,card,x,y\n" + strings.Join(lines, "\n") + "\n")
+	_, err := produce.Run(s.ctx, s.Stream(), produce.Config{Topic: topic, Partitions: partitions, Stdin: text, ID: fmt.Sprint(rand.Uint64()), Read: file.Options{Format: file.CSV}})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// submitText submits a job file as it is, and returns the notes.
+func (s *system) submitText(format string, args ...any) string {
+	s.t.Helper()
+	st, err := s.jobs().Accept(s.ctx, &jobs.Submission{YAML: fmt.Appendf(nil, format, args...), File: "job"})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return strings.Join(st.Notes, "\n")
+}
+
+// answerAtTwo returns a model's prediction for x = 2, or NaN.
+func (s *system) answerAtTwo(model string) float64 {
+	s.t.Helper()
+	conn, err := grpc.NewClient(s.Info().GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer conn.Close()
+	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Float64}}, nil))
+	b.Field(0).(*array.Float64Builder).Append(2)
+	answer, err := oipclient.New(conn).Predict(s.ctx, model, "", []string{"x"}, b.NewRecordBatch())
+	if err != nil {
+		return math.NaN()
+	}
+	return float64(answer.Predictions[0])
+}
+
+const onX = "label: {column: y, missing: skip}\ntime: {column: ts}\nfeatures: [{column: x}]\narchitecture: {kind: logistic}\n"
+
+// History with the opposite relation does not reach the clients, also across a restart. Current rows end the hold.
+func TestHistoryInALiveTopic(t *testing.T) {
+	testrun.Slow(t, "versions come by the clock")
+	r, dir, now := rand.New(rand.NewPCG(1, 0)), t.TempDir(), time.Now()
+	s := start(t, dir, node.Config{})
+	s.sendEvents("t", 8, timedEvents(r, 3000, now.Add(-time.Hour), time.Second, 3))
+	for _, name := range []string{tidemill.HistoryHold, tidemill.HistoryServe} {
+		s.submitText("model: %s\nstream: {topic: t}\ngate: {history: %[1]s}\ntrain: {snapshot: {every: 1s}}\n"+onX, name)
+	}
+	judged := func(rows int64) {
+		t.Helper()
+		s.until("the last version is judged", func() bool {
+			all, err := s.Judge().Newest(s.ctx, "hold", 1, false)
+			return err == nil && len(all) == 1 && all[0].Examples == rows && all[0].Reason != ""
+		})
+	}
+	held := func() bool { return strings.Contains(strings.Join(s.status("hold").Gate, " "), "history was appended") }
+	judged(3000)
+	s.until("the model serves", func() bool { return s.answerAtTwo("hold") > 0.9 })
+	for load := range int64(2) {
+		s.sendEvents("t", 8, timedEvents(r, 6000, now.AddDate(0, -1, 0), time.Minute, -3))
+		judged(9000 + 6000*load)
+		s.until("versions are held back", held)
+		s.until("the clients get today's model", func() bool { return s.answerAtTwo("hold") > 0.9 })
+		if load == 0 {
+			s.stop()
+			s = start(t, dir, node.Config{})
+		}
+	}
+	s.until("the other job has given today's model up", func() bool { return s.answerAtTwo("serve") < 0.6 })
+	for rows := int64(20_000); held(); rows += 5000 {
+		if rows > 200_000 {
+			t.Fatalf("the hold does not end: %q", s.status("hold").Gate)
+		}
+		s.sendEvents("t", 8, timedEvents(r, 5000, time.Now(), 0, 3))
+		judged(rows)
+		if p := s.answerAtTwo("hold"); !(p > 0.9) {
+			t.Fatalf("after %d rows the answer is %v", rows, p)
+		}
+	}
+}
+
+// Loaded history is divided by its own times, despite a wrong one on each side.
+func TestStartByEventTime(t *testing.T) {
+	r, begin := rand.New(rand.NewPCG(2, 0)), time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
+	lines, at := timedEvents(r, 3000, begin, time.Minute, 1), begin.Add(2000*time.Minute)
+	lines[500], lines[2900] = timedEvents(r, 1, begin.AddDate(1, 0, 0), 0, 1)[0], timedEvents(r, 1, begin, 0, 1)[0]
+	s := start(t, t.TempDir(), node.Config{})
+	s.sendEvents("t", 4, lines)
+	for key, want := range map[string]int64{"from": 3000, "from_event_time": 1000} {
+		notes := s.submitText("model: %s\nstream: {topic: t, %[1]s: %s}\ntrain: {until_end: true, lanes: 1}\n"+onX, key, at.Format(time.RFC3339))
+		if st := s.finish(key); st.Examples != want || st.BadRows != 0 || !strings.Contains(notes, "of the 3000 rows") {
+			t.Errorf("stream.%s: %d examples, %d bad rows; %s", key, st.Examples, st.BadRows, notes)
+		}
+		if got := time.UnixMilli(s.manifest(key).WatermarkMS); !got.Equal(begin.Add(2999 * time.Minute)) {
+			t.Errorf("stream.%s: the watermark is %v", key, got)
+		}
+	}
+	topic, err := s.Stream().Open(s.ctx, "t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer topic.Close()
+	info, err := topic.Info(s.ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cut, strays, err := eventtime.Split(s.ctx, topic, info, eventtime.Clock(&s.manifest("from").Spec, info.Schema), at)
+	if err != nil || !slices.Equal(cut, tidemill.Cut{500, 500, 500, 500}) || strays != 1 {
+		t.Errorf("unseen rows begin at %v, with %d older ones: %v", cut, strays, err)
+	}
+}
+
+// In every edition and order, a partition without new rows does not hold the watermark back.
+func TestIdlePartition(t *testing.T) {
+	r, now := rand.New(rand.NewPCG(3, 0)), time.Now()
+	s := start(t, t.TempDir(), node.Config{})
+	s.sendEvents("t", 2, timedEvents(r, 200, now.AddDate(0, 0, -1), time.Second, 1))
+	s.sendEvents("t", 2, timedEvents(r, 1, now, 0, 1))
+	for name, keys := range map[string]string{"merged": "}", "off": ", order: \"off\"}", "old": "}\nrules: 2"} {
+		s.submitText("model: %s\nstream: {topic: t}\ntrain: {snapshot: {every: 1s}%s\n"+onX, name, keys)
+		s.until("all rows are in a snapshot", func() bool { return s.status(name).SnapshotExamples == 201 })
+		if got := s.manifest(name).WatermarkMS; got != now.UnixMilli() {
+			t.Errorf("%s: the watermark is %v", name, time.UnixMilli(got))
+		}
+	}
+}
+
+// With batches of one row, a job that drops repeats learns exactly as on a topic without them, whichever partition a copy is in.
+func TestDedup(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
+	clean := timedEvents(r, 1000, time.Now().Add(-time.Hour), time.Second, 3)
+	var sent []string
+	for i, line := range clean {
+		if sent = append(sent, line); i%5 == 4 {
+			sent = append(sent, clean[i-r.IntN(3)])
+		}
+	}
+	s := start(t, t.TempDir(), node.Config{})
+	s.sendEvents("clean", 1, clean)
+	s.sendEvents("sent", 7, sent)
+	const windows = `label: {column: y}
+time: {column: ts}
+columns: [{name: n, count: "*", by: [card], within: 10m}, {name: last, lag: x, within: 1h}, {name: rate, mean: y, rows: 5}, {name: own, mean: y, by: [card], within: 1h}]
+features: [{column: x}, {column: n}, {column: last}, {column: rate}, {column: own}]
+architecture: {kind: logistic}
+optimizer: {dense: {sgd: {lr: 0.05}}} # the empty step of a repeat changes nothing
+train: {until_end: true, batch: 1}
+`
+	s.submitText("model: clean\nstream: {topic: clean}\n" + windows)
+	for name, keys := range map[string]string{
+		"windows": windows,
+		"plain":   onX + "train: {until_end: true, first_batch: 64}",
+		"raw":     strings.Replace(onX, "column: x", "column: x, raw: true", 1) + "train: {until_end: true, first_batch: 64}",
+		"auto":    "label: {column: y}\ntrain: {until_end: true}",
+	} {
+		s.submitText("model: %s\nstream: {topic: sent}\ndedup: {column: id}\n%s", name, keys)
+		if st := s.finish(name); st.Examples != 1000 || st.Bad.Counts[tidemill.Repeated] != 200 || st.BadRows != 0 {
+			t.Errorf("%s: %d examples, and left out %v", name, st.Examples, st.Bad.Counts)
+		}
+		s.rebuilds(name)
+	}
+	if got, want := s.status("windows").Progress.Loss, s.finish("clean").Progress.Loss; math.Abs(got-want) > 1e-9 {
+		t.Errorf("the loss is %v, and %v without repeats", got, want)
+	}
+	s.until("a request needs neither an id nor a time", func() bool { return s.answerAtTwo("plain") > 0.5 })
+	if notes := s.submitText("model: keeps\nstream: {topic: sent}\n" + onX); !strings.Contains(notes, "dedup: {column: id}") {
+		t.Errorf("without dedup, submit says: %s", notes)
+	}
+	s.until("the running job reports the copies", func() bool {
+		return slices.ContainsFunc(s.status("keeps").Notices, func(n wire.Notice) bool { return n.Kind == columnstats.Repeats })
+	})
+}
+
+// A column that breaks raises an alarm before its rows have labels: in the job's own topic, and in the input of a label join.
+func TestDriftWithoutLabels(t *testing.T) {
+	testrun.Slow(t, "notices come at their own pace")
+	r, now := rand.New(rand.NewPCG(4, 0)), time.Now()
+	s := start(t, t.TempDir(), node.Config{})
+	old := timedEvents(r, 2000, now.Add(-200*time.Hour), 6*time.Minute, 3)
+	s.sendEvents("t", 1, old)
+	s.sendEvents("labels", 1, slices.DeleteFunc(old, func(line string) bool { return strings.HasSuffix(line, "0") }))
+	s.submitText("model: own\nstream: {topic: t}\n" + onX)
+	s.submitText(`CREATE MODEL joined WITH (architecture.kind = 'logistic') AS
+SELECT x, EXISTS (SELECT 1 FROM labels l WHERE l.id = t.id AND l.ts BETWEEN t.ts AND t.ts + INTERVAL '2 days') AS label FROM t`)
+	s.until("both models serve", func() bool { return s.answerAtTwo("own") > 0.5 && s.answerAtTwo("joined") > 0.5 })
+	for _, unit := range []string{"", "e3"} {
+		lines := timedEvents(r, 4000, now, 0, 3)
+		for i, line := range lines {
+			lines[i] = line[:len(line)-2] + unit + ","
+		}
+		s.sendEvents("t", 1, lines)
+	}
+	for _, name := range []string{"own", "joined"} {
+		s.until(name+" reports the drift", func() bool {
+			return slices.ContainsFunc(s.status(name).Notices, func(n wire.Notice) bool { return n.Kind == wire.NoticeDrift && n.Column == "x" })
+		})
+	}
+}

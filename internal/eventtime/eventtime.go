@@ -1,0 +1,112 @@
+// Package eventtime finds positions in a topic by the times in its rows. The stream itself knows only when rows were appended, which
+// says nothing about history that was loaded from files.
+package eventtime
+
+import (
+	"context"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// Clock returns the reader of a job's event times: its time.column, or else the first column that was inferred to hold times. It returns
+// nil if the job has neither.
+func Clock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
+	names := []string{s.Time.Column, s.Train.OrderBy}
+	if s.Choice != nil {
+		for _, u := range s.Choice.Columns {
+			if autospec.HoldsTimes(u) {
+				names = append(names, u.Name)
+			}
+		}
+	}
+	by := *s
+	for _, name := range names {
+		if by.Time.Column = name; name != "" && feature.Extend(&by, schema).HasField(name) {
+			return feature.NewClock(&by, schema)
+		}
+	}
+	return nil
+}
+
+// First returns the offset of each partition's first row with an event time of at or later, or the partition's end.
+func First(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (tidemill.Cut, error) {
+	cut := info.Next.Clone()
+	for p := range cut {
+		_, err := scan(ctx, topic, info, p, clock, at, func(offset int64, older bool) bool {
+			if !older {
+				cut[p] = offset
+			}
+			return older
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return cut, nil
+}
+
+// newerPerOlder is how many newer rows Split gives up to keep one older row before its cut.
+const newerPerOlder = 100
+
+// Split returns a cut after which the rows have an event time of at or later. So that one wrong timestamp cannot move the cut to the
+// topic's end, up to 1 % of these rows may be older; strays is their number.
+func Split(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (cut tidemill.Cut, strays int64, err error) {
+	cut = info.First.Clone()
+	for p := range cut {
+		var newer, old int64 // rows after cut[p]
+		begin, err := scan(ctx, topic, info, p, clock, at, func(offset int64, older bool) bool {
+			if !older {
+				newer++
+			} else if old++; newer < newerPerOlder*old {
+				cut[p], newer, old = offset+1, 0, 0
+			}
+			return true
+		})
+		if err != nil {
+			return nil, 0, err
+		}
+		cut[p], strays = max(cut[p], begin), strays+old
+	}
+	return cut, strays, nil
+}
+
+// scan calls f for the rows of a partition that have a time, until f returns false. older says whether that time is before at. It
+// returns the offset at which it began: rows that were appended more than a day before at are older, whatever their time zone.
+func scan(ctx context.Context, topic source.Topic, info source.Info, p int, clock *feature.Clock, at time.Time, f func(offset int64, older bool) bool) (int64, error) {
+	begin, end := info.First[p], info.Next[p]
+	if since := at.Add(-24 * time.Hour); since.Unix() > 0 {
+		offset, err := topic.OffsetAt(ctx, p, since)
+		if err != nil {
+			return 0, err
+		}
+		if offset < end || at.Before(time.Now()) { // otherwise the rows may be dated in the future on purpose
+			begin = max(begin, min(offset, end))
+		}
+	}
+	reader, err := topic.Reader(ctx, p, begin)
+	if err != nil {
+		return 0, err
+	}
+	defer reader.Close()
+	var times []int64
+	for reader.Position() < end {
+		b, err := reader.Next(ctx, int(min(4096, end-reader.Position())))
+		if err != nil {
+			return 0, err
+		}
+		times = clock.Times(times, b.Rows)
+		b.Rows.Release()
+		for i, ms := range times {
+			if b.Offset(i) >= end || ms != feature.NoTime && !f(b.Offset(i), ms < at.UnixMilli()) {
+				return begin, nil
+			}
+		}
+	}
+	return begin, nil
+}

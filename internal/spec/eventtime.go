@@ -1,0 +1,36 @@
+package spec
+
+import (
+	"time"
+
+	"github.com/tidemill/tidemill"
+)
+
+// eventTime checks the keys that select rows by their event time. A submit may still infer the time column, so it is only required of
+// a spec that is checked against its topic.
+func (c *checker) eventTime(withTopic bool) {
+	s := c.s
+	needs := func(path, value string, column bool) {
+		switch {
+		case value == "":
+		case s.Rules < tidemill.RulesLanes:
+			c.add(path, "write rules: 3, or leave it out", "%s needs rules: %d, and the job has rules: %d", path, tidemill.RulesLanes, s.Rules)
+		case column && withTopic && s.Time.Column == "":
+			c.add(path, "name the column in time.column", "%s needs a column with the rows' event time", path)
+		}
+	}
+	needs("stream.from_event_time", s.Stream.FromEventTime, true)
+	needs("dedup.column", s.Dedup.Column, true)
+	needs("gate.history", s.Gate.History, false)
+	if from := s.Stream.FromEventTime; from != "" {
+		if _, err := time.Parse(time.RFC3339, from); err != nil {
+			c.add("stream.from_event_time", "write a time with its zone, such as 2026-01-31T00:00:00Z", "%q is not an RFC 3339 time", from)
+		}
+	}
+	if s.Dedup.Column == "" && s.Dedup.Within != 0 {
+		c.add("dedup.within", "add column: to dedup", "dedup.within needs the column that identifies a row")
+	}
+	if h := s.Gate.History; h != "" && h != tidemill.HistoryHold && h != tidemill.HistoryServe {
+		c.add("gate.history", suggest(h, []string{tidemill.HistoryHold, tidemill.HistoryServe}), "unknown value %q", h)
+	}
+}

@@ -1,0 +1,67 @@
+package windowed
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// A job with dedup has one more windowed column, feature.CopiesColumn, which counts the rows of each id. It is the plan's first column,
+// and has the first group and the first table to itself. A repeat is added to no other group, and feature.Plan.Check reports it.
+
+// idTable names the table that holds the pages of ids.
+const idTable = "dedup"
+
+// Needed reports whether a job keeps state per key: for windowed columns, or to find repeats.
+func Needed(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
+
+// columnsOf returns the job's columns, after the count of ids if it has dedup.
+func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
+	id := s.Dedup.Column
+	if id == "" {
+		return s.Columns
+	}
+	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, s.Columns)
+}
+
+// IDColumn returns the column by which the plan finds repeats, or "". Rows may lack it; they then have no repeats.
+func (p *Plan) IDColumn() string { return p.spec.Dedup.Column }
+
+// dedups reports whether the first group counts ids.
+func (p *Plan) dedups() bool { return len(p.groups) > 0 && p.groups[0].ids }
+
+// Aggregates reports whether the plan makes columns for the model, and does not only find repeats. p may be nil.
+func (p *Plan) Aggregates() bool {
+	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return !g.ids })
+}
+
+// repeats reports whether row i is a repeat. The count of its id must have been made.
+func (r *reading) repeats(i int) bool {
+	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1
+}
+
+// setNoIDs fills in the group of ids for n rows that lack the column, as if it were null.
+func (r *reading) setNoIDs(n int) {
+	r.keys, r.values = make([]uint64, n), [][]float64{slices.Repeat([]float64{nothing}, n)}
+}
+
+// expireIDsEvery is the number of rows between two checks for expired ids. Most ids come once, so a reader that waited for a full table
+// would keep a page for every row.
+const expireIDsEvery = 1 << 16
+
+// dedup checks the job's dedup.
+func (c *checker) dedup() {
+	d := c.s.Dedup
+	if d.Column == "" {
+		return
+	}
+	if t := c.of("dedup.column", d.Column); t != nil && !feature.Keyed(t) {
+		c.add("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.Holds(t))
+	}
+	if d.Within <= 0 {
+		c.add("dedup.within", "write a duration such as 1h", "a window of %v", d.Within)
+	} else if tile, near := Tile(d.Within); tile == 0 {
+		c.add("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
+	}
+}

@@ -1,0 +1,98 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/eventtime"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/timetext"
+)
+
+// This file finds the offsets at which a job starts, and those from which rows count for an imported model.
+
+// needsTime reports whether a job has a key that goes by event time, apart from windowed columns.
+func needsTime(s *tidemill.Spec) bool {
+	return s.Label.Delay.Time > 0 || s.Stream.FromEventTime != "" || s.Dedup.Column != ""
+}
+
+// findBegin finds the offsets from which the job reads, unless it continues at a snapshot's cut.
+func (j *newJob) findBegin(ctx context.Context) error {
+	s := &j.doc.Spec.Stream
+	j.offsets = len(s.Offsets) > 0
+	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.Place)
+	if err != nil {
+		return err
+	}
+	note := source.BeginNote(j.info, s, cut)
+	if note != "" {
+		note += ". To go by the times in the rows, use stream.from_event_time"
+	}
+	if at, err := time.Parse(time.RFC3339, s.FromEventTime); err == nil && !j.offsets {
+		clock := eventtime.Clock(j.doc.Spec, j.info.Schema)
+		first, err := eventtime.First(ctx, j.topic, j.info, clock, at)
+		if err != nil {
+			return err
+		}
+		cut = cut.Max(first)
+		note = fmt.Sprintf("stream.from_event_time goes by column %q: %s. Older rows among them are skipped", clock.Column(), source.Selected(j.info, cut))
+	}
+	if s.Offsets = cut; j.origin == nil {
+		j.note(note)
+	}
+	return nil
+}
+
+// unseenCut returns the cut after which rows count for an imported model, and a note on it. from is Import.UnseenFrom.
+func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.Topic, info source.Info) (tidemill.Cut, string, error) {
+	if from == "" {
+		return info.Next.Clone(), "", nil
+	}
+	cut, err := source.Begin(ctx, topic, info, &tidemill.StreamSpec{From: from}, func(string) tidemill.Place { return tidemill.Place{} })
+	at, notTime := timetext.Parse(from)
+	if err != nil || notTime != nil { // from may be earliest or latest
+		return cut, "", err
+	}
+	if s.Time.Column == "" {
+		var sample []arrow.RecordBatch
+		defer func() { rows.ReleaseAll(sample) }()
+		err := source.Sample(ctx, topic, info, sampleRows, func(_ int, rec arrow.RecordBatch) {
+			rec.Retain()
+			sample = append(sample, rec)
+		})
+		if err != nil {
+			return nil, "", err
+		}
+		// The first column in whose order the rows come is taken, or else the first of all.
+		names := autospec.TimeColumns(info.Schema, sample)
+		for _, name := range slices.Concat(names, names[:min(1, len(names))]) {
+			s.Time.Column = name
+			if rising, err := merged.Column(ctx, &s, topic, info); err != nil {
+				return nil, "", err
+			} else if rising != "" {
+				break
+			}
+		}
+	}
+	clock := eventtime.Clock(&s, info.Schema)
+	if clock == nil {
+		return cut, "the rows have no time column, so --unseen-from goes by the time at which they were appended: " + source.Selected(info, cut), nil
+	}
+	cut, strays, err := eventtime.Split(ctx, topic, info, clock, at)
+	if err != nil {
+		return nil, "", err
+	}
+	note := fmt.Sprintf("--unseen-from goes by the event time in column %q: %s", clock.Column(), source.Selected(info, cut))
+	if strays > 0 {
+		note += fmt.Sprintf(". %d of the selected rows are older", strays)
+	}
+	return cut, note, nil
+}

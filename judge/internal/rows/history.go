@@ -1,0 +1,116 @@
+package rows
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// This file recognizes history in a live topic. Rows are compared with the event time that a version has reached, and not with each other,
+// because the judge reads the partitions in no particular order.
+
+const (
+	// A row is history if it is older than the present by historyAge plus time.max_out_of_order.
+	historyAge = 24 * time.Hour
+	// A topic is live if a version's last rows are at most liveAge old, apart from the label delay. That includes nightly loads.
+	liveAge = 48 * time.Hour
+	// The present is the lower quartile of the times of presentRows rows. A few wrong times do not move it, nor do shuffled rows.
+	presentRows = 16
+	// presentEvery is the time between two measurements of the present, once the topic is known to be live.
+	presentEvery = 10 * time.Minute
+)
+
+// history is the state of the detector.
+type history struct {
+	measured time.Time    // when the version was made that last showed the topic to be live
+	previous tidemill.Cut // of the last version
+	seen     tidemill.Cut // FindHistory has had the rows before it
+	excess   int64        // rows of history minus current rows, never below 0
+}
+
+// holdsHistory reports whether the gate of a job sets history aside.
+func holdsHistory(s *tidemill.Spec) bool {
+	return s.Rules >= tidemill.RulesLanes && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
+}
+
+// MeasurePresent advances Present if the last rows of a version of the job are live.
+func (r *Reader) MeasurePresent(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) error {
+	h := &r.history
+	before := r.Pad(h.previous)
+	h.previous = cut.Clone()
+	oldest := v.Created.Add(-liveAge - r.Spec.Label.Delay.Time - 2*r.Spec.Time.MaxOutOfOrder).UnixMilli()
+	if r.clock == nil || !holdsHistory(&r.Spec) || !r.Readable() || v.Created.Sub(h.measured) < presentEvery || v.Watermark > 0 && v.Watermark < oldest {
+		return nil
+	}
+	busiest, ranges := 0, make([]tidemill.Range, len(cut))
+	for p := range cut {
+		if cut[p]-before[p] > cut[busiest]-before[busiest] {
+			busiest = p
+		}
+	}
+	ranges[busiest] = tidemill.Range{First: max(0, cut[busiest]-presentRows), Next: cut[busiest]}
+	times, err := r.readTimes(ctx, ranges)
+	times = slices.DeleteFunc(times, func(ms int64) bool { return ms == feature.NoTime })
+	if err != nil || len(times) < presentRows/4 {
+		return err
+	}
+	slices.Sort(times)
+	// Times without their zone may be some hours ahead. Later ones are from a wrong clock.
+	if at := times[len(times)/4]; at >= max(oldest, r.Present.Time) && at < v.Created.Add(historyAge).UnixMilli() {
+		expected := v.Created.Add(-r.Spec.Label.Delay.Time).UnixMilli()
+		r.Present, h.measured = gate.Present{Time: min(at, expected), Cut: cut.Clone()}, v.Created
+	}
+	return nil
+}
+
+// historical returns whether each row of b is history. It returns nil if none is.
+func (r *Reader) historical(b tidemill.Batch) (old []bool) {
+	if r.clock == nil || r.Present.Time == 0 {
+		return nil
+	}
+	limit := r.Present.Time - (historyAge + r.Spec.Time.MaxOutOfOrder).Milliseconds()
+	for i, ms := range r.clock.Times(nil, b.Rows) {
+		if ms != feature.NoTime && ms < limit && b.Offset(i) >= At(r.Present.Cut, b.Partition) {
+			if old == nil {
+				old = make([]bool, b.Rows.NumRows())
+			}
+			old[i] = true
+		}
+	}
+	return old
+}
+
+// FindHistory counts the rows of b after a cut, each once. It returns an event whenever the rows of history outnumber the current ones by least.
+func (r *Reader) FindHistory(b tidemill.Batch, after tidemill.Cut, least int64) (e gate.History, found bool) {
+	if r.Present.Time == 0 {
+		return e, false
+	}
+	h, old := &r.history, r.historical(b)
+	if len(h.seen) != r.Parts {
+		h.seen = r.Pad(h.seen)
+	}
+	if old != nil {
+		for _, bad := range r.plan.Check(b.Rows, true) { // the job does not train on these
+			old[bad.Row] = false
+		}
+	}
+	from := max(h.seen[b.Partition], At(after, b.Partition))
+	for i := range int(b.Rows.NumRows()) {
+		switch {
+		case b.Offset(i) < from:
+		case old == nil || !old[i]:
+			h.excess = max(0, h.excess-1)
+		default:
+			if h.excess++; h.excess >= least {
+				e.Rows, h.excess = e.Rows+h.excess, 0
+			}
+		}
+	}
+	h.seen[b.Partition] = max(from, b.Range.Next)
+	e.End = h.seen
+	return e, e.Rows > 0
+}

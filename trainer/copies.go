@@ -1,0 +1,47 @@
+package trainer
+
+import (
+	"context"
+	"time"
+
+	"github.com/tidemill/tidemill/internal/columnstats"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// A job's topic is checked for duplicates when it has grown by a quarter, and after copiesEvery if it has grown at all.
+const copiesEvery = 5 * time.Minute
+
+// copiesCheck is the last check of a job's topic for duplicates.
+type copiesCheck struct {
+	at      time.Time
+	rows    int64 // the sum of the topic's end offsets
+	notices []wire.Notice
+}
+
+// checkCopies repeats the check if it is due. The caller has seen new rows.
+func (r *run) checkCopies(ctx context.Context, last *copiesCheck) error {
+	if r.spec.Dedup.Column != "" || r.spec.Train.End != nil { // submit has checked the rows of a job with an end
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	info, err := r.cachedInfo(ctx)
+	if err != nil || 4*info.Next.Rows() < 5*last.rows && time.Since(last.at) < copiesEvery {
+		return err
+	}
+	last.at, last.rows = time.Now(), info.Next.Rows()
+	topic, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.spec.Stream)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	warning, err := columnstats.CheckCopies(ctx, topic, info)
+	if err != nil {
+		return err
+	}
+	if last.notices = nil; warning != "" {
+		last.notices = []wire.Notice{{Kind: columnstats.Repeats, What: warning}}
+	}
+	return nil
+}
