@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/columnstats"
 	"github.com/tidemill/tidemill/internal/deadletter"
+	"github.com/tidemill/tidemill/internal/duplicates"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
@@ -230,7 +230,7 @@ func (j *newJob) checkCopies(ctx context.Context) error {
 	if s.Dedup.Column != "" {
 		return nil
 	}
-	warning, err := columnstats.CheckCopies(ctx, j.topic, j.info)
+	warning, err := duplicates.Check(ctx, j.topic, j.info)
 	if warning != "" && s.Choice != nil && j.origin == nil {
 		s.Choice.Notes = append(s.Choice.Notes, warning)
 	} else {

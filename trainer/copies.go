@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/columnstats"
+	"github.com/tidemill/tidemill/internal/duplicates"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -36,12 +36,12 @@ func (r *run) checkCopies(ctx context.Context, last *copiesCheck) error {
 		return err
 	}
 	defer topic.Close()
-	warning, err := columnstats.CheckCopies(ctx, topic, info)
+	warning, err := duplicates.Check(ctx, topic, info)
 	if err != nil {
 		return err
 	}
 	if last.notices = nil; warning != "" {
-		last.notices = []wire.Notice{{Kind: columnstats.Repeats, What: warning}}
+		last.notices = []wire.Notice{{Kind: wire.NoticeRepeats, What: warning}}
 	}
 	return nil
 }

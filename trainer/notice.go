@@ -39,7 +39,7 @@ func (r *run) notice(ctx context.Context) {
 	none := func() {
 		tell(columnstats.Column, 0)
 		tell(columnstats.Time, 0)
-		tell(columnstats.Repeats, 0)
+		tell(wire.NoticeRepeats, 0)
 	}
 	none()       // the series are there from the start
 	defer none() // nobody looks any more
@@ -68,7 +68,7 @@ func (r *run) notice(ctx context.Context) {
 			r.log.Debug("the topic cannot be checked for duplicates", "err", err)
 		}
 		found = append(found, copies.notices...)
-		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0, columnstats.Repeats: 0}, map[string]bool{}
+		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0, wire.NoticeRepeats: 0}, map[string]bool{}
 		for _, n := range found {
 			kinds[n.Kind]++
 			all[n.Column] = true

@@ -84,3 +84,19 @@ func TestCensusOfTimes(t *testing.T) {
 		}
 	}
 }
+
+// Rows that wait for their labels look neither like history nor like another time zone.
+func TestExpectedWait(t *testing.T) {
+	for _, wait := range []time.Duration{2 * time.Hour, 7 * 24 * time.Hour} {
+		for expected, want := range map[time.Duration]int{0: 1, wait: 0} {
+			c := New(nil, "ts")
+			c.Expected, c.Near = expected, func(time.Duration) string { return "Etc/GMT+2" }
+			for range 100 {
+				c.Late(wait + time.Second)
+			}
+			if got := c.times(); len(got) != want {
+				t.Errorf("%v late, %v expected: %v", wait, expected, got)
+			}
+		}
+	}
+}

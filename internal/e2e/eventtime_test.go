@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/columnstats"
 	"github.com/tidemill/tidemill/internal/eventtime"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
@@ -207,7 +206,7 @@ train: {until_end: true, batch: 1}
 		t.Errorf("without dedup, submit says: %s", notes)
 	}
 	s.until("the running job reports the copies", func() bool {
-		return slices.ContainsFunc(s.status("keeps").Notices, func(n wire.Notice) bool { return n.Kind == columnstats.Repeats })
+		return slices.ContainsFunc(s.status("keeps").Notices, func(n wire.Notice) bool { return n.Kind == wire.NoticeRepeats })
 	})
 }
 

@@ -146,6 +146,7 @@ const (
 	NoticeGap    = "gap"    // live updates do not reach the replicas
 	NoticeDrift  = "drift"  // a column's newest values are unlike those before; without a column: predictions have become worse
 
+	NoticeRepeats  = "repeats"  // many rows are copies of others
 	NoticeUnusable = "unusable" // the job has read rows, and could train on none of them
 )
 

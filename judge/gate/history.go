@@ -2,7 +2,6 @@ package gate
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/tidemill/tidemill"
 )
@@ -62,8 +61,8 @@ func (l *Line) holdBack(e History) {
 }
 
 func (l *Line) heldBack() string {
-	return fmt.Sprintf("history was appended to the topic: at least %s rows are over a day older than the events of %s that came before them. "+
+	return fmt.Sprintf("history was appended to the topic: at least %s rows are over a day older than the events that came before them. "+
 		"The job trains on them, but %s serves until the newest versions prove themselves on current rows. "+
 		"`tidemill promote %s --newest` serves them now, and a job with gate.history: serve always does",
-		number(l.s.History.Rows), time.UnixMilli(l.s.Present.Time).UTC().Format(time.RFC3339), l.name(l.s.Serves), l.cfg.Model)
+		number(l.s.History.Rows), l.name(l.s.Serves), l.cfg.Model)
 }

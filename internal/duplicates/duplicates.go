@@ -1,4 +1,9 @@
-package columnstats
+// Package duplicates finds events that were sent to a topic more than once.
+//
+// Equal rows are normal in a table of a few categories, and harmless: new events will equal them too. Copies of one event are not, because
+// the model is then tested on rows that it has learned. Equal rows count as such copies if a column identifies the rows, or if they
+// come in the order of their originals.
+package duplicates
 
 import (
 	"context"
@@ -15,22 +20,15 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Equal rows are normal in a table of a few categories, and harmless: new events will equal them too. Copies of one event are not, because
-// the model is then tested on rows that it has learned. Equal rows count as such copies if a column identifies the rows, or if they
-// come in the order of their originals.
-
-// Repeats is the kind of finding for events that were sent more than once.
-const Repeats = "repeats"
-
 const (
 	leastCopies = 20  // fewer copies are not reported,
 	copiesShare = 100 // nor is less than one row in so many
-	// CheckCopies reads at most so many rows and cells.
+	// Check reads at most so many rows and cells.
 	copiesRows, copiesCells = 100_000, 1_000_000
 )
 
-// CheckCopies reads the newest rows of a topic, and returns a warning if many are copies. Otherwise it returns "".
-func CheckCopies(ctx context.Context, topic source.Topic, info source.Info) (string, error) {
+// Check reads the newest rows of a topic, and returns a warning if many are copies. Otherwise it returns "".
+func Check(ctx context.Context, topic source.Topic, info source.Info) (string, error) {
 	most := min(copiesRows, copiesCells/max(1, info.Schema.NumFields()))
 	share := min(1, float64(most)/float64(max(1, info.Next.Rows()-info.First.Rows())))
 	c := newCopies(info.Schema)
