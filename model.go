@@ -28,6 +28,8 @@ type Spec struct {
 	// Files are those that columns compute with, by their names: SCORE('model.txt'). Each has the SHA-256 by which the object store has it,
 	// set at submit.
 	Files map[string]string `json:"files,omitempty" yaml:"-"`
+	// Import is set in a version that was made of another library's file. Imports of earlier releases lack it.
+	Import *ImportSpec `json:"import,omitempty" yaml:"-"`
 	// Dedup makes the job skip events that were sent more than once.
 	Dedup DedupSpec `json:"dedup,omitzero" yaml:"dedup"`
 	// Where is a condition: rows for which it is not true are passed over. A prediction is given for any row.
@@ -128,6 +130,16 @@ type StreamSpec struct {
 	FromEventTime string `json:"from_event_time,omitempty" yaml:"from_event_time"`
 	// Events is the input topic of the label join that fills Topic. The judge monitors it for drift. Set at submit.
 	Events string `json:"events,omitempty" yaml:"-"`
+}
+
+// ImportSpec holds facts about the inputs of an imported model that its file does not store.
+type ImportSpec struct {
+	// Categorical lists the columns that were pandas categories when a LightGBM model was trained.
+	Categorical []string `json:"categorical,omitempty"`
+	// Codes says that categorical columns hold the codes 0, 1, 2 … on which the model was trained.
+	Codes bool `json:"codes,omitempty"`
+	// Missing is a number that stands for a missing value.
+	Missing *float64 `json:"missing,omitempty"`
 }
 
 // DedupSpec defines repeats: rows whose id has occurred before, within a window of event time.

@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/eventtime"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
-	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
@@ -62,17 +61,13 @@ func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.T
 		return cut, "", err
 	}
 	if s.Time.Column == "" {
-		var sample []arrow.RecordBatch
-		defer func() { rows.ReleaseAll(sample) }()
-		err := source.Sample(ctx, topic, info, sampleRows, func(_ int, rec arrow.RecordBatch) {
-			rec.Retain()
-			sample = append(sample, rec)
-		})
+		sample, err := sampleOf(ctx, topic, info, sampleRows)
 		if err != nil {
 			return nil, "", err
 		}
+		defer sample.Release()
 		// The first column in whose order the rows come is taken, or else the first of all.
-		names := autospec.TimeColumns(info.Schema, sample)
+		names := autospec.TimeColumns(info.Schema, []arrow.RecordBatch{sample})
 		for _, name := range slices.Concat(names, names[:min(1, len(names))]) {
 			s.Time.Column = name
 			if rising, err := merged.Column(ctx, &s, topic, info); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
@@ -39,7 +37,27 @@ type Import struct {
 	// UnseenFrom is an event time from which on no row was used to train the file; "": only future rows are unseen.
 	UnseenFrom string
 	By         string
+
+	// Classes names the file's classes in its own order, if the file does not.
+	Classes []string
+	// Scale says how to read a file that predicts plain numbers: ScaleProbability or ScaleLogOdds for classes, ScaleValue or ScaleLog for a
+	// regression. It may be "" if the file tells.
+	Scale string
+	tidemill.ImportSpec
+	// Check is an Arrow IPC stream of rows with the library's own predictions, in columns that the topic lacks: one column with the
+	// expected answer, or one for each class in the file's order. The import is refused if its answers differ.
+	Check []byte
+	// NoCheck accepts a file although a sample of the topic speaks against it.
+	NoCheck bool
 }
+
+// Values of Import.Scale.
+const (
+	ScaleProbability = "probability"
+	ScaleLogOdds     = "log-odds"
+	ScaleValue       = "value"
+	ScaleLog         = "log" // the logarithm of the value, as with a Poisson or Tweedie loss
+)
 
 // Imported says what became of an Import.
 type Imported struct {
@@ -86,17 +104,20 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	m, note, err := svc.compileImport(ctx, o, s, info.Schema)
+	c, err := svc.newCandidate(ctx, o, s, topic, info)
 	if err != nil {
 		return out, err
 	}
-	if note != "" {
-		out.Notes = append(out.Notes, note)
-	}
-	defer m.Close()
-	if out.Joins, err = expr.Joins(s, info.Schema, expr.Score(o.File, "", o.Columns)); err != nil {
+	defer c.sample.Release()
+	m, err := c.compile(ctx)
+	if err != nil {
 		return out, err
 	}
+	defer m.Close()
+	if o.Check == nil && !o.NoCheck {
+		c.note("the predictions were not compared with the library's own; --check FILE does that")
+	}
+	out.Joins, out.Notes = c.joins, append(out.Notes, c.notes...)
 	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)
 	if err != nil {
 		return out, err
@@ -140,29 +161,48 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	return out, nil
 }
 
-// compileImport adds the file's columns to s and compiles it. The note is not "" if the match of the classes rests on an assumption.
-func (svc *Service) compileImport(ctx context.Context, o *Import, s *tidemill.Spec, schema *arrow.Schema) (*model.Model, string, error) {
-	s.Files = map[string]string{o.File: o.Sum}
-	scores, note, err := scoresOf(foreign.Held(o.Sum), o, &s.Label)
+// ImportPreview has the columns and rows from which a client makes Import.Check.
+type ImportPreview struct {
+	Topic string      `json:"topic"`
+	Joins []expr.Join `json:"joins"`
+	// Rows is an Arrow IPC stream with the topic's schema.
+	Rows []byte `json:"rows,omitempty"`
+}
+
+// PreviewImport matches the inputs of an import and changes nothing. If rowsOf names the model's topic, the result has some hundred of its
+// rows, including rows with missing values. The caller has to be allowed to read that topic.
+func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string) (out ImportPreview, err error) {
+	if err := snapshot.CheckName("model", o.Model); err != nil {
+		return out, err
+	}
+	s, _, err := svc.importSpec(ctx, o)
 	if err != nil {
-		return nil, "", err
+		return out, err
 	}
-	for k, score := range scores {
-		name := scoreColumn
-		if len(scores) > 1 {
-			name += strconv.Itoa(k)
-		}
-		for schema.HasField(name) {
-			name += "_"
-		}
-		s.Columns = append(s.Columns, tidemill.MemorySpec{Name: name, Expr: score})
-		s.Features = append(s.Features, tidemill.FeatureSpec{Name: name, Column: name, Raw: true})
+	if _, err := svc.modelFile(ctx, o.Sum, tidemill.Place{File: o.File}); err != nil {
+		return out, err
 	}
-	m, err := model.CompileIn(ctx, svc.cfg.Bucket, s, schema, engine.Options{})
+	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
 	if err != nil {
-		return nil, "", readable(err, o.File)
+		return out, err
 	}
-	return m, note, nil
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return out, err
+	}
+	c, err := svc.newCandidate(ctx, o, s, topic, info)
+	if err != nil {
+		return out, err
+	}
+	defer c.sample.Release()
+	out.Topic, out.Joins = s.Stream.Topic, c.joins
+	if rowsOf != s.Stream.Topic {
+		c.sample = c.sample.NewSlice(0, 0)
+		defer c.sample.Release()
+	}
+	out.Rows, err = c.rowsToCheck()
+	return out, err
 }
 
 // importSpec returns the spec of an imported version without its columns: it predicts what the model's other versions do, or a label of a topic.
@@ -322,6 +362,9 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 
 // readable names the file in an error that has no better place.
 func readable(err error, file string) error {
+	if e := (*expr.Error)(nil); errors.As(err, &e) {
+		return &tidemill.InputError{Place: tidemill.Place{File: file}, What: e.What, Remedy: e.Remedy}
+	}
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
 		return &tidemill.InputError{Place: tidemill.Place{File: file}, What: in.What, Remedy: in.Remedy}

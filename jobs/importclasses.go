@@ -13,72 +13,222 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign"
 )
 
-// This file matches the classes of an imported file with the values of the label.
+// This file matches the outputs of an imported file with the label. Where the file does not tell, the user is asked, or a note states the assumption.
 
-// scoresOf returns an expression for each output of the imported version, and a note where the match rests on an assumption.
-func scoresOf(m *foreign.Model, o *Import, l *tidemill.LabelSpec) (scores []string, note string, err error) {
-	switch l.Type {
-	case tidemill.Multiclass:
-		return classScores(m, o, l)
-	case tidemill.Regression:
-		if m.Predicts != foreign.Number {
-			return nil, "", misfit(o, "import a regressor", "it predicts %s, and column %s is a number", m.Says(), l.Column)
-		}
-		if l.Offset != 0 { // a version computes differences from it
-			return []string{fmt.Sprintf("%s - (%.17e)", expr.Score(o.File, o.Positive, o.Columns), l.Offset)}, "", nil
-		}
-	default:
-		if note, err = positiveClass(m, o, l); err != nil {
-			return nil, "", err
-		}
+// score returns the expression for one output or class of the file.
+func (c *candidate) score(k int) string {
+	class := strconv.Itoa(k)
+	if k < len(c.file.Classes) {
+		class = c.file.Classes[k]
 	}
-	return []string{expr.Score(o.File, o.Positive, o.Columns)}, note, nil
+	return expr.Score(c.o.File, class, c.o.Columns)
 }
 
-// positiveClass asks which of a file's two classes is the label's positive one, where their names do not say so.
-func positiveClass(m *foreign.Model, o *Import, l *tidemill.LabelSpec) (note string, err error) {
-	if m.Predicts != foreign.Binary || o.Positive != "" {
-		return "", nil
+// classNames returns the names of the file's n classes. Unnamed classes are numbered from 0.
+func (c *candidate) classNames(n int) ([]string, error) {
+	switch {
+	case len(c.o.Classes) == n:
+		return c.o.Classes, nil
+	case len(c.o.Classes) > 0:
+		return nil, misfit(c.o, "name each class once, in the file's order", "--classes has %d names, and the file predicts %s", len(c.o.Classes), c.file.Says())
+	case len(c.file.Classes) == n:
+		return c.file.Classes, nil
 	}
-	if len(m.Classes) == 0 {
-		return fmt.Sprintf("the file has no class names: its class 1 is taken for %s = %s; --positive 0 takes the other class", l.Column, evaluate.Positive(*l)), nil
+	names := make([]string, n)
+	for k := range names {
+		names[k] = strconv.Itoa(k)
 	}
-	for _, c := range m.Classes {
-		_, notNumber := strconv.ParseFloat(c, 64)
-		_, notBool := strconv.ParseBool(strings.ToLower(c))
-		if notNumber == nil || notBool == nil || slices.Contains(l.Positive, c) || slices.Contains(l.Negative, c) {
-			return "", nil
+	return names, nil
+}
+
+// scores returns an expression for each output of the imported version, and sets c.outputs.
+func (c *candidate) scores() ([]string, error) {
+	m, o, l := c.file, c.o, &c.spec.Label
+	scales := []string{ScaleProbability, ScaleLogOdds}
+	if l.Type == tidemill.Regression {
+		scales = []string{ScaleValue, ScaleLog}
+	}
+	switch {
+	case o.Scale != "" && !slices.Contains(scales, o.Scale):
+		return nil, misfit(o, "use "+strings.Join(scales, " or "), "the scale %q does not fit the label in column %s", o.Scale, l.Column)
+	case o.Scale == ScaleLogOdds && m.Predicts != foreign.Number:
+		return nil, misfit(o, "leave --scale out", "it predicts %s", m.Says())
+	case l.Type == tidemill.Multiclass:
+		return c.classScores()
+	case l.Type != tidemill.Regression:
+		score, err := c.binaryScore()
+		return []string{score}, err
+	case m.Predicts != foreign.Number:
+		return nil, misfit(o, "import a regressor", "it predicts %s, and column %s is a number", m.Says(), l.Column)
+	case m.Outputs > 1 && o.Positive == "":
+		return nil, misfit(o, "choose one by its position from 0, as in --positive 0", "it predicts %s", m.Says())
+	}
+	score := expr.Score(o.File, o.Positive, o.Columns)
+	k, _ := strconv.Atoi(o.Positive)
+	if c.outputs = []int{k}; o.Scale == ScaleLog {
+		score = "EXP(" + score + ")"
+	}
+	if l.Offset != 0 { // a version computes differences from it
+		score = fmt.Sprintf("%s - (%.17e)", score, l.Offset)
+	}
+	return []string{score}, nil
+}
+
+const askScale = "say what they are: --scale probability or --scale log-odds"
+
+// holdsProbabilities reports whether the plain numbers of a file are probabilities, or else log-odds.
+func (c *candidate) holdsProbabilities() (bool, error) {
+	switch {
+	case c.o.Scale != "":
+		return c.o.Scale == ScaleProbability, nil
+	case c.file.Scale == foreign.UnknownScale:
+		return false, misfit(c.o, askScale, "column %s has classes, and the file does not tell the scale of its outputs", c.spec.Label.Column)
+	case c.file.Scale == foreign.Logits:
+		c.assumedLogits = true
+		c.note("the network's outputs are taken for logits; --scale probability takes them as they are")
+	}
+	return c.file.Scale == foreign.Probability, nil
+}
+
+// clamped limits a probability so that its logarithm and log-odds are finite.
+func clamped(score string) string {
+	return fmt.Sprintf("(CASE WHEN %s < 6e-8 THEN 6e-8 WHEN %[1]s > 1 - 6e-8 THEN 1 - 6e-8 ELSE %[1]s END)", score)
+}
+
+// binaryScore returns the log-odds of the label's positive class.
+func (c *candidate) binaryScore() (string, error) {
+	m := c.file
+	k, err := c.positiveClass()
+	if c.outputs = []int{k}; err != nil || m.Predicts != foreign.Number {
+		return c.score(k), err
+	}
+	probabilities, err := c.holdsProbabilities()
+	score := c.score(min(k, m.Outputs-1))
+	switch {
+	case probabilities:
+		score = "-LN(1 / " + clamped(score) + " - 1)"
+	case m.Outputs > 1 && m.Scale == foreign.Logits: // of a softmax. The margins of other classifiers are log-odds already
+		var others []string
+		for j := range m.Outputs {
+			if j != k {
+				others = append(others, c.score(j))
+			}
+		}
+		if len(others) == 1 {
+			score += " - " + others[0]
+		} else {
+			score += " - LN(EXP(" + strings.Join(others, ") + EXP(") + "))"
 		}
 	}
-	return "", misfit(o, "say which one is the positive label: --positive "+m.Classes[0],
-		"its classes are %s, and no label of column %s is called so", strings.Join(m.Classes, " and "), l.Column)
+	if m.Outputs == 1 && k == 0 {
+		score = "-(" + score + ")"
+	}
+	return score, err
+}
+
+// positiveClass returns the position of the file's class that is the label's positive one.
+func (c *candidate) positiveClass() (int, error) {
+	o, l := c.o, &c.spec.Label
+	names, err := c.classNames(max(2, c.file.Outputs))
+	if err != nil {
+		return 0, err
+	}
+	if o.Positive != "" {
+		if k := classIndex(names, o.Positive); k >= 0 {
+			return k, nil
+		}
+		if k, err := strconv.Atoi(o.Positive); err == nil && len(c.file.Classes) == 0 && k >= 0 && k < len(names) {
+			return k, nil
+		}
+		return 0, misfit(o, "it has "+strings.Join(names, ", "), "the model has no class %q", o.Positive)
+	}
+	ask := misfit(o, "say which one is the positive label: --positive "+names[0], "its classes are %s, and no label of column %s is called so", strings.Join(names, " and "), l.Column)
+	if len(names) > 2 {
+		return 0, ask
+	}
+	in := func(values []string, k int) bool { return classIndex(values, names[k]) >= 0 }
+	numbered := sameClass(names[0], "0") && sameClass(names[1], "1")
+	// With the labels 1 and 2, a class that is called 1 may just be the second one.
+	byName := !numbered || !slices.ContainsFunc(slices.Concat(l.Positive, l.Negative), func(v string) bool { return classIndex(names, v) < 0 })
+	for k := range 2 {
+		if byName && (in(l.Positive, k) && !in(l.Positive, 1-k) || in(l.Negative, 1-k) && !in(l.Negative, k)) {
+			return k, nil
+		}
+	}
+	if _, number := classValue(names[1]); !number {
+		return 0, ask
+	}
+	// scikit-learn's classifiers number the labels in sorted order, while people who encode them give the positive one the 1.
+	c.assumedPositive = len(l.Positive) > 0 && (len(l.Negative) == 0 || slices.Contains(l.Positive, sortedClasses(slices.Concat(l.Positive, l.Negative))[0]))
+	c.note("the file's classes are not named as the label's: its class %s is taken for %s = %s; --positive %s takes the other class", names[1], l.Column, evaluate.Positive(*l), names[0])
+	return 1, nil
 }
 
 // classScores returns the logarithm of each class's probability, or the logits of a network: the softmax of either gives the probabilities.
-func classScores(m *foreign.Model, o *Import, l *tidemill.LabelSpec) (scores []string, note string, err error) {
-	if n := max(m.Outputs, 2); n != len(l.Classes) || m.Predicts == foreign.Number && m.Outputs == 1 {
-		return nil, "", misfit(o, "import a model of these classes", "it predicts %s, and column %s has %d classes: %s", m.Says(), l.Column, len(l.Classes), strings.Join(l.Classes, ", "))
+func (c *candidate) classScores() (scores []string, err error) {
+	m, o, l := c.file, c.o, &c.spec.Label
+	switch {
+	case max(m.Outputs, 2) != len(l.Classes) || m.Predicts == foreign.Number && m.Outputs == 1:
+		return nil, misfit(o, "import a model of these classes", "it predicts %s, and column %s has %d classes: %s", m.Says(), l.Column, len(l.Classes), strings.Join(l.Classes, ", "))
+	case o.Positive != "":
+		return nil, misfit(o, "leave --positive out", "column %s has several classes, and no positive one", l.Column)
+	case m.OneVersusRest && !o.NoCheck:
+		return nil, misfit(o, "train with objective='multiclass', or accept normalized probabilities with --no-check", "its probabilities do not add up to 1, and those of a version do")
 	}
-	if o.Positive != "" {
-		return nil, "", misfit(o, "leave --positive out", "column %s has several classes, and no positive one", l.Column)
+	names, err := c.classNames(len(l.Classes))
+	if err != nil {
+		return nil, err
 	}
-	sorted := sortedClasses(l.Classes)
-	byName := len(m.Classes) > 0 && !slices.ContainsFunc(l.Classes, func(c string) bool { return !slices.Contains(m.Classes, c) })
-	for _, class := range l.Classes {
-		if !byName {
-			class = strconv.Itoa(slices.Index(sorted, class))
-			if len(m.Classes) > 0 && !slices.Contains(m.Classes, class) {
-				return nil, "", misfit(o, "train it on the label's own values", "its classes are %s, and those of column %s are %s", strings.Join(m.Classes, ", "), l.Column, strings.Join(sorted, ", "))
+	if slices.ContainsFunc(l.Classes, func(class string) bool { return classIndex(names, class) < 0 }) {
+		sorted := sortedClasses(l.Classes)
+		for k, name := range names {
+			if !sameClass(name, strconv.Itoa(k)) {
+				return nil, misfit(o, "name the label's values in the file's order with --classes", "its classes are %s, and those of column %s are %s", strings.Join(names, ", "), l.Column, strings.Join(sorted, ", "))
 			}
-			note = fmt.Sprintf("the file numbers its classes from 0: they are taken for the values of %s in sorted order, %s", l.Column, strings.Join(sorted, ", "))
 		}
-		score := expr.Score(o.File, class, o.Columns)
+		names = sorted
+		c.note("the file numbers its classes from 0: they are taken for the values of %s in sorted order, %s; --classes gives another order", l.Column, strings.Join(sorted, ", "))
+	}
+	probabilities := false
+	if m.Predicts == foreign.Number {
+		probabilities, err = c.holdsProbabilities()
+	}
+	for _, class := range l.Classes {
+		k := classIndex(names, class)
+		score := c.score(k)
 		if m.Predicts != foreign.Number { // log-odds
 			score = "-LN(1 + EXP(-" + score + "))"
+		} else if probabilities {
+			score = "LN(" + clamped(score) + ")"
 		}
-		scores = append(scores, score)
+		scores, c.outputs = append(scores, score), append(c.outputs, k)
 	}
-	return scores, note, nil
+	return scores, err
+}
+
+// classValue reads a class that is a number or a boolean.
+func classValue(name string) (float64, bool) {
+	if at := slices.Index([]string{"false", "true"}, strings.ToLower(name)); at >= 0 {
+		return float64(at), true
+	}
+	v, err := strconv.ParseFloat(name, 64)
+	return v, err == nil
+}
+
+// sameClass reports whether two names mean one class, as 1, 1.0 and True do.
+func sameClass(a, b string) bool {
+	a, b = strings.TrimSpace(a), strings.TrimSpace(b)
+	x, aNumber := classValue(a)
+	y, bNumber := classValue(b)
+	return a == b || aNumber && bNumber && x == y
+}
+
+// classIndex returns the position of a class among names, or -1.
+func classIndex(names []string, class string) int {
+	if k := slices.Index(names, class); k >= 0 {
+		return k
+	}
+	return slices.IndexFunc(names, func(name string) bool { return sameClass(name, class) })
 }
 
 // sortedClasses orders classes as scikit-learn numbers them: numbers by value, texts by their characters.

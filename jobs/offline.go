@@ -7,7 +7,6 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
@@ -81,17 +80,16 @@ func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v
 			s.Columns = append(s.Columns, c)
 		}
 	}
-	m, note, err := o.svc.compileImport(ctx, i, s, info.Schema)
+	c, err := o.svc.newCandidate(ctx, i, s, o.topic, info)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer c.sample.Release()
+	m, err := c.compile(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer m.Close()
-	if note != "" {
-		notes = append(notes, note)
-	}
-	if _, err := expr.Joins(s, info.Schema, expr.Score(i.File, "", i.Columns)); err != nil {
-		return nil, nil, err
-	}
 	v, err = importedFiles(m)
-	return v, notes, err
+	return v, append(notes, c.notes...), err
 }

@@ -2,18 +2,30 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 func newImport(a *app) *cobra.Command {
 	p, o := peer{}, jobs.Import{}
+	var (
+		check   string
+		missing float64
+	)
 	cmd := &cobra.Command{
 		Use:   "import MODEL FILE",
 		Short: "Import a model trained with scikit-learn, LightGBM, XGBoost, CatBoost or PyTorch",
@@ -26,14 +38,24 @@ than a constant prediction or than the newest versions of the model's own job.
 
 Columns are matched to the file's inputs by name. If the inputs have no names, as with a matrix in
 ONNX, the file gets the topic's numeric columns in order, or the columns in --columns. For a new
-model, --topic and --label specify what it predicts.`,
+model, --topic and --label specify what it predicts.
+
+The file is tried on a sample of the topic. --check also compares its answers with the library's
+own: give some hundred rows, including rows with missing values, with a column named prediction.
+For several classes, give prediction_0, prediction_1 and so on, in the file's order.`,
 		Example: `  tidemill import fraud model.txt
   tidemill import fraud net.onnx --columns amount,age
   tidemill import churn churn.json --topic users --label churned`,
 		Args: args(2, 2, "MODEL FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			o.Model, o.File = given[0], filepath.Base(given[1])
-			return a.importModel(cmd.Context(), &p, given[1], &o)
+			if cmd.Flags().Changed("missing") {
+				o.Missing = &missing
+			}
+			if check != "" && o.NoCheck {
+				return tidemill.Invalid("--check and --no-check contradict each other", "give one of them")
+			}
+			return a.importModel(cmd.Context(), &p, given[1], check, &o)
 		},
 	}
 	p.flags(cmd)
@@ -43,10 +65,17 @@ model, --topic and --label specify what it predicts.`,
 	f.StringVar(&o.Topic, "topic", "", "topic of a new model")
 	f.StringVar(&o.Label, "label", "", "column that a new model predicts")
 	f.StringVar(&o.UnseenFrom, "unseen-from", "", "the file was not trained on rows from this event time on, such as 2026-12-01T00:00:00Z (default: now)")
+	f.StringVar(&check, "check", "", "file of rows with the library's predictions; the import is refused if its answers differ")
+	f.BoolVar(&o.NoCheck, "no-check", false, "accept the file even if a sample of the topic speaks against it")
+	f.StringSliceVar(&o.Classes, "classes", nil, "values of the label in the order of the file's classes")
+	f.StringVar(&o.Scale, "scale", "", "scale of the outputs, if the file does not tell: probability or log-odds; for a regression, value or log")
+	f.Float64Var(&missing, "missing", 0, "number that stood for a missing value in training, as XGBoost's missing=")
+	f.BoolVar(&o.Codes, "codes", false, "categorical columns hold the codes that the model was trained on (XGBoost before 3.1)")
+	f.StringSliceVar(&o.Categorical, "categorical", nil, "columns that were pandas categories, if a LightGBM file leaves that open")
 	return cmd
 }
 
-func (a *app) importModel(ctx context.Context, p *peer, path string, o *jobs.Import) error {
+func (a *app) importModel(ctx context.Context, p *peer, path, check string, o *jobs.Import) error {
 	data, err := readModel(path)
 	if err != nil {
 		return err
@@ -64,11 +93,57 @@ func (a *app) importModel(ctx context.Context, p *peer, path string, o *jobs.Imp
 		return err
 	}
 	o.Sum = sums[o.File]
+	if check != "" {
+		if o.Check, err = a.rowsToCheck(ctx, c, check, o); err != nil {
+			return err
+		}
+	}
 	out, err := asked(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.jobs.Import(ctx, o) })
 	if err != nil {
 		return err
 	}
 	return a.result(out, func(w io.Writer) { tellImport(w, o.File, &out) })
+}
+
+// checkedRows is how many rows of the file of --check are read.
+const checkedRows = 1000
+
+// rowsToCheck encodes the first rows of a file. The model's inputs get the types that they have in the topic.
+func (a *app) rowsToCheck(ctx context.Context, c *cluster, name string, o *jobs.Import) ([]byte, error) {
+	preview, err := asked(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.jobs.PreviewImport(ctx, o, "") })
+	if err != nil {
+		return nil, err
+	}
+	topic, err := predict.DecodeRows(preview.Rows)
+	if err != nil {
+		return nil, err
+	}
+	defer topic.Release()
+	opts := file.Options{Parquet: parquet.Open, Names: colname.Of(topic.Schema()), Types: map[string]arrow.DataType{}}
+	for _, j := range preview.Joins {
+		if f, _ := colname.Field(topic.Schema(), j.Column); f.Type != nil && !arrow.IsInteger(f.Type.ID()) { // pandas writes integers with gaps as 7.0
+			opts.Types[f.Name] = f.Type
+		}
+	}
+	in, err := os.Open(name)
+	if err != nil {
+		return nil, inputFile(name, err)
+	}
+	defer in.Close()
+	rows, err := a.openRows(name, in, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	chunk, err := rows.Next(checkedRows)
+	if errors.Is(err, io.EOF) {
+		return nil, tidemill.Invalid("%s has no rows", "give some hundred rows with the library's predictions", name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer chunk.Rows.Release()
+	return predict.EncodeRows(chunk.Rows)
 }
 
 func tellImport(w io.Writer, file string, out *jobs.Imported) {
@@ -78,6 +153,11 @@ func tellImport(w io.Writer, file string, out *jobs.Imported) {
 		rows = append(rows, []string{orElse(j.Input, fmt.Sprint("number ", i+1)), j.Column})
 	}
 	table(w, "INPUT COLUMN", rows)
+	for _, j := range out.Joins {
+		if j.Values > 0 && j.Unknown == 0 { // the others have a note
+			fmt.Fprintf(w, "all %s sampled values of column %q match a category\n", count(j.Values), j.Column)
+		}
+	}
 	for _, n := range out.Notes {
 		fmt.Fprintf(w, "\n%s\n", n)
 	}

@@ -1,6 +1,9 @@
 package expr
 
 import (
+	"math"
+	"slices"
+
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
@@ -11,35 +14,92 @@ import (
 type Join struct {
 	Input  string `json:"input"` // "": the file does not name it
 	Column string `json:"column"`
+	// Categorical is true if the file lists the input's values. Values then counts the sampled rows that have a value in the column, and
+	// Unknown those whose value is not listed.
+	Categorical bool  `json:"categorical,omitempty"`
+	Values      int64 `json:"values,omitempty"`
+	Unknown     int64 `json:"unknown,omitempty"`
+	// Example is one of the listed values.
+	Example string `json:"-"`
 }
 
-// Joins lists the inputs of SCORE(file, …), written by Score for a job s on a topic. The file is held by now.
-func Joins(s *tidemill.Spec, schema *arrow.Schema, score string) (out []Join, err error) {
-	defer Catch(&err)
-	n, err := Parse(score, s.Stream.Topic)
+// Joins checks the inputs of an imported file against a sample of its topic, which may be empty, and describes them. columns names the
+// inputs in order, or is nil. The file must be held.
+func Joins(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) ([]Join, error) {
+	return filesOf(s).join(s, sample, file, columns)
+}
+
+// FindCategorical returns the columns that were pandas categories in a LightGBM model, if the file leaves that open and the sample's values
+// decide it. Otherwise it returns nil.
+func FindCategorical(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) (names []string) {
+	f, none := filesOf(s), sample.NewSlice(0, 0)
+	defer none.Release()
+	if _, err := f.join(s, none, file, columns); err == nil {
+		return nil
+	}
+	f.sample = sample
+	joins, _ := f.join(s, none, file, columns) // Joins reports the error
+	for _, j := range joins {
+		if j.Categorical {
+			names = append(names, j.Column)
+		}
+	}
+	return names
+}
+
+// mostlyAmong reports whether nine in ten sampled values of a numeric column are among the categories. Without a sample it returns true.
+func (f *files) mostlyAmong(column string, categories []string) bool {
+	if f.sample == nil || !f.sample.Schema().HasField(column) {
+		return true
+	}
+	values, found := f.sample.Column(f.sample.Schema().FieldIndices(column)[0]), 0
+	find := positions(categories, func(s string) (float64, bool) { return parseFloat(numeral(s)) })
+	for i := range values.Len() {
+		if x, ok := parseFloat(values.ValueStr(i)); ok {
+			if _, ok := find(x); ok {
+				found++
+			}
+		}
+	}
+	return 10*found >= 9*(values.Len()-values.NullN())
+}
+
+func (f *files) join(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) (out []Join, err error) {
+	class := "0"
+	f.joins = &out
+	if m := f.model(file); m != nil && len(m.Classes) > 0 {
+		class = m.Classes[0]
+	}
+	n, err := Parse(Score(file, class, columns), s.Stream.Topic)
 	if err != nil {
 		return nil, err
 	}
-	f := filesOf(s)
-	m := trained.Held(f.sums[n.Args[0].Name])
-	if m == nil {
-		fail(n.At, "", "the file was not read before")
+	p, err := compileFor(n, sample.Schema(), f, true)
+	if err == nil && sample.NumRows() > 0 {
+		_, err = p.NewEvaluator().run(sample)
 	}
-	for _, a := range n.Args[1:] {
-		if a.Op == OpColumn {
-			out = append(out, Join{Column: a.Name})
+	return out, err
+}
+
+// describe adds an input to f.joins. It returns take, extended so that it counts the values that match no category.
+func (f *files) describe(in *trained.Input, v value, take func(*Evaluator, *trained.Values)) func(*Evaluator, *trained.Values) {
+	at, known := len(*f.joins), slices.Concat(in.Categories, in.Encoded)
+	if *f.joins = append(*f.joins, Join{Input: in.Name, Column: v.n.Name, Categorical: len(known) > 0}); len(known) == 0 {
+		return take
+	}
+	code := codes(known, v, f.former)
+	return func(e *Evaluator, to *trained.Values) {
+		j := &(*f.joins)[at]
+		j.Example = known[0]
+		code(e, to)
+		for r, k := range to.Numbers {
+			if e.regs[v.reg].null[r] != 0 || v.typ == VarChar && e.regs[v.reg].texts[r] == "" {
+				continue
+			}
+			if j.Values++; math.IsNaN(k) {
+				j.Unknown++
+			}
 		}
+		take(e, to)
 	}
-	if len(out) == 0 {
-		b := builder{schema: schema, files: f, suggest: true, p: &Program{node: n, schema: schema, files: f}}
-		for _, v := range b.joined(n, m) {
-			out = append(out, Join{Column: v.n.Name})
-		}
-	}
-	for i := range out {
-		if i < len(m.Inputs) {
-			out[i].Input = m.Inputs[i].Name
-		}
-	}
-	return out, nil
 }

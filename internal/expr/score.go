@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	trained "github.com/tidemill/tidemill/internal/foreign"
 )
@@ -20,10 +22,37 @@ type files struct {
 	sums   map[string]string // SHA-256 by name
 	except []string          // columns that no model reads by their place: label, weight and time
 	label  []string          // values of the label that are positive
+	former bool              // files are read as earlier releases did
+	facts  tidemill.ImportSpec
+	joins  *[]Join           // if not nil, SCORE describes its inputs there, and errors name the flags of import
+	sample arrow.RecordBatch // rows for FindCategorical, or nil
 }
 
 func filesOf(s *tidemill.Spec) *files {
-	return &files{s.Files, []string{s.Label.Column, s.Weight, s.Time.Column}, s.Label.Positive}
+	f := &files{sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: s.Rules < tidemill.RulesLanes}
+	if s.Import != nil {
+		f.former, f.facts = false, *s.Import
+	}
+	return f
+}
+
+// ModelOf returns the model in a file as a job reads it, or nil if the file is not held.
+func ModelOf(s *tidemill.Spec, file string) *trained.Model { return filesOf(s).model(file) }
+
+func (f *files) model(name string) *trained.Model {
+	m := trained.Held(f.sums[name])
+	if m != nil && f.former {
+		return m.Former()
+	}
+	return m
+}
+
+// remedy chooses between the advice for a SCORE expression and that for an import.
+func (f *files) remedy(ofScore, ofImport string) string {
+	if f.joins != nil {
+		return ofImport
+	}
+	return ofScore
 }
 
 // Scored returns the names of the files that the expressions of s compute with.
@@ -96,9 +125,12 @@ func (b *builder) score(n *Node) value {
 	case b.files.sums[file.Name] == "":
 		fail(file.At, "submit with a program that knows SCORE", "the file %s was not sent along", QuoteText(clip(file.Name)))
 	}
-	m := trained.Held(b.files.sums[file.Name])
+	m := b.files.model(file.Name)
 	if m == nil {
 		fail(file.At, "", "the file %s was not read before", QuoteText(clip(file.Name)))
+	}
+	if m.Unsupported != nil {
+		fail(file.At, "export the model without it", "%v", m.Unsupported)
 	}
 	args, class := n.Args[1:], ""
 	if len(args) > 0 && args[0].Op == OpText {
@@ -106,6 +138,9 @@ func (b *builder) score(n *Node) value {
 	}
 	var values []value
 	if len(args) > 0 {
+		if f := m.Former(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) { // no tree reads the last columns
+			m = f
+		}
 		if len(args) != len(m.Inputs) {
 			fail(args[0].At, "name its columns in their order: "+inputsOf(m), "the model reads %d columns, not %d", len(m.Inputs), len(args))
 		}
@@ -115,14 +150,21 @@ func (b *builder) score(n *Node) value {
 	} else {
 		values = b.joined(n, m)
 	}
-	if settled, err := m.Settle(func(i int) bool { return values[i].typ == VarChar }); err == nil {
+	if settled, err := m.Settle(func(i int, categories []string) trained.Fit { return b.files.fit(values[i], categories) }); err == nil {
 		m = settled
 	} else {
-		fail(n.At, "", "%v", err)
+		fail(n.At, b.files.remedy("train on unordered categories only", "name them with --categorical"), "%v", err)
 	}
 	take := make([]func(e *Evaluator, to *trained.Values), len(values))
 	for i, v := range values {
-		take[i] = b.input(m, i, v)
+		in := &m.Inputs[i]
+		if named := len(args) > 0 && b.files.joins == nil; in.Uncoded && (!b.files.facts.Codes && !named || v.typ == VarChar) {
+			fail(n.At, "train with XGBoost 3.1 or later; if the column holds the codes 0, 1, 2 … themselves, "+b.files.remedy("name the columns after the file", "add --codes"),
+				"%s was a category in training, and the file does not store its values", v.n)
+		}
+		if take[i] = b.input(in, v); b.files.joins != nil {
+			take[i] = b.files.describe(in, v, take[i])
+		}
 	}
 	place := b.class(n, m, class)
 	b.p.slow = true
@@ -170,9 +212,10 @@ func (b *builder) joined(n *Node, m *trained.Model) []value {
 		}
 	}
 	named := func(in trained.Input) bool { return in.Name != "" }
-	if !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && !b.has(m.Inputs[0].Name) {
+	madeUp := m.Numbered && slices.ContainsFunc(m.Inputs, func(in trained.Input) bool { return !b.has(in.Name) })
+	if madeUp || !slices.ContainsFunc(m.Inputs, named) || len(m.Inputs) == 1 && !b.has(m.Inputs[0].Name) {
 		if len(numbers) != len(m.Inputs) {
-			fail(n.At, fmt.Sprintf("name them in their order: SCORE(%s, %s, …)", n.Args[0], Quote(numbersOr(numbers))),
+			fail(n.At, b.files.remedy(fmt.Sprintf("name them in their order: SCORE(%s, %s, …)", n.Args[0], Quote(numbersOr(numbers))), "name them in their order with --columns"),
 				"the file names no columns, and reads %d numbers where the topic has %d: %s", len(m.Inputs), len(numbers), listed(numbers))
 		}
 		return b.columns(n, numbers)
@@ -186,7 +229,7 @@ func (b *builder) joined(n *Node, m *trained.Model) []value {
 		names = append(names, name)
 	}
 	if len(missing) > 0 {
-		remedy := "name its columns in their order after the file"
+		remedy := "name its columns in their order " + b.files.remedy("after the file", "with --columns")
 		if near := tidemill.Nearest(missing[0], fields); near != "" {
 			remedy = fmt.Sprintf("%s may be %s: %s", missing[0], near, remedy)
 		}
@@ -267,10 +310,13 @@ func (b *builder) class(n *Node, m *trained.Model, class string) int {
 	return 0
 }
 
-// input returns what reads a value for a model's input i, by the type that the topic has.
-func (b *builder) input(m *trained.Model, i int, v value) func(e *Evaluator, to *trained.Values) {
-	in := &m.Inputs[i]
+// input returns what reads a value for a model's input, by the type that the topic has.
+func (b *builder) input(in *trained.Input, v value) func(e *Evaluator, to *trained.Values) {
+	if len(in.Encoded) > 0 && !in.Text && v.typ == VarChar {
+		return encodedNumbers(in.Encoded, v)
+	}
 	if in.Text {
+		respell := encodedTexts(in.Encoded, v)
 		if v.typ != VarChar {
 			v = b.cast(v.n, v, VarChar)
 		}
@@ -281,77 +327,30 @@ func (b *builder) input(m *trained.Model, i int, v value) func(e *Evaluator, to 
 					to.Texts[r] = ""
 				}
 			}
+			respell(e, to)
 		}
 	}
 	if len(in.Categories) > 0 {
-		return codes(in.Categories, v)
+		return codes(in.Categories, v, b.files.former)
 	}
 	switch v.typ {
 	case VarChar:
-		fail(v.n.At, fmt.Sprintf("write CAST(%s AS DOUBLE) after the file where it is a number", v.n), "the model takes a number of %s, which is text", v.n)
+		fail(v.n.At, b.files.remedy(fmt.Sprintf("write CAST(%s AS DOUBLE) after the file where it is a number", v.n), "train it on the topic's own values, or import a pipeline with the encoder"), "the model takes a number of %s, which is text", v.n)
 	case Timestamp:
-		fail(v.n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) after the file", v.n), "the model takes a number of %s, which is a time", v.n)
+		fail(v.n.At, b.files.remedy(fmt.Sprintf("write EXTRACT(EPOCH FROM %s) after the file", v.n), "add the number to the topic as a column"), "the model takes a number of %s, which is a time", v.n)
 	case Null:
 		fail(v.n.At, "name a column", "the model takes a number of %s", v.n)
 	case Double:
 	default:
 		v = b.cast(v.n, v, Double)
 	}
+	mark := b.files.facts.Missing
 	return func(e *Evaluator, to *trained.Values) {
 		from := &e.regs[v.reg]
 		out := resize(&to.Numbers, e.n)
 		copy(out, from.nums)
 		for r, null := range from.null[:e.n] {
-			if null != 0 {
-				out[r] = math.NaN()
-			}
-		}
-	}
-}
-
-// codes turns values into the places of categories that are the same, also where the topic took texts for numbers, times or truth values. Others
-// are missing.
-func codes(categories []string, v value) func(e *Evaluator, to *trained.Values) {
-	switch v.typ {
-	case VarChar:
-		return lookedUp(v, textsOf, categories, func(s string) (string, bool) { return s, true })
-	case Boolean:
-		return lookedUp(v, bitsOf, categories, func(s string) (uint8, bool) {
-			b, err := strconv.ParseBool(strings.ToLower(s))
-			return bit(b), err == nil
-		})
-	case Timestamp:
-		return lookedUp(v, intsOf, categories, func(s string) (int64, bool) {
-			t, err := tidemill.ParseTime(s)
-			return t.UnixMicro(), err == nil
-		})
-	case BigInt:
-		return lookedUp(v, intsOf, categories, func(s string) (int64, bool) {
-			f, err := strconv.ParseFloat(s, 64)
-			return int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53
-		})
-	}
-	return lookedUp(v, numsOf, categories, func(s string) (float64, bool) {
-		f, err := strconv.ParseFloat(s, 64)
-		return f, err == nil
-	})
-}
-
-func lookedUp[T comparable](v value, of func(*vector) *[]T, categories []string, read func(string) (T, bool)) func(e *Evaluator, to *trained.Values) {
-	places := map[T]float64{}
-	for i, c := range categories {
-		if k, ok := read(c); ok {
-			if _, twice := places[k]; !twice {
-				places[k] = float64(i)
-			}
-		}
-	}
-	return func(e *Evaluator, to *trained.Values) {
-		from := &e.regs[v.reg]
-		out := resize(&to.Numbers, e.n)
-		for r, x := range (*of(from))[:e.n] {
-			k, ok := places[x]
-			if out[r] = k; !ok || from.null[r] != 0 {
+			if null != 0 || mark != nil && float32(out[r]) == float32(*mark) {
 				out[r] = math.NaN()
 			}
 		}

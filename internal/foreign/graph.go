@@ -1,6 +1,10 @@
 package foreign
 
-import "github.com/tidemill/tidemill/internal/foreign/onnx"
+import (
+	"fmt"
+
+	"github.com/tidemill/tidemill/internal/foreign/onnx"
+)
 
 // graphModel is an ONNX file.
 type graphModel struct {
@@ -27,7 +31,74 @@ func readONNX(data []byte) (*Model, error) {
 	default:
 		m.Predicts = Classes
 	}
+	m.keepFormer("").compute = c
+	for i, in := range g.Inputs {
+		m.Inputs[i].Encoded = in.Categories
+	}
+	m.Unsupported, m.MayLackLink = g.Unsupported, g.Metadata[treesKey] == ""
+	switch {
+	case g.Metadata[treesKey] != "":
+		return m.followedBy(g, g.Metadata[treesKey])
+	case g.Unbounded && g.Probabilities: // the margins of a classifier, or independent probabilities
+		m.Predicts, m.Outputs, c = Number, g.Outputs, &graphModel{graph: g}
+	case g.Network:
+		m.Scale = Logits
+	}
 	return m.of(c)
+}
+
+// treesKey names the entry in an ONNX file's metadata that holds a LightGBM or XGBoost model as text. The graph's outputs are its inputs.
+const treesKey = "tidemill.trees.1"
+
+// pipeline is a graph that prepares the columns for trees.
+type pipeline struct {
+	graph *onnx.Graph
+	trees computer
+}
+
+// followedBy returns m with the predictions of the trees in a file.
+func (m *Model) followedBy(g *onnx.Graph, file string) (*Model, error) {
+	if !isLightGBM([]byte(file)) && file[0] != '{' {
+		return nil, fmt.Errorf("%s holds no model of LightGBM or XGBoost", treesKey)
+	}
+	t, err := Read([]byte(file))
+	if err != nil {
+		return nil, err
+	}
+	if len(t.Inputs) != g.Outputs {
+		return nil, fmt.Errorf("the graph makes %d columns, and the trees after it read %d", g.Outputs, len(t.Inputs))
+	}
+	m.Predicts, m.Outputs, m.Scale, m.OneVersusRest, m.Classes = t.Predicts, t.Outputs, t.Scale, t.OneVersusRest, nil
+	return m.of(&pipeline{g, t.compute})
+}
+
+func (p *pipeline) prepare(in []Values, n int) ([]Values, error) {
+	width := p.graph.Outputs
+	byRow, byColumn, out := make([]float64, n*width), make([]float64, n*width), make([]Values, width)
+	if err := p.graph.Run(byRow, columns(in), n); err != nil {
+		return nil, err
+	}
+	for c := range out {
+		out[c].Numbers = byColumn[c*n:][:n]
+		for r := range n {
+			out[c].Numbers[r] = byRow[r*width+c]
+		}
+	}
+	return out, nil
+}
+
+func (p *pipeline) predict(dst []float64, in []Values, n int) (err error) {
+	if in, err = p.prepare(in, n); err != nil {
+		return err
+	}
+	return p.trees.predict(dst, in, n)
+}
+
+func (p *pipeline) logOdds(dst []float64, in []Values, n, class int) (err error) {
+	if in, err = p.prepare(in, n); err != nil {
+		return err
+	}
+	return p.trees.logOdds(dst, in, n, class)
 }
 
 // columns gives a graph the values of its inputs.

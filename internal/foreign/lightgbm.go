@@ -4,11 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/foreign/forest"
 	"github.com/tidemill/tidemill/internal/kernel"
 )
@@ -53,10 +51,20 @@ func readLightGBM(text string) (*Model, error) {
 		return nil, err
 	}
 	for _, name := range strings.Fields(whole["feature_names"]) {
-		m.Inputs = append(m.Inputs, Input{Name: given(name, "Column_")})
+		m.Inputs = append(m.Inputs, Input{Name: name})
 	}
-	if err := lightGBMCategories(m, strings.Fields(whole["feature_infos"]), tail); err != nil {
+	if err := lightGBMCategories(m, tail); err != nil {
 		return nil, err
+	}
+	m.ranges = strings.Fields(whole["feature_infos"])
+	m.keepFormer("Column_").assignFormerly(m.ranges)
+	m.Inputs = nil
+	for i, name := range strings.FieldsFunc(whole["feature_names"], func(r rune) bool { return r == ' ' }) { // a name may hold other spaces
+		m.Inputs = append(m.Inputs, Input{Name: name, Categorical: i < len(m.ranges) && m.ranges[i] != "none" && m.ranges[i][0] != '['})
+	}
+	m.Numbered = numbered(m.Inputs, "Column_")
+	if settled, err := m.assign(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
+		m.Inputs = settled.Inputs // for callers without a topic; Settle may know better
 	}
 	return m.of(t)
 }
@@ -94,7 +102,7 @@ func lightGBMObjective(m *Model, t *treeModel, objective []string) error {
 	case "multiclass":
 		m.Predicts, t.link = Classes, softmax
 	case "multiclassova":
-		m.Predicts, t.link, t.scale = Classes, logit, sigmoid
+		m.Predicts, m.OneVersusRest, t.link, t.scale = Classes, true, logit, sigmoid
 	case "cross_entropy_lambda":
 		t.link = intensity
 	case "poisson", "gamma", "tweedie":
@@ -199,8 +207,8 @@ func setOf(k float64, bounds, words []int32) ([]uint64, error) {
 	return set, nil
 }
 
-// lightGBMCategories gives inputs the categories that pandas had. The file lists them without names, in the order of the columns.
-func lightGBMCategories(m *Model, infos []string, tail string) error {
+// lightGBMCategories reads the categories that pandas had. The file lists them without names, in the order of the columns.
+func lightGBMCategories(m *Model, tail string) error {
 	for line := range strings.Lines(tail) {
 		v, ok := strings.CutPrefix(strings.TrimSpace(line), "pandas_categorical:")
 		if !ok || v == "null" {
@@ -220,32 +228,6 @@ func lightGBMCategories(m *Model, infos []string, tail string) error {
 			m.lists = append(m.lists, texts)
 		}
 	}
-	// Ranges of numbers are [low:high], categories a:b:c, and a constant column of either kind is none.
-	var certain, possible []int
-	for i := range m.Inputs {
-		switch {
-		case i >= len(infos) || infos[i] == "none":
-			possible = append(possible, i)
-		case !strings.HasPrefix(infos[i], "["):
-			certain, possible = append(certain, i), append(possible, i)
-			m.Inputs[i].Categorical = true
-		}
-	}
-	if len(m.lists) == 0 {
-		return nil
-	}
-	switch len(m.lists) {
-	case len(certain):
-		possible = certain
-	case len(possible):
-	default: // some constant columns are texts, and the topic says which
-		m.open = possible
-		return nil
-	}
-	for k, i := range possible {
-		m.Inputs[i].Categorical, m.Inputs[i].Categories = true, m.lists[k]
-	}
-	m.lists = nil
 	return nil
 }
 
@@ -256,27 +238,4 @@ func sigmoidOf(x float64) float64 {
 		return e / (1 + e)
 	}
 	return 1 / (1 + e)
-}
-
-// Settle returns m with the categories whose columns LightGBM's file leaves open: it lists them without names, and does not say of a column
-// with one value whether that was a text. text says which inputs are texts in a topic. Other models are returned as they are.
-func (m *Model) Settle(text func(i int) bool) (*Model, error) {
-	if len(m.lists) == 0 {
-		return m, nil
-	}
-	var at []int
-	for _, i := range m.open {
-		if m.Inputs[i].Categorical || text(i) {
-			at = append(at, i)
-		}
-	}
-	if len(at) != len(m.lists) {
-		return nil, tidemill.Invalid("the file has categories of %d columns, and %d columns of the topic can be those", "train without the columns that have one value alone", len(m.lists), len(at))
-	}
-	s := *m
-	s.lists, s.open, s.Inputs = nil, nil, slices.Clone(m.Inputs)
-	for k, i := range at {
-		s.Inputs[i].Categorical, s.Inputs[i].Categories = true, m.lists[k]
-	}
-	return &s, nil
 }

@@ -21,6 +21,17 @@ const (
 	Classes                   // a probability for each class
 )
 
+// Scale says how a number relates to a probability.
+type Scale uint8
+
+// Scales.
+const (
+	UnknownScale Scale = iota // a regressor's, for example
+	Probability
+	LogOdds
+	Logits // the outputs of a network, which are log-odds by convention
+)
+
 // Input is one value that a model reads of a row.
 type Input struct {
 	// Name is the column's, "" where the file has none: it then goes by its place.
@@ -30,6 +41,10 @@ type Input struct {
 	// Categorical inputs take the code of a category, which is its place in Categories; without those, the topic's own whole numbers.
 	Categorical bool
 	Categories  []string
+	// Encoded are the values that the model itself looks up. It takes such a value, and not a code.
+	Encoded []string
+	// Uncoded is true if the model was trained on categories whose values the file may have lost.
+	Uncoded bool
 }
 
 // Model is what a file says. It is immutable and safe for concurrent use.
@@ -40,6 +55,20 @@ type Model struct {
 	// Classes are named as the file does, in the order of outputs; a Binary model has two. Many files name none.
 	Classes []string
 	Outputs int // numbers for a row
+	// Scale is that of a model that predicts a Number.
+	Scale Scale
+	// MayLackLink is true if the format does not record the loss, so that a Number may be a logarithm.
+	MayLackLink bool
+	// OneVersusRest is true if the probabilities of the classes need not add up to 1.
+	OneVersusRest bool
+	// Numbered is true if the inputs are called f0, f1 … in order, as a library calls the columns of a matrix.
+	Numbered bool
+	// Unsupported is the reason why new jobs and imports must refuse the model, or nil.
+	Unsupported error
+
+	former *Model   // see Former
+	owner  *Model   // of a copy: keeps the original in the cache of Held
+	ranges []string // LightGBM's feature_infos
 
 	compute computer
 	// LightGBM's lists of categories whose columns the file leaves open: open are the inputs that may have one.
@@ -102,12 +131,13 @@ func Read(data []byte) (m *Model, err error) {
 
 // of completes m with what computes it.
 func (m *Model) of(c computer) (*Model, error) {
-	m.compute = c
+	if m.compute = c; m.former != nil && m.former.compute == nil {
+		_, _ = m.former.of(c)
+	}
 	if t, ok := c.(*treeModel); ok {
 		for len(m.Inputs) < t.forest.Width() {
 			m.Inputs = append(m.Inputs, Input{})
 		}
-		t.width = len(m.Inputs)
 	}
 	return m, nil
 }
@@ -179,14 +209,14 @@ func oddsOf(p float64) float64 {
 	return kernel.Log(p / (1 - p))
 }
 
-// given returns a column's name, or "" for one that a library made up, such as Column_0 and f0.
-func given(name, prefix string) string {
-	if rest, ok := strings.CutPrefix(name, prefix); ok {
-		if _, err := strconv.Atoi(rest); err == nil {
-			return ""
+// numbered reports whether the inputs are called PREFIX0, PREFIX1 and so on.
+func numbered(inputs []Input, prefix string) bool {
+	for i := range inputs {
+		if inputs[i].Name != prefix+strconv.Itoa(i) {
+			return false
 		}
 	}
-	return name
+	return true
 }
 
 // float32Of rounds to float32, and keeps what is missing.

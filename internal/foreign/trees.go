@@ -24,7 +24,6 @@ const (
 // treeModel is an ensemble with what its sums mean.
 type treeModel struct {
 	forest *forest.Forest
-	width  int
 	link   link
 	scale  float64 // k of logit; 0 is 1
 	narrow bool    // columns are float32
@@ -37,8 +36,8 @@ const blockRows = 256
 
 // sums calls f with the sums of some rows, which it may change, and the first row's number.
 func (t *treeModel) sums(in []Values, n int, f func(sums []float64, from int)) {
-	outputs := t.forest.Outputs()
-	need := blockRows * (t.width + outputs)
+	outputs, width := t.forest.Outputs(), len(in)
+	need := blockRows * (width + outputs)
 	kept, _ := t.rows.Get().(*[]float64)
 	if kept == nil {
 		kept = new([]float64)
@@ -47,20 +46,20 @@ func (t *treeModel) sums(in []Values, n int, f func(sums []float64, from int)) {
 	defer t.rows.Put(kept)
 	for from := 0; from < n; from += blockRows {
 		rows := min(blockRows, n-from)
-		x, sums := (*kept)[:rows*t.width], (*kept)[need-rows*outputs:]
+		x, sums := (*kept)[:rows*width], (*kept)[need-rows*outputs:]
 		for c := range in {
 			column := in[c].Numbers[from : from+rows]
 			if t.narrow {
 				for r, v := range column {
-					x[r*t.width+c] = float32Of(v)
+					x[r*width+c] = float32Of(v)
 				}
 				continue
 			}
 			for r, v := range column {
-				x[r*t.width+c] = v
+				x[r*width+c] = v
 			}
 		}
-		t.forest.Sum(sums, x, rows, t.width)
+		t.forest.Sum(sums, x, rows, width)
 		f(sums, from)
 	}
 }

@@ -21,7 +21,7 @@ var errShort = errors.New("the file ends early")
 
 const maxDepth = 64
 
-// readUBJSON returns a value as encoding/json does, but that whole numbers are int64 and typed arrays of numbers are []float64.
+// readUBJSON returns a value as encoding/json does, but that whole numbers are int64 and typed arrays of other numbers than int64 are []float64.
 func readUBJSON(data []byte) (any, error) {
 	u := &ubjson{b: data, values: 2*len(data) + 64}
 	t, err := u.letter()
@@ -185,7 +185,7 @@ func (u *ubjson) array(depth int) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if w := width(t); w > 0 {
+	if w := width(t); w > 0 && t != 'L' {
 		b, err := u.take(w * count)
 		if err != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -62,7 +63,46 @@ func readXGBoost(data []byte) (*Model, error) {
 	if err := xgboostInputs(m, learner, booster.at("model").at("cats")); err != nil {
 		return nil, err
 	}
+	m.keepFormer("f")
+	m.Numbered = len(m.Inputs) > 0 && numbered(m.Inputs, "f")
+	for len(m.Inputs) < min(forest.MaxColumns, param.at("num_feature").whole()) {
+		m.Inputs = append(m.Inputs, Input{})
+	}
+	cats := booster.at("model").at("cats")
+	for i := range m.Inputs {
+		m.Inputs[i].Uncoded = m.Inputs[i].Categorical && cats.v == nil
+	}
+	exactIDs(m, cats, data)
 	return m.of(t)
+}
+
+// exactIDs reads those integer categories again that a float64 has rounded.
+func exactIDs(m *Model, cats value, data []byte) {
+	isLarge := func(enc any) bool {
+		return slices.ContainsFunc(dig(enc, "values").numbers(), func(v float64) bool { return math.Abs(v) >= 1<<53 })
+	}
+	all := cats.at("enc").list()
+	if !slices.ContainsFunc(all, isLarge) {
+		return
+	}
+	exact := all // UBJSON keeps integers
+	var whole any
+	d := json.NewDecoder(bytes.NewReader(bare(data)))
+	if d.UseNumber(); d.Decode(&whole) == nil {
+		booster := dig(whole, "learner").at("gradient_booster")
+		if inner := booster.at("gbtree"); inner.v != nil {
+			booster = inner
+		}
+		exact = booster.at("model").at("cats").at("enc").list()
+	}
+	for i := range min(len(all), len(exact), len(m.Inputs)) {
+		if ids := dig(exact[i], "values").list(); isLarge(all[i]) && len(ids) > 0 {
+			m.Inputs[i].Categories = nil
+			for _, id := range ids {
+				m.Inputs[i].Categories = append(m.Inputs[i].Categories, fmt.Sprint(id))
+			}
+		}
+	}
 }
 
 // bare returns JSON of a text with NaN and Infinity in it, which XGBoost before version 2 wrote as they are: nothing, and a number beyond float32.
@@ -120,12 +160,14 @@ func xgboostObjective(m *Model, t *treeModel, name string, score value) ([]float
 		if name == "binary:logistic" {
 			m.Predicts = Binary
 		}
-		t.link = logit
+		t.link, m.Scale = logit, Probability
 	case "multi:softprob", "multi:softmax":
 		m.Predicts, t.link = Classes, softmax
 	case "count:poisson", "reg:gamma", "reg:tweedie", "survival:cox", "survival:aft":
 		t.link, start = logarithm, kernel.Log
-	case "binary:logitraw", "reg:squarederror", "reg:absoluteerror", "reg:pseudohubererror", "reg:squaredlogerror", "reg:quantileerror", "rank:pairwise", "rank:ndcg", "rank:map":
+	case "binary:logitraw":
+		m.Scale = LogOdds
+	case "reg:squarederror", "reg:absoluteerror", "reg:pseudohubererror", "reg:squaredlogerror", "reg:quantileerror", "rank:pairwise", "rank:ndcg", "rank:map":
 	default:
 		return nil, fmt.Errorf("objective %.40q is not known", name)
 	}
@@ -142,7 +184,7 @@ func xgboostObjective(m *Model, t *treeModel, name string, score value) ([]float
 func xgboostInputs(m *Model, learner, cats value) error {
 	names, types := learner.at("feature_names").list(), learner.at("feature_types").list()
 	for i, n := range names {
-		in := Input{Name: given(value{n}.text(), "f")}
+		in := Input{Name: value{n}.text()}
 		in.Categorical = i < len(types) && value{types[i]}.text() == "c"
 		m.Inputs = append(m.Inputs, in)
 	}

@@ -87,6 +87,7 @@ var callTable = map[string]entry{
 	jobsAPI + "Savepoint":       {changes, jobs.VerbSavepoint, operators, onJob(rights.Manage)},
 	jobsAPI + "DeleteSavepoint": {changes, jobs.VerbDeleteSavepoint, operators, onJob(rights.Manage)},
 	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, on(rights.Manage, hasName.GetName)},
+	jobsAPI + "PreviewImport":   {readOnly, "", operators, mayPreviewImport},
 	jobsAPI + "Needs":           {readOnly, "", operators, managesAnyJob},
 	jobsAPI + "List":            {readOnly, "", operators, filtered},
 	jobsAPI + "Get":             {readOnly, "", operators, onJob(rights.View)},

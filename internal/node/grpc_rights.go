@@ -110,6 +110,13 @@ func mayImport(s rights.Set, m any) error {
 	return onTopic(rights.Train)(s, m)
 }
 
+func mayPreviewImport(s rights.Set, m any) error {
+	if r, ok := m.(*trainerpb.ImportRequest); ok && r.GetRowsOf() != "" {
+		return s.Lacks(roleAdmin + " (no right allows reading the rows of a topic)")
+	}
+	return mayImport(s, m)
+}
+
 // limits returns the Limit of calls that roles do not allow. A caller without rights keeps that refusal.
 func limits() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
 	return func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {

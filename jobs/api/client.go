@@ -123,9 +123,12 @@ func (c *Client) Upload(ctx context.Context, data []byte, file string) (graph st
 
 // Import makes a version of a file of another library's model, which was sent by Upload.
 func (c *Client) Import(ctx context.Context, o *jobs.Import) (out jobs.Imported, err error) {
-	a, err := c.jobs.Import(ctx, &trainerpb.ImportRequest{
-		Model: o.Model, File: o.File, Sum: o.Sum, Columns: o.Columns, Positive: o.Positive, Topic: o.Topic, Label: o.Label, UnseenFrom: o.UnseenFrom, By: c.by,
-	})
+	if o.Classes != nil || o.Scale != "" || o.Check != nil || o.Categorical != nil || o.Missing != nil { // an older leader would ignore these
+		if _, err := c.PreviewImport(ctx, o, ""); err != nil {
+			return out, err
+		}
+	}
+	a, err := c.jobs.Import(ctx, c.importRequest(o))
 	if missing(err) {
 		return out, fmt.Errorf("the node that leads is of an older release, which imports no models: upgrade it: %w", tidemill.ErrInvalid)
 	}
@@ -133,6 +136,27 @@ func (c *Client) Import(ctx context.Context, o *jobs.Import) (out jobs.Imported,
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
 	return out, read(a, &out)
+}
+
+// PreviewImport calls jobs.Service.PreviewImport on the leader.
+func (c *Client) PreviewImport(ctx context.Context, o *jobs.Import, rowsOf string) (out jobs.ImportPreview, err error) {
+	m := c.importRequest(o)
+	m.RowsOf, m.Check = rowsOf, nil
+	a, err := c.jobs.PreviewImport(ctx, m)
+	if missing(err) {
+		return out, fmt.Errorf("the leading node is of an older release, which does not know these options of import: upgrade it: %w", tidemill.ErrInvalid)
+	}
+	if err != nil {
+		return out, rpc.Failed(jobs.VerbImport, err)
+	}
+	return out, read(a, &out)
+}
+
+func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
+	return &trainerpb.ImportRequest{
+		Model: o.Model, File: o.File, Sum: o.Sum, Columns: o.Columns, Positive: o.Positive, Topic: o.Topic, Label: o.Label, UnseenFrom: o.UnseenFrom, By: c.by,
+		Classes: o.Classes, Scale: o.Scale, Categorical: o.Categorical, Codes: o.Codes, Missing: o.Missing, Check: o.Check, NoCheck: o.NoCheck,
+	}
 }
 
 // List returns how all jobs stand, by name.

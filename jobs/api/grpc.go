@@ -172,11 +172,29 @@ func beside[M interface {
 // Import implements trainerpb.JobsServer.
 func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.Imported, error) {
 	return order(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
-		return answer[trainerpb.Imported](svc.Import(ctx, &jobs.Import{
-			Model: m.GetModel(), File: m.GetFile(), Sum: m.GetSum(), Columns: m.GetColumns(), Positive: m.GetPositive(),
-			Topic: m.GetTopic(), Label: m.GetLabel(), UnseenFrom: m.GetUnseenFrom(), By: m.GetBy(),
-		}))
+		return answer[trainerpb.Imported](svc.Import(ctx, importOf(m)))
 	})
+}
+
+// PreviewImport implements trainerpb.JobsServer.
+func (s *grpcService) PreviewImport(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.ImportPreview, error) {
+	return ask(ctx, s, m, trainerpb.JobsClient.PreviewImport, func(svc *jobs.Service) (*trainerpb.ImportPreview, error) {
+		p, err := svc.PreviewImport(ctx, importOf(m), m.GetRowsOf())
+		out, err := answer[trainerpb.ImportPreview](jobs.ImportPreview{Topic: p.Topic, Joins: p.Joins}, err)
+		if err == nil {
+			out.Rows = p.Rows
+		}
+		return out, err
+	})
+}
+
+func importOf(m *trainerpb.ImportRequest) *jobs.Import {
+	return &jobs.Import{
+		Model: m.GetModel(), File: m.GetFile(), Sum: m.GetSum(), Columns: m.GetColumns(), Positive: m.GetPositive(),
+		Topic: m.GetTopic(), Label: m.GetLabel(), UnseenFrom: m.GetUnseenFrom(), By: m.GetBy(),
+		Classes: m.GetClasses(), Scale: m.GetScale(), Check: m.GetCheck(), NoCheck: m.GetNoCheck(),
+		ImportSpec: tidemill.ImportSpec{Categorical: m.GetCategorical(), Codes: m.GetCodes(), Missing: m.Missing},
+	}
 }
 
 // Needs implements trainerpb.JobsServer. It needs no leader.

@@ -9,11 +9,12 @@
 package trainerpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -977,6 +978,14 @@ type ImportRequest struct {
 	Label         string                 `protobuf:"bytes,7,opt,name=label,proto3" json:"label,omitempty"`
 	UnseenFrom    string                 `protobuf:"bytes,8,opt,name=unseen_from,json=unseenFrom,proto3" json:"unseen_from,omitempty"` // a time from which on no row was used to train the file; empty: now
 	By            string                 `protobuf:"bytes,9,opt,name=by,proto3" json:"by,omitempty"`                                   // who says so
+	Classes       []string               `protobuf:"bytes,10,rep,name=classes,proto3" json:"classes,omitempty"`                        // the names of the file's classes in its order, if the file has none
+	Scale         string                 `protobuf:"bytes,11,opt,name=scale,proto3" json:"scale,omitempty"`                            // of plain outputs: probability, log-odds, value or log; empty if the file tells
+	Categorical   []string               `protobuf:"bytes,12,rep,name=categorical,proto3" json:"categorical,omitempty"`                // the columns that were pandas categories in LightGBM
+	Codes         bool                   `protobuf:"varint,13,opt,name=codes,proto3" json:"codes,omitempty"`                           // categorical columns hold the codes that the model was trained on
+	Missing       *float64               `protobuf:"fixed64,14,opt,name=missing,proto3,oneof" json:"missing,omitempty"`                // a number that stands for a missing value
+	Check         []byte                 `protobuf:"bytes,15,opt,name=check,proto3" json:"check,omitempty"`                            // an Arrow IPC stream of rows with the library's predictions
+	NoCheck       bool                   `protobuf:"varint,16,opt,name=no_check,json=noCheck,proto3" json:"no_check,omitempty"`        // accepts the file although a sample of the topic speaks against it
+	RowsOf        string                 `protobuf:"bytes,17,opt,name=rows_of,json=rowsOf,proto3" json:"rows_of,omitempty"`            // PreviewImport returns rows only if this names the model's topic
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1074,6 +1083,122 @@ func (x *ImportRequest) GetBy() string {
 	return ""
 }
 
+func (x *ImportRequest) GetClasses() []string {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+func (x *ImportRequest) GetScale() string {
+	if x != nil {
+		return x.Scale
+	}
+	return ""
+}
+
+func (x *ImportRequest) GetCategorical() []string {
+	if x != nil {
+		return x.Categorical
+	}
+	return nil
+}
+
+func (x *ImportRequest) GetCodes() bool {
+	if x != nil {
+		return x.Codes
+	}
+	return false
+}
+
+func (x *ImportRequest) GetMissing() float64 {
+	if x != nil && x.Missing != nil {
+		return *x.Missing
+	}
+	return 0
+}
+
+func (x *ImportRequest) GetCheck() []byte {
+	if x != nil {
+		return x.Check
+	}
+	return nil
+}
+
+func (x *ImportRequest) GetNoCheck() bool {
+	if x != nil {
+		return x.NoCheck
+	}
+	return false
+}
+
+func (x *ImportRequest) GetRowsOf() string {
+	if x != nil {
+		return x.RowsOf
+	}
+	return ""
+}
+
+type ImportPreview struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Joins         []*Join                `protobuf:"bytes,2,rep,name=joins,proto3" json:"joins,omitempty"`
+	Rows          []byte                 `protobuf:"bytes,3,opt,name=rows,proto3" json:"rows,omitempty"` // an Arrow IPC stream with the topic's schema
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportPreview) Reset() {
+	*x = ImportPreview{}
+	mi := &file_trainer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportPreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportPreview) ProtoMessage() {}
+
+func (x *ImportPreview) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportPreview.ProtoReflect.Descriptor instead.
+func (*ImportPreview) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ImportPreview) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ImportPreview) GetJoins() []*Join {
+	if x != nil {
+		return x.Joins
+	}
+	return nil
+}
+
+func (x *ImportPreview) GetRows() []byte {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
 type Imported struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Model         string                 `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
@@ -1088,7 +1213,7 @@ type Imported struct {
 
 func (x *Imported) Reset() {
 	*x = Imported{}
-	mi := &file_trainer_proto_msgTypes[15]
+	mi := &file_trainer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1225,7 @@ func (x *Imported) String() string {
 func (*Imported) ProtoMessage() {}
 
 func (x *Imported) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[15]
+	mi := &file_trainer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1238,7 @@ func (x *Imported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Imported.ProtoReflect.Descriptor instead.
 func (*Imported) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{15}
+	return file_trainer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Imported) GetModel() string {
@@ -1163,13 +1288,16 @@ type Join struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Input         string                 `protobuf:"bytes,1,opt,name=input,proto3" json:"input,omitempty"` // empty: the file does not name it
 	Column        string                 `protobuf:"bytes,2,opt,name=column,proto3" json:"column,omitempty"`
+	Categorical   bool                   `protobuf:"varint,3,opt,name=categorical,proto3" json:"categorical,omitempty"` // the file lists the input's values
+	Values        int64                  `protobuf:"varint,4,opt,name=values,proto3" json:"values,omitempty"`           // sampled values of such a column
+	Unknown       int64                  `protobuf:"varint,5,opt,name=unknown,proto3" json:"unknown,omitempty"`         // those of them that the file does not list
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_trainer_proto_msgTypes[16]
+	mi := &file_trainer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1309,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[16]
+	mi := &file_trainer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1322,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{16}
+	return file_trainer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Join) GetInput() string {
@@ -1211,6 +1339,27 @@ func (x *Join) GetColumn() string {
 	return ""
 }
 
+func (x *Join) GetCategorical() bool {
+	if x != nil {
+		return x.Categorical
+	}
+	return false
+}
+
+func (x *Join) GetValues() int64 {
+	if x != nil {
+		return x.Values
+	}
+	return 0
+}
+
+func (x *Join) GetUnknown() int64 {
+	if x != nil {
+		return x.Unknown
+	}
+	return 0
+}
+
 type Submitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -1223,7 +1372,7 @@ type Submitted struct {
 
 func (x *Submitted) Reset() {
 	*x = Submitted{}
-	mi := &file_trainer_proto_msgTypes[17]
+	mi := &file_trainer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1384,7 @@ func (x *Submitted) String() string {
 func (*Submitted) ProtoMessage() {}
 
 func (x *Submitted) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[17]
+	mi := &file_trainer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1397,7 @@ func (x *Submitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Submitted.ProtoReflect.Descriptor instead.
 func (*Submitted) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{17}
+	return file_trainer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Submitted) GetJob() *Job {
@@ -1297,7 +1446,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_trainer_proto_msgTypes[18]
+	mi := &file_trainer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1458,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[18]
+	mi := &file_trainer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1471,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{18}
+	return file_trainer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Ancestor) GetJob() string {
@@ -1398,7 +1547,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_trainer_proto_msgTypes[19]
+	mi := &file_trainer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1559,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[19]
+	mi := &file_trainer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1572,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{19}
+	return file_trainer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Retired) GetName() string {
@@ -1451,7 +1600,7 @@ type Line struct {
 
 func (x *Line) Reset() {
 	*x = Line{}
-	mi := &file_trainer_proto_msgTypes[20]
+	mi := &file_trainer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1612,7 @@ func (x *Line) String() string {
 func (*Line) ProtoMessage() {}
 
 func (x *Line) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[20]
+	mi := &file_trainer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1625,7 @@ func (x *Line) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Line.ProtoReflect.Descriptor instead.
 func (*Line) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{20}
+	return file_trainer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Line) GetJob() string {
@@ -1512,7 +1661,7 @@ type Carried struct {
 
 func (x *Carried) Reset() {
 	*x = Carried{}
-	mi := &file_trainer_proto_msgTypes[21]
+	mi := &file_trainer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1673,7 @@ func (x *Carried) String() string {
 func (*Carried) ProtoMessage() {}
 
 func (x *Carried) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[21]
+	mi := &file_trainer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1686,7 @@ func (x *Carried) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Carried.ProtoReflect.Descriptor instead.
 func (*Carried) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{21}
+	return file_trainer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Carried) GetWhat() string {
@@ -1578,7 +1727,7 @@ type NeedsRequest struct {
 
 func (x *NeedsRequest) Reset() {
 	*x = NeedsRequest{}
-	mi := &file_trainer_proto_msgTypes[22]
+	mi := &file_trainer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1739,7 @@ func (x *NeedsRequest) String() string {
 func (*NeedsRequest) ProtoMessage() {}
 
 func (x *NeedsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[22]
+	mi := &file_trainer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1752,7 @@ func (x *NeedsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeedsRequest.ProtoReflect.Descriptor instead.
 func (*NeedsRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{22}
+	return file_trainer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NeedsRequest) GetYaml() []byte {
@@ -1630,7 +1779,7 @@ type Needed struct {
 
 func (x *Needed) Reset() {
 	*x = Needed{}
-	mi := &file_trainer_proto_msgTypes[23]
+	mi := &file_trainer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1791,7 @@ func (x *Needed) String() string {
 func (*Needed) ProtoMessage() {}
 
 func (x *Needed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[23]
+	mi := &file_trainer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1804,7 @@ func (x *Needed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Needed.ProtoReflect.Descriptor instead.
 func (*Needed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{23}
+	return file_trainer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Needed) GetGraph() string {
@@ -1684,7 +1833,7 @@ type GraphPiece struct {
 
 func (x *GraphPiece) Reset() {
 	*x = GraphPiece{}
-	mi := &file_trainer_proto_msgTypes[24]
+	mi := &file_trainer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1845,7 @@ func (x *GraphPiece) String() string {
 func (*GraphPiece) ProtoMessage() {}
 
 func (x *GraphPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[24]
+	mi := &file_trainer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +1858,7 @@ func (x *GraphPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GraphPiece.ProtoReflect.Descriptor instead.
 func (*GraphPiece) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{24}
+	return file_trainer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GraphPiece) GetGraph() string {
@@ -1749,7 +1898,7 @@ type Uploaded struct {
 
 func (x *Uploaded) Reset() {
 	*x = Uploaded{}
-	mi := &file_trainer_proto_msgTypes[25]
+	mi := &file_trainer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +1910,7 @@ func (x *Uploaded) String() string {
 func (*Uploaded) ProtoMessage() {}
 
 func (x *Uploaded) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[25]
+	mi := &file_trainer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +1923,7 @@ func (x *Uploaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploaded.ProtoReflect.Descriptor instead.
 func (*Uploaded) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{25}
+	return file_trainer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Uploaded) GetGraph() string {
@@ -1793,7 +1942,7 @@ type JobSpec struct {
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_trainer_proto_msgTypes[26]
+	mi := &file_trainer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1954,7 @@ func (x *JobSpec) String() string {
 func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[26]
+	mi := &file_trainer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1967,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{26}
+	return file_trainer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobSpec) GetYaml() string {
@@ -1837,7 +1986,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_trainer_proto_msgTypes[27]
+	mi := &file_trainer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1998,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[27]
+	mi := &file_trainer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +2011,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{27}
+	return file_trainer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EventList) GetEvents() []*Happening {
@@ -1883,7 +2032,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_trainer_proto_msgTypes[28]
+	mi := &file_trainer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +2044,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[28]
+	mi := &file_trainer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2057,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{28}
+	return file_trainer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Happening) GetAt() string {
@@ -1942,7 +2091,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_trainer_proto_msgTypes[29]
+	mi := &file_trainer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2103,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[29]
+	mi := &file_trainer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2116,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{29}
+	return file_trainer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Order) GetJob() string {
@@ -1995,7 +2144,7 @@ type ResumeOrder struct {
 
 func (x *ResumeOrder) Reset() {
 	*x = ResumeOrder{}
-	mi := &file_trainer_proto_msgTypes[30]
+	mi := &file_trainer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2156,7 @@ func (x *ResumeOrder) String() string {
 func (*ResumeOrder) ProtoMessage() {}
 
 func (x *ResumeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[30]
+	mi := &file_trainer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2169,7 @@ func (x *ResumeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeOrder.ProtoReflect.Descriptor instead.
 func (*ResumeOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{30}
+	return file_trainer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ResumeOrder) GetJob() string {
@@ -2055,7 +2204,7 @@ type StopOrder struct {
 
 func (x *StopOrder) Reset() {
 	*x = StopOrder{}
-	mi := &file_trainer_proto_msgTypes[31]
+	mi := &file_trainer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2216,7 @@ func (x *StopOrder) String() string {
 func (*StopOrder) ProtoMessage() {}
 
 func (x *StopOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[31]
+	mi := &file_trainer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2229,7 @@ func (x *StopOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopOrder.ProtoReflect.Descriptor instead.
 func (*StopOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{31}
+	return file_trainer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StopOrder) GetJob() string {
@@ -2116,7 +2265,7 @@ type DeleteOrder struct {
 
 func (x *DeleteOrder) Reset() {
 	*x = DeleteOrder{}
-	mi := &file_trainer_proto_msgTypes[32]
+	mi := &file_trainer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2277,7 @@ func (x *DeleteOrder) String() string {
 func (*DeleteOrder) ProtoMessage() {}
 
 func (x *DeleteOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[32]
+	mi := &file_trainer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2290,7 @@ func (x *DeleteOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOrder.ProtoReflect.Descriptor instead.
 func (*DeleteOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{32}
+	return file_trainer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteOrder) GetName() string {
@@ -2189,7 +2338,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_trainer_proto_msgTypes[33]
+	mi := &file_trainer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2350,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[33]
+	mi := &file_trainer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2363,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{33}
+	return file_trainer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Deletion) GetKind() string {
@@ -2292,7 +2441,7 @@ type ReplayOrder struct {
 
 func (x *ReplayOrder) Reset() {
 	*x = ReplayOrder{}
-	mi := &file_trainer_proto_msgTypes[34]
+	mi := &file_trainer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2453,7 @@ func (x *ReplayOrder) String() string {
 func (*ReplayOrder) ProtoMessage() {}
 
 func (x *ReplayOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[34]
+	mi := &file_trainer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2466,7 @@ func (x *ReplayOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayOrder.ProtoReflect.Descriptor instead.
 func (*ReplayOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{34}
+	return file_trainer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReplayOrder) GetJob() string {
@@ -2364,7 +2513,7 @@ type Replayed struct {
 
 func (x *Replayed) Reset() {
 	*x = Replayed{}
-	mi := &file_trainer_proto_msgTypes[35]
+	mi := &file_trainer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2376,7 +2525,7 @@ func (x *Replayed) String() string {
 func (*Replayed) ProtoMessage() {}
 
 func (x *Replayed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[35]
+	mi := &file_trainer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2389,7 +2538,7 @@ func (x *Replayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replayed.ProtoReflect.Descriptor instead.
 func (*Replayed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{35}
+	return file_trainer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Replayed) GetJob() *Job {
@@ -2460,7 +2609,7 @@ type SavepointOrder struct {
 
 func (x *SavepointOrder) Reset() {
 	*x = SavepointOrder{}
-	mi := &file_trainer_proto_msgTypes[36]
+	mi := &file_trainer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2621,7 @@ func (x *SavepointOrder) String() string {
 func (*SavepointOrder) ProtoMessage() {}
 
 func (x *SavepointOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[36]
+	mi := &file_trainer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2634,7 @@ func (x *SavepointOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointOrder.ProtoReflect.Descriptor instead.
 func (*SavepointOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{36}
+	return file_trainer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SavepointOrder) GetJob() string {
@@ -2526,7 +2675,7 @@ type Savepointed struct {
 
 func (x *Savepointed) Reset() {
 	*x = Savepointed{}
-	mi := &file_trainer_proto_msgTypes[37]
+	mi := &file_trainer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2687,7 @@ func (x *Savepointed) String() string {
 func (*Savepointed) ProtoMessage() {}
 
 func (x *Savepointed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[37]
+	mi := &file_trainer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2700,7 @@ func (x *Savepointed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Savepointed.ProtoReflect.Descriptor instead.
 func (*Savepointed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{37}
+	return file_trainer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Savepointed) GetJob() *Job {
@@ -2577,7 +2726,7 @@ type SavepointList struct {
 
 func (x *SavepointList) Reset() {
 	*x = SavepointList{}
-	mi := &file_trainer_proto_msgTypes[38]
+	mi := &file_trainer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2738,7 @@ func (x *SavepointList) String() string {
 func (*SavepointList) ProtoMessage() {}
 
 func (x *SavepointList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[38]
+	mi := &file_trainer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2751,7 @@ func (x *SavepointList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointList.ProtoReflect.Descriptor instead.
 func (*SavepointList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{38}
+	return file_trainer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SavepointList) GetSavepoints() []*SavepointRecord {
@@ -2634,7 +2783,7 @@ type SavepointRecord struct {
 
 func (x *SavepointRecord) Reset() {
 	*x = SavepointRecord{}
-	mi := &file_trainer_proto_msgTypes[39]
+	mi := &file_trainer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2795,7 @@ func (x *SavepointRecord) String() string {
 func (*SavepointRecord) ProtoMessage() {}
 
 func (x *SavepointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[39]
+	mi := &file_trainer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2808,7 @@ func (x *SavepointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointRecord.ProtoReflect.Descriptor instead.
 func (*SavepointRecord) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{39}
+	return file_trainer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SavepointRecord) GetFormat() int64 {
@@ -2768,7 +2917,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_trainer_proto_msgTypes[40]
+	mi := &file_trainer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +2929,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[40]
+	mi := &file_trainer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +2942,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{40}
+	return file_trainer_proto_rawDescGZIP(), []int{41}
 }
 
 type MemberList struct {
@@ -2805,7 +2954,7 @@ type MemberList struct {
 
 func (x *MemberList) Reset() {
 	*x = MemberList{}
-	mi := &file_trainer_proto_msgTypes[41]
+	mi := &file_trainer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2817,7 +2966,7 @@ func (x *MemberList) String() string {
 func (*MemberList) ProtoMessage() {}
 
 func (x *MemberList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[41]
+	mi := &file_trainer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2830,7 +2979,7 @@ func (x *MemberList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberList.ProtoReflect.Descriptor instead.
 func (*MemberList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{41}
+	return file_trainer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MemberList) GetMembers() []*Member {
@@ -2857,7 +3006,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_trainer_proto_msgTypes[42]
+	mi := &file_trainer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +3018,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[42]
+	mi := &file_trainer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +3031,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{42}
+	return file_trainer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Member) GetId() string {
@@ -2958,7 +3107,7 @@ type Protocols struct {
 
 func (x *Protocols) Reset() {
 	*x = Protocols{}
-	mi := &file_trainer_proto_msgTypes[43]
+	mi := &file_trainer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3119,7 @@ func (x *Protocols) String() string {
 func (*Protocols) ProtoMessage() {}
 
 func (x *Protocols) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[43]
+	mi := &file_trainer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3132,7 @@ func (x *Protocols) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocols.ProtoReflect.Descriptor instead.
 func (*Protocols) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{43}
+	return file_trainer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Protocols) GetMin() int64 {
@@ -3048,7 +3197,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_trainer_proto_msgTypes[44]
+	mi := &file_trainer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3209,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[44]
+	mi := &file_trainer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3222,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{44}
+	return file_trainer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Job) GetJob() string {
@@ -3366,7 +3515,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3527,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3540,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{45}
+	return file_trainer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -3463,7 +3612,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3475,7 +3624,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3488,7 +3637,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{46}
+	return file_trainer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -3536,7 +3685,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3697,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3710,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{47}
+	return file_trainer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Pipe) GetInto() string {
@@ -3633,7 +3782,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3794,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3807,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -3704,7 +3853,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3865,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3878,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -3798,7 +3947,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3810,7 +3959,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3823,7 +3972,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -3892,7 +4041,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3904,7 +4053,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3917,7 +4066,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -3949,7 +4098,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3961,7 +4110,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3974,7 +4123,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4031,7 +4180,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4043,7 +4192,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4056,7 +4205,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -4101,7 +4250,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4262,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4275,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4184,7 +4333,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4345,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4358,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -4252,7 +4401,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4264,7 +4413,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4277,7 +4426,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -4319,7 +4468,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4480,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4493,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Notice) GetKind() string {
@@ -4451,7 +4600,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x03\n" +
 	"\rImportRequest\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x10\n" +
@@ -4462,17 +4611,35 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05label\x18\a \x01(\tR\x05label\x12\x1f\n" +
 	"\vunseen_from\x18\b \x01(\tR\n" +
 	"unseenFrom\x12\x0e\n" +
-	"\x02by\x18\t \x01(\tR\x02by\"\xb5\x01\n" +
+	"\x02by\x18\t \x01(\tR\x02by\x12\x18\n" +
+	"\aclasses\x18\n" +
+	" \x03(\tR\aclasses\x12\x14\n" +
+	"\x05scale\x18\v \x01(\tR\x05scale\x12 \n" +
+	"\vcategorical\x18\f \x03(\tR\vcategorical\x12\x14\n" +
+	"\x05codes\x18\r \x01(\bR\x05codes\x12\x1d\n" +
+	"\amissing\x18\x0e \x01(\x01H\x00R\amissing\x88\x01\x01\x12\x14\n" +
+	"\x05check\x18\x0f \x01(\fR\x05check\x12\x19\n" +
+	"\bno_check\x18\x10 \x01(\bR\anoCheck\x12\x17\n" +
+	"\arows_of\x18\x11 \x01(\tR\x06rowsOfB\n" +
+	"\n" +
+	"\b_missing\"j\n" +
+	"\rImportPreview\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12/\n" +
+	"\x05joins\x18\x02 \x03(\v2\x19.tidemill.trainer.v1.JoinR\x05joins\x12\x12\n" +
+	"\x04rows\x18\x03 \x01(\fR\x04rows\"\xb5\x01\n" +
 	"\bImported\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x03R\aversion\x12/\n" +
 	"\x05joins\x18\x03 \x03(\v2\x19.tidemill.trainer.v1.JoinR\x05joins\x12\x18\n" +
 	"\aanswers\x18\x04 \x03(\x01R\aanswers\x12\x18\n" +
 	"\aagainst\x18\x05 \x01(\x03R\aagainst\x12\x14\n" +
-	"\x05notes\x18\x06 \x03(\tR\x05notes\"4\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\"\x88\x01\n" +
 	"\x04Join\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12\x16\n" +
-	"\x06column\x18\x02 \x01(\tR\x06column\"\xb8\x01\n" +
+	"\x06column\x18\x02 \x01(\tR\x06column\x12 \n" +
+	"\vcategorical\x18\x03 \x01(\bR\vcategorical\x12\x16\n" +
+	"\x06values\x18\x04 \x01(\x03R\x06values\x12\x18\n" +
+	"\aunknown\x18\x05 \x01(\x03R\aunknown\"\xb8\x01\n" +
 	"\tSubmitted\x12*\n" +
 	"\x03job\x18\x01 \x01(\v2\x18.tidemill.trainer.v1.JobR\x03job\x121\n" +
 	"\x04from\x18\x02 \x01(\v2\x1d.tidemill.trainer.v1.AncestorR\x04from\x126\n" +
@@ -4766,8 +4933,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04what\x18\x03 \x01(\tR\x04what2\x9c\x01\n" +
 	"\aTrainer\x12>\n" +
 	"\x04Link\x12\x17.tidemill.trainer.v1.Up\x1a\x19.tidemill.trainer.v1.Down(\x010\x01\x12Q\n" +
-	"\aCommand\x12#.tidemill.trainer.v1.CommandRequest\x1a!.tidemill.trainer.v1.CommandReply2\xcb\n" +
-	"\n" +
+	"\aCommand\x12#.tidemill.trainer.v1.CommandRequest\x1a!.tidemill.trainer.v1.CommandReply2\xa4\v\n" +
 	"\x04Jobs\x12L\n" +
 	"\x06Submit\x12\".tidemill.trainer.v1.SubmitRequest\x1a\x1e.tidemill.trainer.v1.Submitted\x12G\n" +
 	"\x05Needs\x12!.tidemill.trainer.v1.NeedsRequest\x1a\x1b.tidemill.trainer.v1.Needed\x12J\n" +
@@ -4786,7 +4952,8 @@ const file_trainer_proto_rawDesc = "" +
 	"\n" +
 	"Savepoints\x12\x1f.tidemill.trainer.v1.JobRequest\x1a\".tidemill.trainer.v1.SavepointList\x12\\\n" +
 	"\x0fDeleteSavepoint\x12#.tidemill.trainer.v1.SavepointOrder\x1a$.tidemill.trainer.v1.SavepointRecord\x12K\n" +
-	"\x06Import\x12\".tidemill.trainer.v1.ImportRequest\x1a\x1d.tidemill.trainer.v1.Imported\x12O\n" +
+	"\x06Import\x12\".tidemill.trainer.v1.ImportRequest\x1a\x1d.tidemill.trainer.v1.Imported\x12W\n" +
+	"\rPreviewImport\x12\".tidemill.trainer.v1.ImportRequest\x1a\".tidemill.trainer.v1.ImportPreview\x12O\n" +
 	"\aMembers\x12#.tidemill.trainer.v1.MembersRequest\x1a\x1f.tidemill.trainer.v1.MemberListB0Z.github.com/tidemill/tidemill/trainer/trainerpbb\x06proto3"
 
 var (
@@ -4801,7 +4968,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -4818,57 +4985,58 @@ var file_trainer_proto_goTypes = []any{
 	(*JobList)(nil),         // 12: tidemill.trainer.v1.JobList
 	(*SubmitRequest)(nil),   // 13: tidemill.trainer.v1.SubmitRequest
 	(*ImportRequest)(nil),   // 14: tidemill.trainer.v1.ImportRequest
-	(*Imported)(nil),        // 15: tidemill.trainer.v1.Imported
-	(*Join)(nil),            // 16: tidemill.trainer.v1.Join
-	(*Submitted)(nil),       // 17: tidemill.trainer.v1.Submitted
-	(*Ancestor)(nil),        // 18: tidemill.trainer.v1.Ancestor
-	(*Retired)(nil),         // 19: tidemill.trainer.v1.Retired
-	(*Line)(nil),            // 20: tidemill.trainer.v1.Line
-	(*Carried)(nil),         // 21: tidemill.trainer.v1.Carried
-	(*NeedsRequest)(nil),    // 22: tidemill.trainer.v1.NeedsRequest
-	(*Needed)(nil),          // 23: tidemill.trainer.v1.Needed
-	(*GraphPiece)(nil),      // 24: tidemill.trainer.v1.GraphPiece
-	(*Uploaded)(nil),        // 25: tidemill.trainer.v1.Uploaded
-	(*JobSpec)(nil),         // 26: tidemill.trainer.v1.JobSpec
-	(*EventList)(nil),       // 27: tidemill.trainer.v1.EventList
-	(*Happening)(nil),       // 28: tidemill.trainer.v1.Happening
-	(*Order)(nil),           // 29: tidemill.trainer.v1.Order
-	(*ResumeOrder)(nil),     // 30: tidemill.trainer.v1.ResumeOrder
-	(*StopOrder)(nil),       // 31: tidemill.trainer.v1.StopOrder
-	(*DeleteOrder)(nil),     // 32: tidemill.trainer.v1.DeleteOrder
-	(*Deletion)(nil),        // 33: tidemill.trainer.v1.Deletion
-	(*ReplayOrder)(nil),     // 34: tidemill.trainer.v1.ReplayOrder
-	(*Replayed)(nil),        // 35: tidemill.trainer.v1.Replayed
-	(*SavepointOrder)(nil),  // 36: tidemill.trainer.v1.SavepointOrder
-	(*Savepointed)(nil),     // 37: tidemill.trainer.v1.Savepointed
-	(*SavepointList)(nil),   // 38: tidemill.trainer.v1.SavepointList
-	(*SavepointRecord)(nil), // 39: tidemill.trainer.v1.SavepointRecord
-	(*MembersRequest)(nil),  // 40: tidemill.trainer.v1.MembersRequest
-	(*MemberList)(nil),      // 41: tidemill.trainer.v1.MemberList
-	(*Member)(nil),          // 42: tidemill.trainer.v1.Member
-	(*Protocols)(nil),       // 43: tidemill.trainer.v1.Protocols
-	(*Job)(nil),             // 44: tidemill.trainer.v1.Job
-	(*ServedLoss)(nil),      // 45: tidemill.trainer.v1.ServedLoss
-	(*Blocked)(nil),         // 46: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 47: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 48: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 49: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 50: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 51: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 52: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 53: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 54: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 55: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 56: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 57: tidemill.trainer.v1.Notice
-	nil,                     // 58: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 59: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 60: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 61: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 62: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 63: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 64: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 65: tidemill.trainer.v1.Bad.CountsEntry
+	(*ImportPreview)(nil),   // 15: tidemill.trainer.v1.ImportPreview
+	(*Imported)(nil),        // 16: tidemill.trainer.v1.Imported
+	(*Join)(nil),            // 17: tidemill.trainer.v1.Join
+	(*Submitted)(nil),       // 18: tidemill.trainer.v1.Submitted
+	(*Ancestor)(nil),        // 19: tidemill.trainer.v1.Ancestor
+	(*Retired)(nil),         // 20: tidemill.trainer.v1.Retired
+	(*Line)(nil),            // 21: tidemill.trainer.v1.Line
+	(*Carried)(nil),         // 22: tidemill.trainer.v1.Carried
+	(*NeedsRequest)(nil),    // 23: tidemill.trainer.v1.NeedsRequest
+	(*Needed)(nil),          // 24: tidemill.trainer.v1.Needed
+	(*GraphPiece)(nil),      // 25: tidemill.trainer.v1.GraphPiece
+	(*Uploaded)(nil),        // 26: tidemill.trainer.v1.Uploaded
+	(*JobSpec)(nil),         // 27: tidemill.trainer.v1.JobSpec
+	(*EventList)(nil),       // 28: tidemill.trainer.v1.EventList
+	(*Happening)(nil),       // 29: tidemill.trainer.v1.Happening
+	(*Order)(nil),           // 30: tidemill.trainer.v1.Order
+	(*ResumeOrder)(nil),     // 31: tidemill.trainer.v1.ResumeOrder
+	(*StopOrder)(nil),       // 32: tidemill.trainer.v1.StopOrder
+	(*DeleteOrder)(nil),     // 33: tidemill.trainer.v1.DeleteOrder
+	(*Deletion)(nil),        // 34: tidemill.trainer.v1.Deletion
+	(*ReplayOrder)(nil),     // 35: tidemill.trainer.v1.ReplayOrder
+	(*Replayed)(nil),        // 36: tidemill.trainer.v1.Replayed
+	(*SavepointOrder)(nil),  // 37: tidemill.trainer.v1.SavepointOrder
+	(*Savepointed)(nil),     // 38: tidemill.trainer.v1.Savepointed
+	(*SavepointList)(nil),   // 39: tidemill.trainer.v1.SavepointList
+	(*SavepointRecord)(nil), // 40: tidemill.trainer.v1.SavepointRecord
+	(*MembersRequest)(nil),  // 41: tidemill.trainer.v1.MembersRequest
+	(*MemberList)(nil),      // 42: tidemill.trainer.v1.MemberList
+	(*Member)(nil),          // 43: tidemill.trainer.v1.Member
+	(*Protocols)(nil),       // 44: tidemill.trainer.v1.Protocols
+	(*Job)(nil),             // 45: tidemill.trainer.v1.Job
+	(*ServedLoss)(nil),      // 46: tidemill.trainer.v1.ServedLoss
+	(*Blocked)(nil),         // 47: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 48: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 49: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 50: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 51: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 52: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 53: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 54: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 55: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 56: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 57: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 58: tidemill.trainer.v1.Notice
+	nil,                     // 59: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 60: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 61: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 62: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 63: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 64: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 65: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 66: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -4877,87 +5045,90 @@ var file_trainer_proto_depIdxs = []int32{
 	5,  // 3: tidemill.trainer.v1.Down.grant:type_name -> tidemill.trainer.v1.Grant
 	6,  // 4: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	7,  // 5: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	58, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
-	44, // 7: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	59, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
-	16, // 9: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
-	44, // 10: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
-	18, // 11: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
-	21, // 12: tidemill.trainer.v1.Submitted.carried:type_name -> tidemill.trainer.v1.Carried
-	19, // 13: tidemill.trainer.v1.Ancestor.retired:type_name -> tidemill.trainer.v1.Retired
-	20, // 14: tidemill.trainer.v1.Ancestor.lines:type_name -> tidemill.trainer.v1.Line
-	28, // 15: tidemill.trainer.v1.EventList.events:type_name -> tidemill.trainer.v1.Happening
-	44, // 16: tidemill.trainer.v1.Replayed.job:type_name -> tidemill.trainer.v1.Job
-	44, // 17: tidemill.trainer.v1.Savepointed.job:type_name -> tidemill.trainer.v1.Job
-	39, // 18: tidemill.trainer.v1.Savepointed.savepoint:type_name -> tidemill.trainer.v1.SavepointRecord
-	39, // 19: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
-	42, // 20: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
-	43, // 21: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	48, // 22: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	49, // 23: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	50, // 24: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	50, // 25: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	51, // 26: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	52, // 27: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	60, // 28: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	53, // 29: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	54, // 30: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	55, // 31: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	57, // 32: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	47, // 33: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	46, // 34: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	45, // 35: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	61, // 36: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	62, // 37: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	63, // 38: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	64, // 39: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	65, // 40: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	56, // 41: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 42: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	8,  // 43: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	13, // 44: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	22, // 45: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	24, // 46: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 47: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 48: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 49: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 50: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 51: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	29, // 52: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	30, // 53: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	31, // 54: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	32, // 55: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	34, // 56: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	36, // 57: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 58: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	36, // 59: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 60: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	40, // 61: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 62: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	9,  // 63: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	17, // 64: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	23, // 65: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	25, // 66: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 67: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	44, // 68: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	44, // 69: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	26, // 70: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	27, // 71: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	44, // 72: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	44, // 73: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	44, // 74: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	33, // 75: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	35, // 76: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	37, // 77: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	38, // 78: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	39, // 79: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	15, // 80: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	41, // 81: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	62, // [62:82] is the sub-list for method output_type
-	42, // [42:62] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	59, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	45, // 7: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
+	60, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	17, // 9: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
+	17, // 10: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
+	45, // 11: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
+	19, // 12: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
+	22, // 13: tidemill.trainer.v1.Submitted.carried:type_name -> tidemill.trainer.v1.Carried
+	20, // 14: tidemill.trainer.v1.Ancestor.retired:type_name -> tidemill.trainer.v1.Retired
+	21, // 15: tidemill.trainer.v1.Ancestor.lines:type_name -> tidemill.trainer.v1.Line
+	29, // 16: tidemill.trainer.v1.EventList.events:type_name -> tidemill.trainer.v1.Happening
+	45, // 17: tidemill.trainer.v1.Replayed.job:type_name -> tidemill.trainer.v1.Job
+	45, // 18: tidemill.trainer.v1.Savepointed.job:type_name -> tidemill.trainer.v1.Job
+	40, // 19: tidemill.trainer.v1.Savepointed.savepoint:type_name -> tidemill.trainer.v1.SavepointRecord
+	40, // 20: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
+	43, // 21: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
+	44, // 22: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
+	49, // 23: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	50, // 24: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	51, // 25: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	51, // 26: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	52, // 27: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	53, // 28: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	61, // 29: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	54, // 30: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	55, // 31: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	56, // 32: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	58, // 33: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	48, // 34: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	47, // 35: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	46, // 36: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	62, // 37: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	63, // 38: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	64, // 39: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	65, // 40: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	66, // 41: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	57, // 42: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 43: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	8,  // 44: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	13, // 45: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	23, // 46: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	25, // 47: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 48: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 49: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 50: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 51: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 52: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	30, // 53: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	31, // 54: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	32, // 55: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	33, // 56: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	35, // 57: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	37, // 58: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 59: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	37, // 60: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 61: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	14, // 62: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	41, // 63: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 64: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	9,  // 65: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	18, // 66: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	24, // 67: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	26, // 68: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 69: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	45, // 70: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	45, // 71: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	27, // 72: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	28, // 73: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	45, // 74: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	45, // 75: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	45, // 76: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	34, // 77: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	36, // 78: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	38, // 79: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	39, // 80: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	40, // 81: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	16, // 82: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	15, // 83: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	42, // 84: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	64, // [64:85] is the sub-list for method output_type
+	43, // [43:64] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -4969,15 +5140,16 @@ func file_trainer_proto_init() {
 		(*Up_Hello)(nil),
 		(*Up_Report)(nil),
 	}
-	file_trainer_proto_msgTypes[53].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[54].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   66,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

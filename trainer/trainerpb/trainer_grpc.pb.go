@@ -10,6 +10,7 @@ package trainerpb
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -179,6 +180,7 @@ const (
 	Jobs_Savepoints_FullMethodName      = "/tidemill.trainer.v1.Jobs/Savepoints"
 	Jobs_DeleteSavepoint_FullMethodName = "/tidemill.trainer.v1.Jobs/DeleteSavepoint"
 	Jobs_Import_FullMethodName          = "/tidemill.trainer.v1.Jobs/Import"
+	Jobs_PreviewImport_FullMethodName   = "/tidemill.trainer.v1.Jobs/PreviewImport"
 	Jobs_Members_FullMethodName         = "/tidemill.trainer.v1.Jobs/Members"
 )
 
@@ -215,6 +217,8 @@ type JobsClient interface {
 	DeleteSavepoint(ctx context.Context, in *SavepointOrder, opts ...grpc.CallOption) (*SavepointRecord, error)
 	// Import makes a version of a model's file that another library wrote and Upload has sent.
 	Import(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*Imported, error)
+	// PreviewImport matches the inputs of an import with its topic, and changes nothing.
+	PreviewImport(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*ImportPreview, error)
 	// Members lists the processes of the cluster.
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MemberList, error)
 }
@@ -409,6 +413,16 @@ func (c *jobsClient) Import(ctx context.Context, in *ImportRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *jobsClient) PreviewImport(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*ImportPreview, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportPreview)
+	err := c.cc.Invoke(ctx, Jobs_PreviewImport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *jobsClient) Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MemberList, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MemberList)
@@ -452,6 +466,8 @@ type JobsServer interface {
 	DeleteSavepoint(context.Context, *SavepointOrder) (*SavepointRecord, error)
 	// Import makes a version of a model's file that another library wrote and Upload has sent.
 	Import(context.Context, *ImportRequest) (*Imported, error)
+	// PreviewImport matches the inputs of an import with its topic, and changes nothing.
+	PreviewImport(context.Context, *ImportRequest) (*ImportPreview, error)
 	// Members lists the processes of the cluster.
 	Members(context.Context, *MembersRequest) (*MemberList, error)
 	mustEmbedUnimplementedJobsServer()
@@ -514,6 +530,9 @@ func (UnimplementedJobsServer) DeleteSavepoint(context.Context, *SavepointOrder)
 }
 func (UnimplementedJobsServer) Import(context.Context, *ImportRequest) (*Imported, error) {
 	return nil, status.Error(codes.Unimplemented, "method Import not implemented")
+}
+func (UnimplementedJobsServer) PreviewImport(context.Context, *ImportRequest) (*ImportPreview, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewImport not implemented")
 }
 func (UnimplementedJobsServer) Members(context.Context, *MembersRequest) (*MemberList, error) {
 	return nil, status.Error(codes.Unimplemented, "method Members not implemented")
@@ -827,6 +846,24 @@ func _Jobs_Import_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_PreviewImport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).PreviewImport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_PreviewImport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).PreviewImport(ctx, req.(*ImportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Jobs_Members_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MembersRequest)
 	if err := dec(in); err != nil {
@@ -911,6 +948,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Import",
 			Handler:    _Jobs_Import_Handler,
+		},
+		{
+			MethodName: "PreviewImport",
+			Handler:    _Jobs_PreviewImport_Handler,
 		},
 		{
 			MethodName: "Members",

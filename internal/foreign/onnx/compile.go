@@ -1,6 +1,7 @@
 package onnx
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,10 +10,11 @@ import (
 
 // program is a graph that was looked at as a whole: each op is known, and each tensor is made before it is used.
 type program struct {
-	steps  []step
-	fixed  []*tensor // by slot: what does not depend on a row
-	inputs []int     // slots
-	out    int       // slot of the predictions
+	steps   []step
+	fixed   []*tensor // by slot: what does not depend on a row
+	inputs  []int     // slots
+	out     int       // slot of the predictions
+	ignored error     // the first attribute or mode that is not implemented
 }
 
 type step struct {
@@ -43,8 +45,9 @@ const learned = "ai.onnx.ml"
 // compiler gives each tensor of a graph a slot.
 type compiler struct {
 	program
-	slot map[string]int
-	m    *machine
+	slot    map[string]int
+	m       *machine
+	lenient bool // go on after an attribute that is not implemented, so that stored models keep loading
 }
 
 func compile(m *model) (*program, error) {
@@ -53,9 +56,9 @@ func compile(m *model) (*program, error) {
 	}
 	known := opsOf()
 	if unknown := unknownOps(m, known); len(unknown) > 0 {
-		return nil, fmt.Errorf("it has ops that are not built in: %s", strings.Join(unknown, ", "))
+		return nil, fmt.Errorf("it has ops that are not built in: %s. Use trees, a linear model or a dense network, or append the model's score to the rows as a column", strings.Join(unknown, ", "))
 	}
-	c := &compiler{slot: map[string]int{"": -1}, m: newMachine()}
+	c := &compiler{slot: map[string]int{"": -1}, m: newMachine(), lenient: true}
 	c.m.begin(foldRoom)
 	for name, t := range m.fixed {
 		c.put(name, t)
@@ -119,6 +122,9 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 		if a.graph {
 			return errors.New("it has a graph inside")
 		}
+	}
+	if c.ignored = cmp.Or(c.ignored, c.unsupported(&s)); c.ignored != nil && !c.lenient {
+		return c.ignored
 	}
 	var err error
 	if s.do, err = mk.make(n, version); err != nil {
@@ -197,6 +203,9 @@ func (p *program) run(m *machine, inputs []*tensor) (*tensor, error) {
 	for i := range p.steps {
 		s := &p.steps[i]
 		in = p.values(all, s.in, in[:0])
+		if m.trace != nil {
+			m.trace(s.node, in)
+		}
 		out, err := sound(s.do, m, in)
 		if err != nil {
 			return nil, fmt.Errorf("op %s: %w", s.node.op, err)

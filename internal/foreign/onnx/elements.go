@@ -172,7 +172,14 @@ func power(m *machine, in []*tensor) (*tensor, error) {
 // makeMod is of whole numbers: fmod, or a remainder with the sign of the divisor.
 func makeMod(n *node, _ int64) (op, error) {
 	c := n.whole("fmod", 0) != 0
-	return arithmetic(func(x, y float32) float32 { return float32(math.Mod(float64(x), float64(y))) }, math.Mod, func(x, y int64) int64 {
+	mod := func(x, y float64) float64 {
+		r := math.Mod(x, y)
+		if !c && r != 0 && r < 0 != (y < 0) { // the result has the divisor's sign
+			r += y
+		}
+		return r
+	}
+	return arithmetic(func(x, y float32) float32 { return float32(mod(float64(x), float64(y))) }, mod, func(x, y int64) int64 {
 		if y == 0 {
 			return math.MinInt64
 		}
@@ -349,13 +356,15 @@ func isNaN(_ *machine, in []*tensor) (*tensor, error) {
 	return wholes(bools, in[0].shape, out), nil
 }
 
-func isInf(_ *machine, in []*tensor) (*tensor, error) {
-	at := in[0].number()
-	out := make([]int64, in[0].len())
-	for i := range out {
-		out[i] = bit(math.IsInf(at(i), 0))
-	}
-	return wholes(bools, in[0].shape, out), nil
+func makeIsInf(n *node, _ int64) (op, error) {
+	positive, negative := n.whole("detect_positive", 1) != 0, n.whole("detect_negative", 1) != 0
+	return one(func(_ *machine, in []*tensor) (*tensor, error) {
+		at, out := in[0].number(), make([]int64, in[0].len())
+		for i := range out {
+			out[i] = bit(positive && math.IsInf(at(i), 1) || negative && math.IsInf(at(i), -1))
+		}
+		return wholes(bools, in[0].shape, out), nil
+	}), nil
 }
 
 // makeClip reads bounds from attributes, before version 11, or from inputs.

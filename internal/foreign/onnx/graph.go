@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 )
 
@@ -14,6 +15,8 @@ import (
 type Input struct {
 	Name string // "" of a matrix' column without a name
 	Text bool
+	// Categories are the values that an encoder in the graph knows for this input.
+	Categories []string
 }
 
 // Graph is a file that was checked. It is immutable and safe for concurrent use.
@@ -24,6 +27,13 @@ type Graph struct {
 	// Probabilities: the outputs are those of classes. Classes names them, where the file does.
 	Probabilities bool
 	Classes       []string
+	// Unbounded is true if the outputs for some trial row are no probability distribution, whatever Probabilities says.
+	Unbounded bool
+	// Network is true if the graph is neither from scikit-learn nor ends in an op of ai.onnx.ml.
+	Network bool
+	// Unsupported names an attribute or mode that the graph ignores. Callers refuse such a file, unless an earlier release accepted it.
+	Unsupported error
+	Metadata    map[string]string
 
 	program  *program
 	ports    []port // of the inputs, with their widths
@@ -64,6 +74,11 @@ func Read(data []byte) (*Graph, error) {
 		return nil, err
 	}
 	g.meaning(m)
+	g.findCategories()
+	g.Unsupported, g.Metadata = g.program.ignored, m.meta
+	g.Network = m.producer != "skl2onnx" && !slices.ContainsFunc(m.nodes, func(n node) bool {
+		return strings.HasSuffix(n.op, "Regressor") || strings.HasSuffix(n.op, "Classifier")
+	})
 	return g, nil
 }
 
@@ -89,7 +104,7 @@ func (g *Graph) addInput(p port, names []string) error {
 	p.shape = append(slices.Clone(p.shape[:1]), width)[:len(p.shape)]
 	g.ports = append(g.ports, p)
 	if width == 1 {
-		g.Inputs = append(g.Inputs, Input{p.name, p.kind == texts})
+		g.Inputs = append(g.Inputs, Input{Name: p.name, Text: p.kind == texts})
 		return nil
 	}
 	for i := range int(width) {
@@ -250,7 +265,10 @@ func (g *Graph) try() error {
 			return fmt.Errorf("it says %d numbers of a row alone and %d of one among others", one.len(), g.Outputs)
 		}
 		a, b := all.number(), one.number()
+		sum := 0.0
 		for k := range g.Outputs {
+			sum += b(k)
+			g.Unbounded = g.Unbounded || b(k) < -1e-3 || b(k) > 1+1e-3 || k > 0 && k == g.Outputs-1 && math.Abs(sum-1) > 1e-3
 			if x, y := a(r*g.Outputs+k), b(k); x != y && (x == x || y == y) {
 				return errors.New("what it says of a row depends on the rows beside it")
 			}

@@ -15,6 +15,7 @@ type machine struct {
 	// space is where the float tensors of a run lie, each taking the next part; nil: each has memory of its own, to be kept.
 	space []float32
 	used  int
+	trace func(n *node, in []*tensor) // is called before each step; may be nil
 }
 
 func newMachine() *machine { return &machine{gemm: kernel.NewGemm(kernel.Best())} }

@@ -28,7 +28,7 @@ func opsOf() map[string]map[string]maker {
 			"Identity": plain(1, same), "Dropout": plain(1, same), "Constant": {0, makeConstant}, "ConstantOfShape": {1, makeFilled},
 			"Cast": {1, makeCast}, "CastLike": plain(2, func(m *machine, in []*tensor) (*tensor, error) { return in[0].as(in[1].kind) }),
 
-			"Concat": {1, makeConcat}, "Expand": plain(2, expand), "Flatten": {1, makeFlatten}, "Gather": {2, makeGather}, "Reshape": plain(2, reshape), "Shape": plain(1, shapeOf),
+			"Concat": {1, makeConcat}, "Expand": plain(2, expand), "Flatten": {1, makeFlatten}, "Gather": {2, makeGather}, "Reshape": plain(2, reshape), "Shape": {1, makeShape},
 			"Slice": {1, makeSlice}, "Split": {1, makeSplit}, "Squeeze": {1, makeSqueeze}, "Transpose": {1, makeTranspose}, "Unsqueeze": {1, makeUnsqueeze},
 
 			"Add": arithmetic(add[float32], add[float64], add[int64]), "Sub": arithmetic(sub[float32], sub[float64], sub[int64]),
@@ -37,7 +37,7 @@ func opsOf() map[string]map[string]maker {
 			"Sum": {1, chain(arithmetic(add[float32], add[float64], add[int64]))}, "Pow": plain(2, power), "Mod": {2, makeMod}, "PRelu": arithmetic(leaky[float32], leaky[float64], nil),
 			"Less": compare(less), "LessOrEqual": compare(less | equal), "Greater": compare(greater), "GreaterOrEqual": compare(greater | equal), "Equal": compare(equal),
 			"And": logic(func(x, y int64) int64 { return x & y }), "Or": logic(func(x, y int64) int64 { return x | y }), "Xor": logic(func(x, y int64) int64 { return x ^ y }),
-			"Not": plain(1, not), "Where": plain(3, where), "IsNaN": plain(1, isNaN), "IsInf": plain(1, isInf), "Clip": {1, makeClip},
+			"Not": plain(1, not), "Where": plain(3, where), "IsNaN": plain(1, isNaN), "IsInf": {1, makeIsInf}, "Clip": {1, makeClip},
 
 			"Abs": unary(math.Abs), "Ceil": unary(math.Ceil), "Erf": unary(erf), "Exp": unary(kernel.Exp), "Floor": unary(math.Floor), "Log": unary(kernel.Log), "Neg": unary(func(x float64) float64 { return -x }),
 			"Reciprocal": unary(func(x float64) float64 { return 1 / x }), "Round": unary(math.RoundToEven), "Sigmoid": unary(sigmoid), "Sign": unary(sign), "Softplus": unary(softplus),

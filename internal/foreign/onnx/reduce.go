@@ -96,7 +96,7 @@ func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, 
 // makeArgMax returns the place of the largest number of each row, of the first of them; with a sign of -1, the smallest.
 func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 	return func(n *node, _ int64) (op, error) {
-		axis, keep := n.whole("axis", 0), n.whole("keepdims", 1) != 0
+		axis, keep, last := n.whole("axis", 0), n.whole("keepdims", 1) != 0, n.whole("select_last_index", 0) != 0
 		return one(func(m *machine, in []*tensor) (*tensor, error) {
 			x := in[0]
 			width, rows := x.last()
@@ -108,7 +108,7 @@ func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 			for r := range out {
 				best := r * width
 				for i := r*width + 1; i < (r+1)*width; i++ {
-					if sign*at(i) > sign*at(best) {
+					if sign*at(i) > sign*at(best) || last && at(i) == at(best) {
 						best = i
 					}
 				}

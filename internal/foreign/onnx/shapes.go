@@ -16,8 +16,19 @@ func listOf(in []*tensor, i int, older []int64) []int64 {
 	return older
 }
 
-func shapeOf(_ *machine, in []*tensor) (*tensor, error) {
-	return wholes(int64s, []int{len(in[0].shape)}, mapped(in[0].shape, func(d int) int64 { return int64(d) })), nil
+func makeShape(n *node, _ int64) (op, error) {
+	start, end := n.whole("start", 0), n.whole("end", math.MaxInt64)
+	return one(func(_ *machine, in []*tensor) (*tensor, error) {
+		rank := int64(len(in[0].shape))
+		clamp := func(axis int64) int64 {
+			if axis < 0 {
+				axis += rank
+			}
+			return min(max(axis, 0), rank)
+		}
+		part := in[0].shape[clamp(start):max(clamp(start), clamp(end))]
+		return wholes(int64s, []int{len(part)}, mapped(part, func(d int) int64 { return int64(d) })), nil
+	}), nil
 }
 
 func makeConcat(n *node, _ int64) (op, error) {

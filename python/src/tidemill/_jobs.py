@@ -9,7 +9,7 @@ import queue
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import grpc
@@ -30,6 +30,7 @@ SUBMIT = method("Submit", pb.SubmitRequest, pb.Submitted)
 NEEDS = method("Needs", pb.NeedsRequest, pb.Needed)
 UPLOAD = method("Upload", pb.GraphPiece, pb.Uploaded)
 IMPORT = method("Import", pb.ImportRequest, pb.Imported)
+PREVIEW_IMPORT = method("PreviewImport", pb.ImportRequest, pb.ImportPreview)
 LIST = method("List", pb.ListRequest, pb.JobList)
 GET = method("Get", pb.JobRequest, pb.Job)
 WATCH = method("Watch", pb.JobRequest, pb.Job)
@@ -116,21 +117,14 @@ class Jobs:
                 self.old = True
         return upload_parts(self.command, graph, data, file)
 
-    def import_model(
-        self, model: str, file: str, sha256: str, columns: Sequence[str], positive: str, topic: str, label: str, unseen_from: str
-    ) -> dict[str, Any]:
-        """Makes a version of a file that was uploaded."""
-        request = pb.ImportRequest(
-            model=model,
-            file=file,
-            sum=sha256,
-            columns=columns,
-            positive=positive,
-            topic=topic,
-            label=label,
-            unseen_from=unseen_from,
-            by=self.by(),
-        )
+    def preview_import(self, fields: dict[str, Any], rows_of: str = "") -> pb.ImportPreview:
+        """Matches the inputs of an import. The result has rows if `rows_of` names the model's topic."""
+        preview: pb.ImportPreview = self.line().call(PREVIEW_IMPORT, pb.ImportRequest(**fields, rows_of=rows_of))
+        return preview
+
+    def import_model(self, fields: dict[str, Any]) -> dict[str, Any]:
+        """Makes a version of a file that was uploaded. `fields` are those of an ImportRequest."""
+        request = pb.ImportRequest(**fields, by=self.by())
         try:
             return plain(self.line().call(IMPORT, request))
         except MissingError as e:

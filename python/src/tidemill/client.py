@@ -459,6 +459,12 @@ class Client:
         topic: str = "",
         label: str = "",
         unseen_from: str = "",
+        check: bool = True,
+        classes: Sequence[str] = (),
+        scale: str = "",
+        missing: float | None = None,
+        codes: bool = False,
+        categorical: Sequence[str] = (),
     ) -> Imported:
         """Makes a version of `model` of what another library trained, and has it compared with what serves: it
         takes over where it proves better. `source` is a file (ONNX, LightGBM's text, XGBoost's JSON or UBJSON), or
@@ -466,8 +472,12 @@ class Client:
 
         `columns` are those that it reads, in order, where the file does not name them. `positive` is its class that
         the label's positive one is, where both have names of their own. `topic` and `label` begin a new model.
-        `unseen_from` is a time from which on no row was used to train it, such as 2026-12-01T00:00:00Z; else now."""
-        return import_model(self._jobs, model, source, columns, positive, topic, label, unseen_from)
+        `unseen_from` is a time from which on no row was used to train it, such as 2026-12-01T00:00:00Z; else now.
+
+        A fitted model predicts some hundred of the topic's rows, and is refused if Tidemill's answers differ.
+        `check=False` skips that. The last five parameters give facts that a file lacks, as the flags of `tidemill import` do."""
+        facts = {"classes": classes, "scale": scale, "missing": missing, "codes": codes, "categorical": categorical}
+        return import_model(self._jobs, model, source, columns, positive, topic, label, unseen_from, check=check, **facts)
 
     # Predictions.
 

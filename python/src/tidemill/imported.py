@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pyarrow as pa
+
 from ._files import MODEL_LIMIT, read_whole
-from .errors import InvalidError
+from ._fitted.export import Exported, export
+from ._fitted.verify import with_predictions
+from .errors import DeniedError, InvalidError, MissingError
 
 if TYPE_CHECKING:
     from ._jobs import Jobs
@@ -32,9 +35,21 @@ class Imported:
 
 
 def import_model(
-    jobs: Jobs, model: str, source: Any, columns: Sequence[str], positive: str, topic: str, label: str, unseen_from: str
+    jobs: Jobs,
+    model: str,
+    source: Any,
+    columns: Sequence[str],
+    positive: str,
+    topic: str,
+    label: str,
+    unseen_from: str,
+    *,
+    check: bool = True,
+    **facts: Any,
 ) -> Imported:
-    """Sends a file, or a fitted model as the file that its library writes."""
+    """Sends a file, or a fitted model as a file. `facts` are further fields of the request."""
+    given = {k: v for k, v in (facts | {"columns": list(columns)}).items() if v or (k == "missing" and v is not None)}
+    fitted = None
     if isinstance(source, (str, os.PathLike)):
         path = Path(source)
         try:
@@ -42,53 +57,62 @@ def import_model(
         except OSError as e:
             raise InvalidError(f"{path}: {e.strerror}") from e
     else:
-        file, data, names = written(source)
-        columns = columns or names
-    a = jobs.import_model(model, file, jobs.upload(data, file), columns, positive, topic, label, unseen_from)
+        fitted = export(source, given.pop("columns", []))
+        file, data, given = fitted.file, fitted.data, fitted.facts | {"columns": fitted.columns} | given
+    fields = given | {"model": model, "file": file, "sum": jobs.upload(data, file), "positive": positive}
+    fields |= {"topic": topic, "label": label, "unseen_from": unseen_from, "no_check": not check}
+    notes = []
+    try:
+        if check and fitted:
+            notes = _add_check(jobs, fitted, fields)
+        elif given.keys() & {"scale", "missing", "categorical"} or facts.get("classes"):
+            jobs.preview_import(fields)  # an older leader would ignore them
+    except MissingError as e:
+        raise InvalidError("the leading node is of an older release, which cannot check imports (upgrade it)") from e
+    a = jobs.import_model(fields)
     joins = {str(j["input"] or i + 1): str(j["column"]) for i, j in enumerate(a["joins"])}
-    return Imported(a["model"], a["version"], joins, list(a["answers"]), a["against"], list(a["notes"]))
+    return Imported(a["model"], a["version"], joins, list(a["answers"]), a["against"], notes + list(a["notes"]))
+
+
+def _add_check(jobs: Jobs, fitted: Exported, fields: dict[str, Any]) -> list[str]:
+    """Adds rows of the topic with the model's own predictions to a request. Returns notes on the rows that it left out."""
+    topic = jobs.preview_import(fields).topic
+    try:
+        preview = jobs.preview_import(fields, topic)
+    except DeniedError:
+        return [f"the model was not verified, because this client may not read topic {topic}"]
+    rows = pa.ipc.open_stream(preview.rows).read_all()
+    if not rows.num_rows:
+        return [f"the model was not verified, because topic {topic} is empty"]
+    check, failure = with_predictions(fitted, rows, [(j.column, j.categorical) for j in preview.joins])
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, check.schema) as writer:
+        writer.write_table(check.combine_chunks())
+    fields["check"] = sink.getvalue().to_pybytes()
+    left = rows.num_rows - check.num_rows
+    return (
+        [f"the library cannot predict {left} of {rows.num_rows} sampled rows, so their answers are not verified: {failure}"]
+        if left
+        else []
+    )
 
 
 def written(model: Any) -> tuple[str, bytes, list[str]]:
     """Returns a fitted model's file, and the columns that it reads where the file does not name them."""
-    library = type(model).__module__.partition(".")[0]
-    with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "model"
-        if library == "lightgbm":
-            getattr(model, "booster_", model).save_model(str(path.with_suffix(".txt")))
-            return "model.txt", path.with_suffix(".txt").read_bytes(), []
-        if library == "xgboost":
-            model.save_model(str(path.with_suffix(".ubj")))
-            return "model.ubj", path.with_suffix(".ubj").read_bytes(), []
-        if library == "catboost":
-            model.save_model(str(path.with_suffix(".onnx")), format="onnx")
-            return "model.onnx", path.with_suffix(".onnx").read_bytes(), list(model.feature_names_)
-    if hasattr(model, "predict") and hasattr(model, "get_params"):
-        return "model.onnx", *onnx(model)
-    raise InvalidError(
-        f"a {type(model).__name__} cannot be imported as it is "
-        "(give the path of the file that its library writes: ONNX, LightGBM's text, XGBoost's JSON)"
-    )
+    fitted = export(model, [])
+    return fitted.file, fitted.data, fitted.columns
 
 
 def onnx(model: Any) -> tuple[bytes, list[str]]:
     """Returns a fitted scikit-learn model in ONNX, and its columns."""
-    names = [str(n) for n in getattr(model, "feature_names_in_", [])]
-    try:
-        from skl2onnx import to_onnx  # type: ignore[import-not-found,import-untyped,unused-ignore]
-        from skl2onnx.common import data_types  # type: ignore[import-not-found,import-untyped,unused-ignore]
-    except ImportError as e:
-        raise InvalidError("a model of scikit-learn is imported as ONNX, which skl2onnx writes (pip install skl2onnx)") from e
-    width = int(getattr(model, "n_features_in_", 0) or len(names))
-    plain = {id(model): {"zipmap": False}} if hasattr(model, "predict_proba") else None
-    inputs = [(name, getattr(data_types, kind + "TensorType")([None, 1])) for name, kind in named_inputs(model, names).items()]
-    wrote = to_onnx(model, initial_types=inputs or [("X", data_types.FloatTensorType([None, width]))], options=plain)
-    return wrote.SerializeToString(), [name for name, _ in inputs] or names
+    return written(model)[1:]
 
 
 def named_inputs(model: Any, names: list[str]) -> dict[str, str]:
     """Returns String, Int64 or Float for each column that a pipeline's first step, a ColumnTransformer, reads. Other
-    models take a matrix of numbers, and have none."""
+    models take a matrix of numbers, and have none.
+
+    Deprecated: imports no longer use it."""
     first = model.steps[0][1] if hasattr(model, "steps") else None
     kinds: dict[str, str] = {}
     for _, transformer, chosen in getattr(first, "transformers_", []) if names else []:

@@ -178,7 +178,7 @@ class SubmitRequest(_message.Message):
     def __init__(self, yaml: _Optional[bytes] = ..., file: _Optional[str] = ..., until_end: bool = ..., yes: bool = ..., graph: _Optional[str] = ..., by: _Optional[str] = ..., files: _Optional[_Mapping[str, str]] = ..., rival_of: _Optional[str] = ..., **kwargs) -> None: ...
 
 class ImportRequest(_message.Message):
-    __slots__ = ("model", "file", "sum", "columns", "positive", "topic", "label", "unseen_from", "by")
+    __slots__ = ("model", "file", "sum", "columns", "positive", "topic", "label", "unseen_from", "by", "classes", "scale", "categorical", "codes", "missing", "check", "no_check", "rows_of")
     MODEL_FIELD_NUMBER: _ClassVar[int]
     FILE_FIELD_NUMBER: _ClassVar[int]
     SUM_FIELD_NUMBER: _ClassVar[int]
@@ -188,6 +188,14 @@ class ImportRequest(_message.Message):
     LABEL_FIELD_NUMBER: _ClassVar[int]
     UNSEEN_FROM_FIELD_NUMBER: _ClassVar[int]
     BY_FIELD_NUMBER: _ClassVar[int]
+    CLASSES_FIELD_NUMBER: _ClassVar[int]
+    SCALE_FIELD_NUMBER: _ClassVar[int]
+    CATEGORICAL_FIELD_NUMBER: _ClassVar[int]
+    CODES_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    NO_CHECK_FIELD_NUMBER: _ClassVar[int]
+    ROWS_OF_FIELD_NUMBER: _ClassVar[int]
     model: str
     file: str
     sum: str
@@ -197,7 +205,25 @@ class ImportRequest(_message.Message):
     label: str
     unseen_from: str
     by: str
-    def __init__(self, model: _Optional[str] = ..., file: _Optional[str] = ..., sum: _Optional[str] = ..., columns: _Optional[_Iterable[str]] = ..., positive: _Optional[str] = ..., topic: _Optional[str] = ..., label: _Optional[str] = ..., unseen_from: _Optional[str] = ..., by: _Optional[str] = ...) -> None: ...
+    classes: _containers.RepeatedScalarFieldContainer[str]
+    scale: str
+    categorical: _containers.RepeatedScalarFieldContainer[str]
+    codes: bool
+    missing: float
+    check: bytes
+    no_check: bool
+    rows_of: str
+    def __init__(self, model: _Optional[str] = ..., file: _Optional[str] = ..., sum: _Optional[str] = ..., columns: _Optional[_Iterable[str]] = ..., positive: _Optional[str] = ..., topic: _Optional[str] = ..., label: _Optional[str] = ..., unseen_from: _Optional[str] = ..., by: _Optional[str] = ..., classes: _Optional[_Iterable[str]] = ..., scale: _Optional[str] = ..., categorical: _Optional[_Iterable[str]] = ..., codes: bool = ..., missing: _Optional[float] = ..., check: _Optional[bytes] = ..., no_check: bool = ..., rows_of: _Optional[str] = ...) -> None: ...
+
+class ImportPreview(_message.Message):
+    __slots__ = ("topic", "joins", "rows")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    JOINS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    joins: _containers.RepeatedCompositeFieldContainer[Join]
+    rows: bytes
+    def __init__(self, topic: _Optional[str] = ..., joins: _Optional[_Iterable[_Union[Join, _Mapping]]] = ..., rows: _Optional[bytes] = ...) -> None: ...
 
 class Imported(_message.Message):
     __slots__ = ("model", "version", "joins", "answers", "against", "notes")
@@ -216,12 +242,18 @@ class Imported(_message.Message):
     def __init__(self, model: _Optional[str] = ..., version: _Optional[int] = ..., joins: _Optional[_Iterable[_Union[Join, _Mapping]]] = ..., answers: _Optional[_Iterable[float]] = ..., against: _Optional[int] = ..., notes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Join(_message.Message):
-    __slots__ = ("input", "column")
+    __slots__ = ("input", "column", "categorical", "values", "unknown")
     INPUT_FIELD_NUMBER: _ClassVar[int]
     COLUMN_FIELD_NUMBER: _ClassVar[int]
+    CATEGORICAL_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_FIELD_NUMBER: _ClassVar[int]
     input: str
     column: str
-    def __init__(self, input: _Optional[str] = ..., column: _Optional[str] = ...) -> None: ...
+    categorical: bool
+    values: int
+    unknown: int
+    def __init__(self, input: _Optional[str] = ..., column: _Optional[str] = ..., categorical: bool = ..., values: _Optional[int] = ..., unknown: _Optional[int] = ...) -> None: ...
 
 class Submitted(_message.Message):
     __slots__ = ("job", "carried", "notes")

@@ -1,0 +1,163 @@
+package expr
+
+import (
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	trained "github.com/tidemill/tidemill/internal/foreign"
+)
+
+// This file matches a topic's values with the categories of another library's model. pandas and Tidemill read the same CSV file
+// differently: only Tidemill trims " 36 months" and makes a number of "5%", and only pandas makes a number of 01067.
+
+// withUnit matches a number with an optional currency before it and a unit after it.
+var withUnit = regexp.MustCompile(`^\p{Sc}? ?([-+]?(?:\d{1,3}(?:,\d{3})+|\d+)(?:\.\d+)?) ?[%°\p{Sc}\pL]*$`)
+
+// numeral returns a category without spaces, and without the unit and separators of a number.
+func numeral(category string) string {
+	category = strings.TrimSpace(category)
+	if m := withUnit.FindStringSubmatch(category); m != nil {
+		return strings.ReplaceAll(m[1], ",", "")
+	}
+	return category
+}
+
+func parseFloat(s string) (float64, bool) {
+	f, err := strconv.ParseFloat(s, 64)
+	return f, err == nil
+}
+
+// fit says whether a value can be that of a category with these values.
+func (f *files) fit(v value, categories []string) trained.Fit {
+	if named := f.facts.Categorical; named != nil {
+		is := slices.Contains(named, v.n.Name)
+		return trained.Fit{Can: is, Must: is}
+	}
+	numeric := func(c string) bool { _, ok := parseFloat(numeral(c)); return ok }
+	return trained.Fit{
+		Can:  !v.typ.number() || len(categories) == 0 || slices.ContainsFunc(categories, numeric) && f.mostlyAmong(v.n.Name, categories),
+		Must: v.typ == VarChar || v.typ == Timestamp && !f.former,
+	}
+}
+
+// codes returns a function that writes the position of each value among the categories, or NaN, to Values.Numbers. With former, a category
+// must be spelled as the topic's type would be.
+func codes(categories []string, v value, former bool) func(e *Evaluator, to *trained.Values) {
+	trim, bare := strings.TrimSpace, numeral
+	if former {
+		trim, bare = strings.Clone, strings.Clone
+	}
+	switch v.typ {
+	case VarChar:
+		return lookedUp(v, textsOf, findText(categories, former))
+	case Boolean:
+		return lookedUp(v, bitsOf, positions(categories, func(s string) (uint8, bool) {
+			b, err := strconv.ParseBool(strings.ToLower(trim(s)))
+			return bit(b), err == nil
+		}))
+	case Timestamp:
+		return lookedUp(v, intsOf, positions(categories, func(s string) (int64, bool) {
+			t, err := tidemill.ParseTime(trim(s))
+			return t.UnixMicro(), err == nil
+		}))
+	case BigInt:
+		return lookedUp(v, intsOf, positions(categories, func(s string) (int64, bool) {
+			if id, err := strconv.ParseInt(bare(s), 10, 64); err == nil && !former {
+				return id, true
+			}
+			f, ok := parseFloat(bare(s))
+			return int64(f), ok && f == math.Trunc(f) && math.Abs(f) < 1<<53
+		}))
+	}
+	return lookedUp(v, numsOf, positions(categories, func(s string) (float64, bool) { return parseFloat(bare(s)) }))
+}
+
+// findText returns a function that finds a text among the categories: as it is, or else trimmed, or else as an integer with leading zeros.
+func findText(categories []string, former bool) func(string) (int, bool) {
+	exact := positions(categories, func(s string) (string, bool) { return s, true })
+	if former {
+		return exact
+	}
+	trimmed := positions(categories, func(s string) (string, bool) { return strings.TrimSpace(s), true })
+	integers := positions(categories, func(s string) (string, bool) { return strings.TrimSuffix(s, ".0"), true })
+	wereNumbers := !slices.ContainsFunc(categories, func(c string) bool {
+		_, ok := parseFloat(c)
+		return !ok || len(c) > 1 && c[0] == '0' && c[1] != '.'
+	})
+	return func(s string) (k int, ok bool) {
+		if k, ok = exact(s); !ok {
+			k, ok = trimmed(s)
+		}
+		if !ok && wereNumbers && s != "" {
+			return integers(strings.TrimLeft(s[:len(s)-1], "0") + s[len(s)-1:])
+		}
+		return k, ok
+	}
+}
+
+// positions returns a function that finds the first category with a key.
+func positions[T comparable](categories []string, key func(string) (T, bool)) func(T) (int, bool) {
+	places := map[T]int{}
+	for i, c := range slices.Backward(categories) {
+		if k, ok := key(c); ok {
+			places[k] = i
+		}
+	}
+	return func(k T) (int, bool) { i, ok := places[k]; return i, ok }
+}
+
+func lookedUp[T any](v value, of func(*vector) *[]T, find func(T) (int, bool)) func(e *Evaluator, to *trained.Values) {
+	return func(e *Evaluator, to *trained.Values) {
+		from := &e.regs[v.reg]
+		out := resize(&to.Numbers, e.n)
+		for r, x := range (*of(from))[:e.n] {
+			k, ok := find(x)
+			if out[r] = float64(k); !ok || from.null[r] != 0 {
+				out[r] = math.NaN()
+			}
+		}
+	}
+}
+
+// readAsMissing holds the texts of a CSV file that pandas reads as missing values.
+var readAsMissing = []string{"", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "None", "NULL", "null"}
+
+// encodedTexts returns a function that gives Values.Texts the spelling that the model's encoder knows.
+func encodedTexts(known []string, v value) func(e *Evaluator, to *trained.Values) {
+	if len(known) == 0 {
+		return func(*Evaluator, *trained.Values) {}
+	}
+	code, missing := codes(known, v, false), ""
+	if !slices.Contains(known, "") && slices.Contains(known, "nan") { // as skl2onnx writes the category of missing values
+		missing = "nan"
+	}
+	return func(e *Evaluator, to *trained.Values) {
+		code(e, to)
+		for r, k := range to.Numbers {
+			if !math.IsNaN(k) {
+				to.Texts[r] = known[int(k)]
+			} else if slices.Contains(readAsMissing, to.Texts[r]) {
+				to.Texts[r] = missing
+			}
+		}
+	}
+}
+
+// encodedNumbers reads a text for an encoder of numbers. A text that it does not know becomes a number that it does not know.
+func encodedNumbers(known []string, v value) func(e *Evaluator, to *trained.Values) {
+	code := codes(known, v, false)
+	return func(e *Evaluator, to *trained.Values) {
+		code(e, to)
+		for r, k := range to.Numbers {
+			if !math.IsNaN(k) {
+				to.Numbers[r], _ = parseFloat(known[int(k)])
+			} else if e.regs[v.reg].null[r] == 0 {
+				to.Numbers[r] = -math.MaxFloat32
+			}
+		}
+	}
+}

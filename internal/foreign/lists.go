@@ -1,0 +1,102 @@
+package foreign
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A LightGBM file lists the values of each pandas category in the order of the columns, but does not name these columns. They need not be
+// those with categorical splits: an ordered category is split like a number, and a column of integers can be split by category.
+
+// Fit says whether a column can have been a category with certain values, and whether it must have been some category, as a text must.
+type Fit struct{ Can, Must bool }
+
+// ErrLists means that the columns of a LightGBM file's categories cannot be told.
+var ErrLists = errors.New("the file lists the values of pandas categories, and it is not clear to which columns they belong")
+
+// Settle returns m with each list of categories at its input. Other models than LightGBM's are returned as they are.
+func (m *Model) Settle(fit func(i int, categories []string) Fit) (*Model, error) {
+	switch {
+	case len(m.lists) == 0:
+		return m, nil
+	case m.former == nil:
+		return m.settleFormerly(func(i int) bool { return fit(i, nil).Must })
+	}
+	return m.assign(fit)
+}
+
+// assign finds the best assignment of the lists to the inputs, by dynamic programming. It fails unless there is exactly one.
+func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error) {
+	type choice struct {
+		input  int
+		before *choice
+	}
+	type state struct {
+		score, ways int // ways counts the assignments with this score, up to 2
+		last        *choice
+	}
+	spare := len(m.Inputs) - len(m.lists)
+	if spare < 0 || spare*len(m.lists) > 1<<24 {
+		return nil, ErrLists
+	}
+	best := make([]state, len(m.lists)+1) // by the number of lists that the inputs so far have taken
+	best[0].ways = 1
+	for i := range m.Inputs {
+		must, evidence := fit(i, nil).Must, m.evidence(i)
+		for k := min(i+1, len(m.lists)); k >= max(0, i-spare); k-- {
+			if must {
+				best[k] = state{}
+			}
+			if k == 0 || k <= i-spare || best[k-1].ways == 0 {
+				continue
+			}
+			gain, possible := evidence(len(m.lists[k-1]))
+			if !possible || !fit(i, m.lists[k-1]).Can {
+				continue
+			}
+			with := state{best[k-1].score + gain, best[k-1].ways, &choice{i, best[k-1].last}}
+			if best[k].ways == 0 || with.score > best[k].score {
+				best[k] = with
+			} else if with.score == best[k].score && gain > 0 { // no tree reads a constant column, so the choice among them is free
+				best[k].ways = 2
+			}
+		}
+	}
+	if best[len(m.lists)].ways != 1 {
+		return nil, ErrLists
+	}
+	s := *m
+	s.owner, s.Inputs = m, slices.Clone(m.Inputs)
+	for i := range s.Inputs {
+		s.Inputs[i].Categories = nil
+	}
+	for k, c := len(m.lists)-1, best[len(m.lists)].last; c != nil; k, c = k-1, c.before {
+		s.Inputs[c.input].Categorical, s.Inputs[c.input].Categories = true, m.lists[k]
+	}
+	return &s, nil
+}
+
+// evidence returns a function that says whether the training values of input i can have been the codes of n categories, and how well they fit.
+func (m *Model) evidence(i int) func(n int) (gain int, possible bool) {
+	if i >= len(m.ranges) || m.ranges[i] == "none" {
+		return func(int) (int, bool) { return 0, true }
+	}
+	// A range of numbers is written as [low:high], and categories as a:b:c, where -1 is the missing one.
+	gain, lowest := 3, -1
+	if m.ranges[i][0] == '[' {
+		gain, lowest = 1, 0
+	}
+	highest, codes := 0, true
+	for text := range strings.SplitSeq(strings.Trim(m.ranges[i], "[]"), ":") {
+		code, err := strconv.Atoi(text)
+		highest, codes = max(highest, code), codes && err == nil && code >= lowest
+	}
+	return func(n int) (int, bool) {
+		if highest == n-1 {
+			return gain + 1, codes
+		}
+		return gain, codes && highest < n
+	}
+}

@@ -1,0 +1,39 @@
+package onnx
+
+import (
+	"slices"
+	"strconv"
+)
+
+// markers is one row in which each input has a value of its own, so that it can be recognized inside the graph.
+type markers struct{}
+
+const firstMarker = 1 << 23 // float32 holds all markers exactly
+
+func (markers) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
+func (markers) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }
+
+// findCategories gives each input that reaches an encoder unchanged the categories of that encoder.
+func (g *Graph) findCategories() {
+	m := newMachine()
+	m.trace = func(n *node, in []*tensor) {
+		var known []string
+		switch {
+		case n == nil:
+			return
+		case n.op == "OneHotEncoder":
+			known = slices.Concat(n.attrs["cats_strings"].strings, mapped(n.attrs["cats_int64s"].ints, func(v int64) string { return strconv.FormatInt(v, 10) }))
+		case n.op == "LabelEncoder":
+			known = textsOf(n.pairsOf("key"))
+		default:
+			return
+		}
+		for _, text := range textsOf(in[0]) {
+			// An imputer of texts is an encoder of one value, so the longest list counts.
+			if i, _ := strconv.Atoi(text); i >= firstMarker && i < firstMarker+len(g.Inputs) && len(known) > max(1, len(g.Inputs[i-firstMarker].Categories)) {
+				g.Inputs[i-firstMarker].Categories = known
+			}
+		}
+	}
+	_, _ = g.run(m, markers{}, 0, 1) // a later op may fail on these values
+}

@@ -1,0 +1,351 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// This file tests an imported file before it becomes a version: on a sample of the topic, and against its library's own predictions.
+
+const (
+	importRows, importCells = 10_000, 1_000_000 // bound the sample
+	checkRows, checkBytes   = 400, 1 << 20      // bound the evenly spaced rows that a client is given to predict
+	// checkTolerance is the allowed difference between two probabilities, and the allowed relative difference between two values.
+	checkTolerance = 1e-3
+)
+
+// candidate is a file that is being imported.
+type candidate struct {
+	svc    *Service
+	o      *Import
+	spec   *tidemill.Spec
+	file   *foreign.Model
+	sample arrow.RecordBatch // of the topic; may be empty
+	joins  []expr.Join
+	notes  []string
+
+	outputs                        []int // by output of the version: the file's class or output
+	assumedLogits, assumedPositive bool  // the sample has to support these guesses
+}
+
+func (c *candidate) note(format string, args ...any) {
+	c.notes = append(c.notes, fmt.Sprintf(format, args...))
+}
+
+// newCandidate matches the inputs of a held file with a topic, and completes s with the file. The caller releases the sample.
+func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*candidate, error) {
+	oldest, err := jobrecord.OldestMembers(ctx, svc.cfg.Sessions)
+	if err != nil {
+		return nil, err
+	}
+	c := &candidate{svc: svc, o: o, spec: s}
+	switch facts := o.ImportSpec; {
+	case facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)):
+		return nil, misfit(o, "leave --missing out", "the mark for missing values is not a finite number")
+	case oldest.Rules >= tidemill.RulesLanes:
+		s.Import = &facts
+	case facts.Missing != nil || facts.Categorical != nil:
+		return nil, misfit(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))
+	default:
+		c.note("the file is read as the older programs on %s read it; import it again after their upgrade", strings.Join(oldest.Members, ", "))
+	}
+	s.Files = map[string]string{o.File: o.Sum}
+	c.file = expr.ModelOf(s, o.File)
+	if c.sample, err = sampleOf(ctx, topic, info, int64(min(importRows, importCells/max(1, info.Schema.NumFields())))); err != nil {
+		return nil, err
+	}
+	if s.Import != nil && s.Import.Categorical == nil {
+		s.Import.Categorical = expr.FindCategorical(s, c.sample, o.File, o.Columns)
+	}
+	if c.joins, err = expr.Joins(s, c.sample, o.File, o.Columns); err != nil {
+		c.sample.Release()
+		return nil, readable(err, o.File)
+	}
+	for i := range c.joins {
+		if j := &c.joins[i]; c.file.Numbered && j.Input != j.Column {
+			j.Input = ""
+		}
+	}
+	return c, nil
+}
+
+// sampleOf returns up to n rows from several places of a topic. The caller releases them.
+func sampleOf(ctx context.Context, topic source.Topic, info source.Info, n int64) (arrow.RecordBatch, error) {
+	empty := array.NewRecordBuilder(memory.DefaultAllocator, info.Schema)
+	defer empty.Release()
+	parts, fit := []arrow.RecordBatch{empty.NewRecordBatch()}, rows.NewFitter(info.Schema, nil)
+	defer func() { rows.ReleaseAll(parts) }()
+	err := source.Sample(ctx, topic, info, n, func(_ int, rec arrow.RecordBatch) {
+		if rec, err := fit.Fit(rec); err == nil { // otherwise the schema has changed meanwhile
+			parts = append(parts, rec)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return rows.Concat(parts, nil)
+}
+
+// rowsToCheck encodes evenly spaced rows of the sample, and for each input some rows in which it is missing.
+func (c *candidate) rowsToCheck() ([]byte, error) {
+	n := int(c.sample.NumRows())
+	most := min(n, checkRows, max(1, int(int64(n)*checkBytes/int64(max(1, rows.Size(c.sample))))))
+	var chosen []int
+	for i := range most {
+		chosen = append(chosen, i*n/most)
+	}
+	for _, j := range c.joins {
+		for _, at := range c.sample.Schema().FieldIndices(j.Column) {
+			for i, left := 0, max(1, most/len(c.joins)); i < n && left > 0 && len(chosen) < 2*most; i++ {
+				if c.sample.Column(at).IsNull(i) {
+					chosen, left = append(chosen, i), left-1
+				}
+			}
+		}
+	}
+	if slices.Sort(chosen); n == 0 {
+		return predict.EncodeRows(c.sample)
+	}
+	rec, err := rows.Take(c.sample, slices.Compact(chosen), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer rec.Release()
+	return predict.EncodeRows(rec)
+}
+
+// compile adds the file's scores to the spec, and returns the model if it passes the checks. The caller closes it.
+func (c *candidate) compile(ctx context.Context) (*model.Model, error) {
+	s, schema := c.spec, c.sample.Schema()
+	scores, err := c.scores()
+	if err = cmp.Or(err, c.checkInputs()); err != nil {
+		return nil, err
+	}
+	for k, score := range scores {
+		name := scoreColumn
+		if len(scores) > 1 {
+			name += strconv.Itoa(k)
+		}
+		for schema.HasField(name) {
+			name += "_"
+		}
+		s.Columns = append(s.Columns, tidemill.MemorySpec{Name: name, Expr: score})
+		s.Features = append(s.Features, tidemill.FeatureSpec{Name: name, Column: name, Raw: true})
+	}
+	m, err := model.CompileIn(ctx, c.svc.cfg.Bucket, s, schema, engine.Options{})
+	if err != nil {
+		return nil, readable(err, c.o.File)
+	}
+	if err := c.checkAnswers(m); err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+// checkInputs reports values that match no category, and refuses a column in which no value matches.
+func (c *candidate) checkInputs() error {
+	if len(c.o.Columns) == 0 && len(c.joins) > 1 && c.joins[0].Input == "" {
+		c.note("the file does not name its inputs, so it gets the topic's numeric columns in order; --columns names others")
+	}
+	for _, j := range c.joins {
+		if j.Unknown > 0 && j.Unknown == j.Values && !c.o.NoCheck {
+			return misfit(c.o, "train it on the values that the topic has, or add --no-check", "none of %d sampled values of column %q is one of the model's categories, such as %q", j.Values, j.Column, j.Example)
+		}
+		if j.Unknown > 0 {
+			c.note("%.3g %% of the sampled values of column %q match no category of the model", 100*float64(j.Unknown)/float64(j.Values), j.Column)
+		}
+	}
+	return nil
+}
+
+func (c *candidate) checkAnswers(m *model.Model) error {
+	files, err := importedFiles(m)
+	if err != nil {
+		return err
+	}
+	loaded, err := predict.Load(files)
+	if err != nil {
+		return err
+	}
+	defer loaded.Close()
+	if c.o.Check != nil {
+		if err := c.compare(loaded.NewScorer()); err != nil {
+			return err
+		}
+	}
+	usable := feature.Drop(c.sample, m.Plan.Check(c.sample, true))
+	defer usable.Release()
+	if usable.NumRows() == 0 {
+		c.note("topic %s has no labelled rows, so the model was not tried on any", c.spec.Stream.Topic)
+		return nil
+	}
+	scorer := loaded.NewScorer()
+	answers, err := scorer.Predict(nil, usable)
+	if err != nil {
+		return err
+	}
+	labels, _, err := scorer.Truth(usable)
+	switch {
+	case err != nil:
+		return err
+	case c.spec.Label.Type == tidemill.Regression:
+		return c.checkLink(answers, labels)
+	}
+	return c.checkClasses(answers, labels)
+}
+
+// checkLink refuses a regressor whose outputs fit the labels far better as logarithms. Exporters drop the link of a Poisson or Tweedie loss.
+func (c *candidate) checkLink(answers, labels []float32) error {
+	if c.o.Scale != "" || c.o.NoCheck || c.o.Check != nil || c.spec.Label.Offset != 0 || len(labels) < 100 || slices.Min(labels) < 0 || !c.file.MayLackLink {
+		return nil
+	}
+	var want, plain, exponentiated float64
+	for i, y := range labels {
+		want, plain, exponentiated = want+float64(y), plain+float64(answers[i]), exponentiated+kernel.Exp(float64(answers[i]))
+	}
+	if n := float64(len(labels)); plain < want/2 && math.Abs(exponentiated-want) < want/2 {
+		return misfit(c.o, "say what they are: --scale log or --scale value", "its outputs look like logarithms: their mean is %.4g, and that of column %s is %.4g", plain/n, c.spec.Label.Column, want/n)
+	}
+	return nil
+}
+
+// checkClasses tests the guesses about a classifier, and warns of one that ranks the sample the wrong way round.
+func (c *candidate) checkClasses(answers, labels []float32) error {
+	sheet, width, others := evaluate.New(c.spec.Label), len(answers)/len(labels), 0
+	for i, y := range labels {
+		if err := sheet.Add(float64(y), 1, answers[i*width:][:width]); err != nil {
+			return err
+		}
+		if y != 0 {
+			others++
+		}
+	}
+	auc, margin := 0.5, 0.0
+	if known := sheet.Result().AUC; known != nil {
+		// Three standard errors of the AUC of a model that guesses.
+		auc, margin = *known, 3*math.Sqrt(float64(len(labels)+1)/float64(12*max(1, others)*max(1, len(labels)-others)))
+	}
+	const ofOne = 0.7311 // the probability whose log-odds are 1
+	switch {
+	case c.o.NoCheck:
+	case c.assumedLogits && c.file.Outputs == 1 && len(labels) >= 100 && slices.Min(answers) >= 0.5 && slices.Max(answers) <= ofOne:
+		return misfit(c.o, askScale, "all of its outputs lie between 0 and 1, and the file does not tell their scale")
+	case c.assumedPositive && auc < 0.5:
+		return misfit(c.o, "say which class is the positive label: --positive 0 or --positive 1",
+			"the file does not name its classes, and it may be inverted: with class 1 as %s, its AUC on the topic is %.2f", evaluate.Positive(c.spec.Label), auc)
+	}
+	if auc < 0.5-margin {
+		c.note("the model may be inverted: its AUC on %d rows of the topic is %.2f. Check --positive or --classes", len(labels), auc)
+	}
+	return nil
+}
+
+// expected returns the columns of a check that hold the library's predictions, by output of the version.
+func (c *candidate) expected(check arrow.RecordBatch) ([]arrow.Array, error) {
+	var extra, named []arrow.Array
+	for i, f := range check.Schema().Fields() {
+		if c.sample.Schema().HasField(f.Name) || !feature.Summed(f.Type) {
+			continue
+		}
+		extra = append(extra, check.Column(i))
+		if name := strings.ToLower(f.Name); strings.HasPrefix(name, "pred") || strings.HasPrefix(name, "expected") {
+			named = append(named, check.Column(i))
+		}
+	}
+	if len(named) > 0 {
+		extra = named
+	}
+	if len(extra) == 1 && len(c.outputs) == 1 {
+		return extra, nil
+	}
+	if len(extra) != max(2, c.file.Outputs) || c.spec.Label.Type == tidemill.Regression && c.file.Outputs == 1 {
+		return nil, misfit(c.o, "add a column named prediction, or prediction_0, prediction_1 … for the classes in the file's order", "the rows to check have %d columns of predictions", len(extra))
+	}
+	var out []arrow.Array
+	for _, k := range c.outputs {
+		out = append(out, extra[k])
+	}
+	return out, nil
+}
+
+// compare refuses the file unless the version's answers equal those in Import.Check.
+func (c *candidate) compare(scorer *predict.Scorer) error {
+	check, err := predict.DecodeRows(c.o.Check)
+	if err != nil || check == nil {
+		return misfit(c.o, "send them as an Arrow IPC stream", "the rows to check cannot be read: %v", err)
+	}
+	defer check.Release()
+	n, label := int(check.NumRows()), &c.spec.Label
+	if n == 0 {
+		return misfit(c.o, "give some hundred rows", "there are no rows to check")
+	}
+	columns, err := c.expected(check)
+	if err != nil {
+		return err
+	}
+	answers, err := scorer.Predict(nil, check)
+	if err != nil {
+		return readable(err, "the rows to check")
+	}
+	differs, first := map[int]bool{}, ""
+	for k, column := range columns {
+		want := make([]float64, n)
+		if err := new(feature.Reader).Numbers(want, column); err != nil {
+			return err
+		}
+		feature.FillNulls(want, column, math.NaN())
+		spread := 1.0
+		if sorted := slices.Sorted(slices.Values(want)); label.Type == tidemill.Regression {
+			spread = sorted[n*3/4] - sorted[n/4]
+		}
+		for i, y := range want {
+			got := float64(answers[i*len(columns)+k]) + label.Offset
+			if allowed := checkTolerance*max(spread, math.Abs(y-label.Offset)) + 1e-6*math.Abs(y); !(math.Abs(got-y) <= allowed) || math.IsInf(y, 0) {
+				if differs[i] = true; first == "" {
+					first = fmt.Sprintf("row %d (%s) gets %.6g instead of %.6g", i+1, c.describe(check, i), got, y)
+				}
+			}
+		}
+	}
+	if len(differs) > 0 {
+		return misfit(c.o, "check --columns, --positive, --scale and --missing; if the export has lost a part of the model, use another kind of model",
+			"its predictions differ from the library's on %d of %d rows: %s", len(differs), n, first)
+	}
+	c.assumedLogits = false
+	c.note("its predictions equal the library's on %d rows", n)
+	return nil
+}
+
+// describe lists the first inputs of a row.
+func (c *candidate) describe(rec arrow.RecordBatch, row int) string {
+	var values []string
+	for _, j := range c.joins[:min(len(c.joins), 8)] {
+		for _, at := range rec.Schema().FieldIndices(j.Column) {
+			values = append(values, fmt.Sprintf("%s %.40s", j.Column, rows.AppendJSONValue(nil, rec.Column(at), row)))
+		}
+	}
+	return strings.Join(values, ", ")
+}
