@@ -142,6 +142,9 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 		place[c], next = i+1, c+1
 	}
 	made := v.bringsMade(place)
+	if !made && v.past == nil && v.constant == nil {
+		return nil, 0, v.missingAggregates(place)
+	}
 	var missing []string
 	for c, p := range place {
 		if role := v.columns[c].role; p == 0 && (role == roleAlways || role == roleSource && !made) {

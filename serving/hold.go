@@ -57,7 +57,7 @@ func (s *Server) namedFor(ctx context.Context, verb Verb, model, version string)
 // acquire pins the version that a request names. The caller releases it.
 func (s *Server) acquire(ctx context.Context, m *served, name string) (*version, error) {
 	name, holds := strings.CutPrefix(name, holdPrefix)
-	if !holds {
+	if !holds || s.standalone {
 		return m.acquireFor(ctx, name)
 	}
 	if name == "" {

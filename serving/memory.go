@@ -60,7 +60,7 @@ const (
 // remember returns the memory that a version's requests need, nil where it has no columns that remember. forget gives it back.
 func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*past, error) {
 	plan := p.Memory()
-	if !plan.Aggregates() {
+	if !plan.Aggregates() || s.standalone {
 		return nil, nil
 	}
 	spec := p.Spec()

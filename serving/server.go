@@ -111,6 +111,8 @@ type Server struct {
 	bodies   *rpc.Bodies
 	running  atomic.Bool
 	leaving  atomic.Bool
+	// standalone is set by NewStandalone: the server has one version, and follows neither store nor topic.
+	standalone bool
 
 	// mu guards models, which only grows, and ready, which never falls; see also leaving.
 	mu      sync.RWMutex
@@ -181,6 +183,10 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	defer s.Leave()
 	defer listen()()
+	if s.standalone {
+		<-ctx.Done()
+		return nil
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	follow := func(m *served) { g.Go(func() error { s.follow(ctx, m); return nil }) }
 	for _, m := range s.models { // those of New: nobody adds others before discover

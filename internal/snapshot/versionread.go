@@ -20,6 +20,11 @@ func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int
 	return m.Files(), nil
 }
 
+// ReadBlob returns the verified bytes of one of a version's files.
+func ReadBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
+	return fetch(ctx, b, info)
+}
+
 // ReadVersion loads a version and verifies every byte of it. The layers of a thin one are merged. tidemill.ErrNotFound means that
 // it does not exist, tidemill.ErrCorrupt names the blob that is missing or damaged.
 func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {

@@ -1,0 +1,180 @@
+// Package modelfile predicts with a file that `tidemill export` wrote. It needs no node, opens no connection and uses no cgo.
+//
+// Load reads the file, and Model.Predict takes rows with the columns of the topic that the model was trained on. The code of a serving
+// replica computes the predictions, so they equal those that the version served. docs/guide/go.md is an introduction.
+package modelfile
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/serving"
+)
+
+// Row holds values by column name: numbers, strings, booleans, time.Time, or slices for list columns. nil and NaN are missing values.
+// Columns that the model does not use are ignored.
+type Row = map[string]any
+
+// Model is a loaded version. It is safe for concurrent use.
+type Model struct {
+	server *serving.Server
+	unload func()
+	about  *serving.Description
+	spec   *tidemill.Spec
+	schema *arrow.Schema
+	turns  chan struct{} // holds a token for each running call, so that callers wait where the server would refuse them
+}
+
+const maxConcurrent = 64
+
+// Load reads an exported model. A damaged file is tidemill.ErrCorrupt; a missing file or one of another kind is tidemill.ErrInvalid.
+func Load(ctx context.Context, path string) (*Model, error) {
+	f, err := exported.Open(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	return newModel(ctx, f)
+}
+
+// Decode is Load for the contents of a file, such as an embedded one. It does not keep data.
+func Decode(ctx context.Context, data []byte) (*Model, error) {
+	f, err := exported.Decode(ctx, data)
+	if err != nil {
+		return nil, err
+	}
+	return newModel(ctx, f)
+}
+
+func newModel(ctx context.Context, f *exported.File) (_ *Model, err error) {
+	defer f.Close()
+	m := &Model{spec: &f.Spec, schema: f.Schema, turns: make(chan struct{}, maxConcurrent)}
+	if m.server, m.unload, err = serving.NewStandalone(ctx, serving.Config{Store: f.Store, MaxConcurrent: maxConcurrent}, f.Version.Model, f.Version.Number); err != nil {
+		return nil, err
+	}
+	if m.about, err = m.server.Describe(ctx, f.Version.Model, ""); err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+// Close frees the model. Later predictions fail.
+func (m *Model) Close() { m.unload() }
+
+// Name returns the name under which the model was exported.
+func (m *Model) Name() string { return m.about.Model }
+
+// Version returns the number of the exported version.
+func (m *Model) Version() int64 { return m.about.Version }
+
+// Classes returns a classifier's labels in the order of its outputs, or nil for a regression. A binary model has two classes and one
+// output, the probability of the second.
+func (m *Model) Classes() []string { return slices.Clone(m.about.Classes) }
+
+// Columns returns the names of the columns that the model reads, including its windowed aggregates.
+func (m *Model) Columns() []string {
+	var names []string
+	for _, f := range m.about.Takes() {
+		names = append(names, f.Name)
+	}
+	return names
+}
+
+// Predict returns the outputs for each row: one probability, one number, or a probability for each class. A value of the wrong type, or
+// a required column that no row has, is tidemill.ErrInvalid. The rows of a model with windows must contain the aggregates; see Replay.
+func (m *Model) Predict(ctx context.Context, rows ...Row) ([][]float64, error) {
+	columns, err := m.columns(rows)
+	if err != nil {
+		return nil, err
+	}
+	return m.predict(ctx, columns, len(rows))
+}
+
+// columns transposes rows, and spells the names as the model does.
+func (m *Model) columns(rows []Row) (map[string][]any, error) {
+	columns := map[string][]any{}
+	for i, row := range rows {
+		for given, value := range row {
+			name := m.about.Column(given)
+			if columns[name] == nil {
+				columns[name] = make([]any, len(rows))
+			}
+			if value == nil || isNaN(value) {
+				continue
+			}
+			if columns[name][i] != nil {
+				return nil, tidemill.Invalid("row %d has column %q twice", "give it in one spelling", i, name)
+			}
+			if narrow, ok := value.(float32); ok { // its shortest decimal form would be read as another float64
+				value = float64(narrow)
+			}
+			columns[name][i] = value
+		}
+	}
+	return columns, nil
+}
+
+func isNaN(value any) bool {
+	wide, _ := value.(float64)
+	narrow, _ := value.(float32)
+	return math.IsNaN(wide) || math.IsNaN(float64(narrow))
+}
+
+func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int) ([][]float64, error) {
+	select {
+	case m.turns <- struct{}{}:
+		defer func() { <-m.turns }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	out := make([][]float64, 0, rows)
+	for from := 0; from < rows; from += m.about.MaxRows {
+		a, err := m.call(ctx, columns, from, min(rows, from+m.about.MaxRows))
+		if err != nil && from > 0 {
+			return nil, fmt.Errorf("counting from row %d: %w", from, err)
+		} else if err != nil {
+			return nil, err
+		}
+		values := make([]float64, len(a.Values))
+		for i, x := range a.Values {
+			values[i] = a.Offset + float64(x)
+		}
+		out = slices.AppendSeq(out, slices.Chunk(values, a.Outputs))
+	}
+	return out, nil
+}
+
+// call predicts the rows [from, to).
+func (m *Model) call(ctx context.Context, columns map[string][]any, from, to int) (*serving.Answer, error) {
+	c := serving.Call{Protocol: "go", Model: m.about.Model}
+	for _, f := range m.about.Takes() {
+		values, ok := columns[f.Name]
+		if !ok {
+			continue
+		}
+		in := serving.Input{Name: f.Name, Shape: []int64{int64(to - from)}}
+		var err error
+		if in.JSON, err = json.Marshal(values[from:to]); err != nil {
+			return nil, tidemill.Invalid("column %q: %v", "give finite numbers, strings, booleans or times", f.Name, err)
+		}
+		if len(f.Shape) > 1 {
+			var lists [][]json.RawMessage
+			if json.Unmarshal(in.JSON, &lists) != nil {
+				return nil, tidemill.Invalid("column %q holds lists", "give a slice or nil in each row", f.Name)
+			}
+			in.Shape = append(in.Shape, 0)
+			for _, l := range lists {
+				in.Shape[1] = max(in.Shape[1], int64(len(l)))
+			}
+		}
+		c.Inputs = append(c.Inputs, in)
+	}
+	return m.server.Call(ctx, &c)
+}
