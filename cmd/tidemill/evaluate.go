@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -77,7 +78,8 @@ AUC, average precision, precision and recall by threshold, or the errors of a re
 the precision-recall and ROC curves.
 
 One stored version predicts all rows, without live updates. V is previous, a version label, or the
-number of any version whose files are retained; the default is the serving version.
+number of any version whose files are retained; the default is the serving version. MODEL may also be
+a file that tidemill export wrote; no node is needed then, and the rows must be a file.
 
 Rows that the job's where condition excludes are left out. For the job's topic, only rows that the
 version was not trained on count, unless --all is given. For a file all other rows count, because the
@@ -96,19 +98,14 @@ minute for 1,000.`,
   tidemill evaluate churn@7 customers --json`,
 		Args: args(2, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			if _, _, err := parseAnswering(given[0]); err != nil {
+			if _, _, err := parseAnswering(given[0]); err != nil && !exported.IsFile(given[0]) {
 				return err
 			}
 			if err := f.check(cmd); err != nil {
 				return err
 			}
-			c, err := p.connect()
-			if err != nil {
-				return err
-			}
-			defer c.close()
 			f.path = given[1]
-			e, err := a.evaluate(cmd.Context(), c, &p, &f, given[0])
+			e, err := a.evaluate(cmd.Context(), &p, &f, given[0])
 			if err != nil {
 				return err
 			}
@@ -121,18 +118,18 @@ minute for 1,000.`,
 }
 
 // evaluate measures a version on the file f.path, or on the topic of that name if there is no such file.
-func (a *app) evaluate(ctx context.Context, c *cluster, p *peer, f *evaluateFlags, of string) (*replay.Evaluation, error) {
+func (a *app) evaluate(ctx context.Context, p *peer, f *evaluateFlags, of string) (*replay.Evaluation, error) {
 	asking, q, err := p.newQuestion(ctx, &f.rowFlags, of)
 	if err != nil {
 		return nil, err
 	}
-	defer q.conn.Close()
+	defer q.hangUp()
 	var (
 		name string
 		in   io.Reader
 	)
 	_, err = os.Stat(f.path)
-	onTopic := f.path != "-" && errors.Is(err, os.ErrNotExist) && source.CheckName("topic", f.path) == nil
+	onTopic := q.file == nil && f.path != "-" && errors.Is(err, os.ErrNotExist) && source.CheckName("topic", f.path) == nil
 	if !onTopic {
 		var done func()
 		if name, in, done, err = a.input(&f.rowFlags, &q); err != nil {
@@ -145,26 +142,22 @@ func (a *app) evaluate(ctx context.Context, c *cluster, p *peer, f *evaluateFlag
 		return nil, err
 	}
 	defer q.pinned.Close()
-	v, err := c.pinnedVersion(ctx, &q)
-	if err != nil {
-		return nil, err
-	}
-	r, hangUp, err := p.newReplay(ctx, c, f.streamURL, v, onTopic)
+	v, r, hangUp, err := q.replay(ctx, onTopic)
 	if err != nil {
 		return nil, err
 	}
 	defer hangUp()
 	e := replay.Evaluator{
-		Replay: r, Options: f.Options, Version: v.Version, Constant: q.pinned.Version == 0, Inputs: q.takes.Columns, Format: cellOf,
+		Replay: r, Options: f.Options, Version: v, Constant: q.pinned.Version == 0, Inputs: q.takes.Columns, Format: cellOf,
 		Predict: func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			ans, err := q.pinned.Predict(ctx, rows)
-			return ans.Less(v.Spec.Label.Offset), q.explain(ctx, err)
+			return ans.Less(r.Spec.Label.Offset), q.explain(ctx, err)
 		},
 	}
 	if onTopic {
 		return e.OnTopic(asking, f.path)
 	}
-	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), windowed.Needed(v.Spec))
+	t, done, err := a.openTable(name, in, q.replayOptions(ctx, &r), windowed.Needed(r.Spec))
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -49,6 +50,9 @@ read from --row, --file or standard input (csv with a header, unless --format sa
 
 V is a version number, previous, or a version label; the default is the serving version. If the node
 requires a token, set $TIDEMILL_TOKEN.
+
+MODEL may also be a file that tidemill export wrote. No node is needed then. If that model has
+windows, give the aggregates as columns, or use --replay.
 
 One stored version answers all rows of a file, without live updates, and V may be any version whose
 files are retained. Rows from --row or standard input go to the model as it serves at that moment.
@@ -95,6 +99,10 @@ func (r *rowFlags) flags(cmd *cobra.Command) {
 
 // newQuestion connects to a serving node, and returns the context for requests to it. The caller closes the question.
 func (p *peer) newQuestion(ctx context.Context, r *rowFlags, of string) (context.Context, question, error) {
+	if exported.IsFile(of) {
+		q, err := fileQuestion(ctx, r, of)
+		return ctx, q, err
+	}
 	model, version, err := parseAnswering(of)
 	if err != nil {
 		return ctx, question{}, err
@@ -109,7 +117,7 @@ func (p *peer) newQuestion(ctx context.Context, r *rowFlags, of string) (context
 	if err != nil {
 		return ctx, question{}, err
 	}
-	q := question{client: oipclient.New(conn), conn: conn, model: model, version: version, addr: addr, opts: r.read, peer: p, streamURL: r.streamURL}
+	q := question{client: oipclient.New(conn), hangUp: func() { _ = conn.Close() }, model: model, version: version, addr: addr, opts: r.read, peer: p, streamURL: r.streamURL}
 	q.opts.Format, q.opts.Parquet = file.Format(r.format), parquet.Open
 	if r.serving == "" {
 		q.why = func(ctx context.Context) error { return p.unserved(ctx, model) }
@@ -118,6 +126,22 @@ func (p *peer) newQuestion(ctx context.Context, r *rowFlags, of string) (context
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}
 	return ctx, q, nil
+}
+
+// fileQuestion is newQuestion for an exported model, which this process serves to itself.
+func fileQuestion(ctx context.Context, r *rowFlags, path string) (question, error) {
+	f, err := exported.Open(ctx, path)
+	if err != nil {
+		return question{}, err
+	}
+	defer f.Close()
+	conn, hangUp, err := node.DialFile(ctx, f)
+	if err != nil {
+		return question{}, fmt.Errorf("%s: %w", path, err)
+	}
+	q := question{client: oipclient.New(conn), hangUp: hangUp, file: f, model: f.Version.Model, opts: r.read}
+	q.opts.Format, q.opts.Parquet = file.Format(r.format), parquet.Open
+	return q, nil
 }
 
 // input opens the rows that r names, and sets their format in q. The caller calls done.
@@ -151,7 +175,7 @@ func (a *app) about(ctx context.Context, p *peer, r *rowFlags, of string, shows 
 	if err != nil {
 		return err
 	}
-	defer q.conn.Close()
+	defer q.hangUp()
 	name, in, done, err := a.input(r, &q)
 	if err != nil {
 		return err
@@ -244,7 +268,8 @@ func isObject(row string) bool { return strings.HasPrefix(strings.TrimSpace(row)
 // question is a serving node, a version of a model, and the way to ask it about rows.
 type question struct {
 	client  *oipclient.Client
-	conn    io.Closer // the client's connection
+	hangUp  func()         // closes the client's connection
+	file    *exported.File // the exported model that answers; nil if a node does
 	model   string
 	version string
 	addr    string
@@ -380,7 +405,7 @@ func (a *app) predict(ctx context.Context, q question, name string, in io.Reader
 		return err
 	}
 	defer rows.Close()
-	if windows := q.takes.Windows(rows.Schema()); len(windows) > 0 && name != "--row" && !q.shows {
+	if windows := q.takes.Windows(rows.Schema()); len(windows) > 0 && name != "--row" && !q.shows && q.file == nil {
 		a.say("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", clip(strings.Join(windows, ", "), 80))
 	}
 	if at := q.takes.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {

@@ -65,6 +65,27 @@ func (c *cluster) resolve(ctx context.Context, q *question) (int64, error) {
 	return versions[len(versions)-1].Number, q.pinned.Answered(0)
 }
 
+// replay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.
+func (q *question) replay(ctx context.Context, needsStream bool) (v tidemill.Version, r replay.Replay, hangUp func(), err error) {
+	if q.file != nil {
+		return q.file.Version, replay.Replay{Spec: &q.file.Spec, NoStream: errors.New("the model is an exported file")}, func() {}, nil
+	}
+	c, err := q.peer.connect()
+	if err != nil {
+		return v, r, nil, err
+	}
+	var done func()
+	e, err := c.pinnedVersion(ctx, q)
+	if err == nil {
+		r, done, err = q.peer.newReplay(ctx, c, q.streamURL, e, needsStream)
+	}
+	if err != nil {
+		c.close()
+		return v, r, nil, err
+	}
+	return e.Version, r, func() { done(); c.close() }, nil
+}
+
 // newReplay returns a Replay for a version's job, and the function that closes its connections. Unless needsStream is set, a stream
 // that cannot be reached is no error: the Replay then does without the topic.
 func (p *peer) newReplay(ctx context.Context, c *cluster, url string, v judge.Explanation, needsStream bool) (replay.Replay, func(), error) {
@@ -91,19 +112,21 @@ func (p *peer) newReplay(ctx context.Context, c *cluster, url string, v judge.Ex
 	return r, func() {}, nil
 }
 
-// replayOptions adds to opts what a job knows about the columns of a file. The columns of its condition get the topic's types, so that
+// replayOptions returns q.opts with what a job knows about the columns of a file. The columns of its condition get the topic's types, so that
 // a text of digits stays a text.
-func replayOptions(ctx context.Context, r *replay.Replay, opts file.Options) file.Options {
+func (q *question) replayOptions(ctx context.Context, r *replay.Replay) file.Options {
+	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), columnsOf(r.Spec)...)
-	if r.Stream == nil || r.Spec.Where == "" {
-		return opts
+	var fields []arrow.Field
+	if q.file != nil {
+		fields = q.file.Schema.Fields()
+	} else if r.Stream != nil && r.Spec.Where != "" {
+		if l, err := r.OpenLog(ctx, r.Spec.Stream.Topic); err == nil { // else the types are inferred
+			defer l.Topic.Close()
+			fields = l.Info.Schema.Fields()
+		}
 	}
-	l, err := r.OpenLog(ctx, r.Spec.Stream.Topic)
-	if err != nil {
-		return opts // the types are inferred
-	}
-	defer l.Topic.Close()
-	for _, f := range l.Info.Schema.Fields() {
+	for _, f := range fields {
 		if id := f.Type.ID(); (id == arrow.STRING || id == arrow.FLOAT64) && opts.Types[f.Name] == nil && slices.Contains(expr.Names(r.Spec.Where), f.Name) {
 			opts.Types[f.Name] = f.Type
 		}
@@ -172,21 +195,12 @@ func (a *app) openTable(name string, in io.Reader, opts file.Options, twice bool
 
 // replayed is the body of predict --replay. It calls ask with the rows of an input and their windowed aggregates.
 func (a *app) replayed(ctx context.Context, q *question, name string, in io.Reader, ask func(file.Chunk) error) error {
-	c, err := q.peer.connect()
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	v, err := c.pinnedVersion(ctx, q)
-	if err != nil {
-		return err
-	}
-	r, hangUp, err := q.peer.newReplay(ctx, c, q.streamURL, v, false)
+	_, r, hangUp, err := q.replay(ctx, false)
 	if err != nil {
 		return err
 	}
 	defer hangUp()
-	t, done, err := a.openTable(name, in, replayOptions(ctx, &r, q.opts), windowed.Needed(v.Spec))
+	t, done, err := a.openTable(name, in, q.replayOptions(ctx, &r), windowed.Needed(r.Spec))
 	if err != nil {
 		return err
 	}

@@ -86,7 +86,7 @@ func (a *app) report(ctx context.Context, p *peer, f *evaluateFlags, of, page st
 		return err
 	}
 	if f.path != "" {
-		if out.Evaluation, err = a.evaluate(ctx, c, p, f, of); err != nil {
+		if out.Evaluation, err = a.evaluate(ctx, p, f, of); err != nil {
 			return err
 		}
 	}

@@ -58,7 +58,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 	}{
 		{"Getting started", []*cobra.Command{newDemo(a), newLearn(a), newStart(a)}},
 		{"Data and jobs", []*cobra.Command{newProduce(a), newTopic(a), newTopics(a), newFeatures(a), newSubmit(a), newJobs(a), newJob(a), newEvents(a)}},
-		{"Models", []*cobra.Command{newVersions(a), newExplain(a), newPredict(a), newEvaluate(a), newReport(a), newBacktest(a), newPromote(a), newRollback(a), newImport(a), newRivals(a), newLabel(a), newRebuild(a)}},
+		{"Models", []*cobra.Command{newVersions(a), newExplain(a), newPredict(a), newEvaluate(a), newReport(a), newBacktest(a), newPromote(a), newRollback(a), newImport(a), newExport(a), newServe(a), newRivals(a), newLabel(a), newRebuild(a)}},
 		{"Operations", []*cobra.Command{newInspect(a), newDelete(a), newDoctor(a), newNodes(a), newBackup(a), newBackups(a), newRestore(a), newRecover(a), newCerts(a), newToken(a), newBench(a), newVersion(a)}},
 	}
 	for i, g := range groups {

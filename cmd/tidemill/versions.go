@@ -356,7 +356,7 @@ func tell(w io.Writer, e judge.Explanation) {
 		row("parent", "no version was serving when this one was created")
 	}
 	if e.Imported() {
-		row("import", "a file from another library, imported %s", stamp(e.Created))
+		row("import", "a model file, imported %s", stamp(e.Created))
 	} else {
 		row("snapshot", "%d of job %s, lineage %s, made %s", e.Snapshot, e.Job, e.Lineage, stamp(e.Created))
 	}

@@ -425,51 +425,16 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 		}
 		n.serving = s
 		models = n.crossOrigin(s.Handler(n.mayRoute, protocols(s)...))
-		if n.cfg.GRPC != "-" {
-			lis, err := rpc.Listen(n.cfg.orDefault(n.cfg.GRPC, DefaultGRPC), n.cfg.GRPC == "")
-			if err != nil {
-				return err
-			}
-			n.info.GRPC = n.cfg.advertised(lis.Addr())
-			cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.authorize(s), Admit: n.admit(s), Done: n.auditCall, MaxAge: n.cfg.MaxConnectionAge}
-			if n.cfg.Security.TLS() {
-				creds, err := n.cfg.Security.ServerCredentials(rpc.AcceptClientCerts)
-				if err != nil {
-					return err
-				}
-				cfg.Credentials = creds
-			}
-			srv := rpc.NewServer(cfg)
-			for _, p := range protocols(s) {
-				if p.Register != nil {
-					p.Register(srv)
-				}
-			}
-			servers.Go(func() error { return rpc.Serve(sctx, srv, s.Bodies().Listen(lis), 5*time.Second) })
+		if err := n.listenGRPC(sctx, servers); err != nil {
+			return err
 		}
 		g.Go(func() error { return n.runServing(ctx, s) })
 		g.Go(func() error { return n.hearChampions(ctx, s) })
 	}
-	if n.cfg.HTTP == "-" {
-		return nil
-	}
-	lis, err := rpc.Listen(n.cfg.orDefault(n.cfg.HTTP, DefaultHTTP), n.cfg.HTTP == "")
-	if err != nil {
-		return err
-	}
-	n.info.HTTP = n.cfg.advertised(lis.Addr())
-	n.openAppends(lis.Addr())
-	hs := webServer(n.hosted(n.identified(n.router(models)), lis.Addr()), n.cfg.Security.TLS())
-	n.aging(hs)
-	if n.cfg.Security.TLS() {
-		tls, err := n.cfg.Security.ServerTLS(rpc.AcceptClientCerts)
-		if err != nil {
-			return err
-		}
-		hs.TLSConfig = tls
-	}
-	servers.Go(func() error { return serveHTTP(sctx, hs, lis, 5*time.Second) })
-	return nil
+	return n.listenHTTP(sctx, servers, func(at net.Addr) http.Handler {
+		n.openAppends(at)
+		return n.router(models)
+	})
 }
 
 // renewLease writes the present state of this process to its session lease. Once leaves has been true, the lease keeps saying so.

@@ -6,7 +6,11 @@ import (
 	"net/http"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -31,6 +35,66 @@ func (n *Node) runServing(ctx context.Context, s *serving.Server) error {
 	}
 	stop()
 	return <-done
+}
+
+// predictionServer returns a gRPC server with the prediction protocols.
+func (n *Node) predictionServer() (_ *grpc.Server, err error) {
+	s := n.serving
+	cfg := rpc.ServerConfig{Logger: n.log, Authorize: n.authorize(s), Admit: n.admit(s), Done: n.auditCall, MaxAge: n.cfg.MaxConnectionAge}
+	if n.cfg.Security.TLS() {
+		if cfg.Credentials, err = n.cfg.Security.ServerCredentials(rpc.AcceptClientCerts); err != nil {
+			return nil, err
+		}
+	}
+	srv := rpc.NewServer(cfg)
+	for _, p := range protocols(s) {
+		if p.Register != nil {
+			p.Register(srv)
+		}
+	}
+	return srv, nil
+}
+
+// listenGRPC opens the gRPC port for predictions, unless it is turned off. servers answers on it until ctx ends.
+func (n *Node) listenGRPC(ctx context.Context, servers *errgroup.Group) error {
+	if n.cfg.GRPC == "-" {
+		return nil
+	}
+	srv, err := n.predictionServer()
+	if err != nil {
+		return err
+	}
+	lis, err := rpc.Listen(n.cfg.orDefault(n.cfg.GRPC, DefaultGRPC), n.cfg.GRPC == "")
+	if err != nil {
+		srv.Stop()
+		return err
+	}
+	n.info.GRPC = n.cfg.advertised(lis.Addr())
+	servers.Go(func() error { return rpc.Serve(ctx, srv, n.serving.Bodies().Listen(lis), 5*time.Second) })
+	return nil
+}
+
+// listenHTTP is listenGRPC for the HTTP port. routes returns the handler for the port's address.
+func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes func(net.Addr) http.Handler) error {
+	if n.cfg.HTTP == "-" {
+		return nil
+	}
+	lis, err := rpc.Listen(n.cfg.orDefault(n.cfg.HTTP, DefaultHTTP), n.cfg.HTTP == "")
+	if err != nil {
+		return err
+	}
+	n.info.HTTP = n.cfg.advertised(lis.Addr())
+	hs := webServer(n.hosted(n.identified(routes(lis.Addr())), lis.Addr()), n.cfg.Security.TLS())
+	n.aging(hs)
+	if n.cfg.Security.TLS() {
+		tls, err := n.cfg.Security.ServerTLS(rpc.AcceptClientCerts)
+		if err != nil {
+			return err
+		}
+		hs.TLSConfig = tls
+	}
+	servers.Go(func() error { return serveHTTP(ctx, hs, lis, 5*time.Second) })
+	return nil
 }
 
 // serveHTTP answers on lis until ctx ends. It returns when the requests that were under way then are answered,

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/node"
+)
+
+// servedFile is the line that serve prints once it listens.
+type servedFile struct {
+	Model   string `json:"model"`
+	Version int64  `json:"version"`
+	GRPC    string `json:"grpc,omitempty"`
+	HTTP    string `json:"http,omitempty"`
+}
+
+func newServe(a *app) *cobra.Command {
+	f := startFlags{cfg: node.Config{Gossip: "-", Stream: "-"}}
+	cmd := &cobra.Command{
+		Use:   "serve FILE",
+		Short: "Serve an exported model, without a cluster",
+		Long: `Answer prediction requests with a file that tidemill export wrote, until the process is stopped. The
+protocols are those of a serving node, and the model keeps its name and version number. No data
+directory is read or written.
+
+Requests for a model with windows must contain the windowed aggregates.`,
+		Example: `  tidemill serve clicks.tidemill
+  tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
+		Args: args(1, 1, "FILE"),
+		RunE: func(cmd *cobra.Command, given []string) error {
+			cfg, err := f.config(a.err)
+			if err != nil {
+				return err
+			}
+			return node.ServeFile(cmd.Context(), cfg, given[0], func(v tidemill.Version, at node.Info) error {
+				return a.result(servedFile{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
+					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, orElse(at.HTTP, "off"), orElse(at.GRPC, "off"))
+				})
+			})
+		},
+	}
+	f.servingFlags(cmd)
+	securityFlags(cmd, &f.cfg.Security)
+	return cmd
+}
+
+// servingFlags adds the flags that start and serve share.
+func (f *startFlags) servingFlags(cmd *cobra.Command) {
+	fl, c := cmd.Flags(), &f.cfg
+	fl.StringVar(&f.listen, "listen", "", "host to listen on for every port without its own flag; :0 picks free ports for all (default 127.0.0.1)")
+	fl.StringVar(&c.GRPC, "grpc", "", "address for predictions over gRPC, - for none (default "+node.DefaultGRPC+")")
+	fl.StringVar(&c.HTTP, "http", "", "address for predictions and metrics over HTTP, - for none (default "+node.DefaultHTTP+")")
+	fl.BoolVar(&c.Security.Insecure, "insecure", false, "allow unencrypted connections on non-loopback addresses")
+	fl.BoolVar(&c.OpenPredictions, "open-predictions", false, "with TLS: accept prediction requests without a client certificate")
+	fl.StringVar(&c.Access, "access", "", "file of access rules for predictions, metrics and the web page, written by tidemill token; requests that no rule allows are refused")
+	fl.StringSliceVar(&c.Origins, "cors", nil, "origins allowed to request predictions from a browser, such as https://shop.example; * for all (default none)")
+	fl.StringVar(&f.scorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
+	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
+	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
+}
