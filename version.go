@@ -45,7 +45,7 @@ type Version struct {
 // ImportLineage is the lineage of versions that no job made.
 const ImportLineage = "import"
 
-// Imported reports whether the version was made of a file that another library wrote, and by no job.
+// Imported reports whether the version was made of another library's file or an exported model, and by no job.
 func (v *Version) Imported() bool { return v.Job == "" }
 
 // Outside reports whether the version was not made by the model's own job: it is an import, or a copy of a rival's version.

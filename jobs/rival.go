@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/jobrecord"
@@ -116,13 +118,18 @@ func (j *newJob) requestColumns(ctx context.Context, s *tidemill.Spec) ([]string
 	if err != nil {
 		return nil, err
 	}
-	plan, memory, err := model.Plans(s, j.info.Schema)
+	return requestColumns(s, j.info.Schema)
+}
+
+// requestColumns returns the columns of a schema that a prediction by s needs, sorted. The process must hold the model files of s.
+func requestColumns(s *tidemill.Spec, schema *arrow.Schema) ([]string, error) {
+	plan, memory, err := model.Plans(s, schema)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
 	for _, c := range plan.Columns() {
-		if j.info.Schema.HasField(c.Name) {
+		if schema.HasField(c.Name) {
 			names = append(names, c.Name)
 		}
 	}

@@ -170,7 +170,7 @@ func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, e
 		case err != nil:
 		case !m.Version.Outside():
 			return numbers, m, nil
-		case outside == nil:
+		case outside == nil, m.Version.Imported() && m.Spec.Remembers() && !outside.Spec.Remembers(): // its rows suit both
 			outside = m
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/graphfile"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -109,7 +110,11 @@ func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) erro
 	if sum := sha256.Sum256(whole); hex.EncodeToString(sum[:]) != graph {
 		return tidemill.Invalid("the parts of graph %s have SHA-256 %x together", "send the file again", graph, sum)
 	}
-	if err := d.check(ctx, whole, graph, file); err != nil {
+	check := d.check
+	if exported.Known(whole) {
+		check = d.checkExported
+	}
+	if err := check(ctx, whole, graph, file); err != nil {
 		return err
 	}
 	if _, err := snapshot.WriteGraph(ctx, d.cfg.Bucket, whole); err != nil {
@@ -132,6 +137,25 @@ func (d *Desk) check(ctx context.Context, whole []byte, sum, file string) error 
 	}
 	_, err := graphfile.Decode(whole, file)
 	return err
+}
+
+// checkExported verifies an exported model, and checks each graph or model file in it.
+func (d *Desk) checkExported(ctx context.Context, whole []byte, _, file string) error {
+	f, err := exported.Decode(ctx, whole)
+	if err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	defer f.Close()
+	for _, sum := range f.Spec.Stored() {
+		data, err := snapshot.ReadGraph(ctx, f.Store, sum)
+		if err != nil {
+			return fmt.Errorf("%s: %w", file, err)
+		}
+		if err := d.check(ctx, data, sum, file); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // collect removes the files that nobody needs: there are more of them when one came, and only then. What fails is tried again with

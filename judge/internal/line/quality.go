@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/internal/record"
 	"github.com/tidemill/tidemill/judge/internal/rows"
@@ -110,9 +111,11 @@ func (p *Policy) loadFollowed(ctx context.Context, n int64) (followed, error) {
 		return f, err
 	}
 	if files.Version.Imported() {
-		f.kind = wire.ContenderImport
-		for name := range files.Spec.Files { // it has exactly one
-			f.name = name
+		f.kind, f.name = wire.ContenderImport, "exported"
+		if files.Version.Digest == snapshot.SumParts(nil).String() { // nothing was trained: it wraps one file of another library
+			for name := range files.Spec.Files {
+				f.name = name
+			}
 		}
 	}
 	if !files.Spec.SameTask(&p.rows.Spec) || !hasWindows(&p.rows.Spec, &files.Spec) {

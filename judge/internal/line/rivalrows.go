@@ -55,8 +55,12 @@ func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*in
 }
 
 // windowedRivals returns the scored versions of rivals that have windowed columns. The anchor is among them if it is a rival's copy.
+// So are the results of windowedImports.
 func (p *Policy) windowedRivals() []*predict.Model {
 	var out []*predict.Model
+	for _, s := range p.windowedImports() {
+		out = append(out, s.Model())
+	}
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil && s.Model().Version().CopyOf != 0 {
 		out = append(out, s.Model())
 	}
@@ -66,6 +70,24 @@ func (p *Policy) windowedRivals() []*predict.Model {
 		}
 	}
 	return slices.DeleteFunc(out, func(m *predict.Model) bool { return m.Memory() == nil })
+}
+
+// windowedImports returns the scored imports that have windows which the model's own job lacks. Only exported models have windows.
+func (p *Policy) windowedImports() []*predict.Scorer {
+	versions := append(slices.Clone(p.quality.imports), p.line.Anchor().Version)
+	for _, c := range p.line.Challengers() {
+		versions = append(versions, c.Version)
+	}
+	slices.Sort(versions)
+	var out []*predict.Scorer
+	for _, n := range slices.Compact(versions) {
+		if s := p.models.Scorer(n); s != nil {
+			if v := s.Model().Version(); v.Imported() && !hasWindows(&p.rows.Spec, s.Model().Spec()) {
+				out = append(out, s)
+			}
+		}
+	}
+	return out
 }
 
 // sameRows returns the rows of b that want has too, or nil if b lacks some of these. It takes over the rows of b.

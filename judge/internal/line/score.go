@@ -195,6 +195,11 @@ func (p *Policy) scoreChallengers(in *inputs, e *gate.Answered, answers map[cont
 			}
 		}
 	}
+	for _, s := range p.windowedImports() { // the recent rows lack their windows, so predictRecent cannot score them later
+		if v := s.Model().Version(); in.Range.First >= rows.At(v.Cut, in.Partition) {
+			answers[contender{version: v.Number}] = in.predict(s)
+		}
+	}
 	for _, rv := range p.rivals {
 		if rv.scorer != nil {
 			if e.Rivals[rv.name], err = in.losses(rv.scorer); err != nil {

@@ -1,0 +1,225 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// importExported is Import for a file that `tidemill export` wrote. If the uploaded file is of another kind, it does nothing and
+// handled is false. The caller holds svc.submits.
+func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported, handled bool, err error) {
+	svc.uploads.Note(o.Sum)
+	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum)
+	if !exported.Known(data) {
+		return out, err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid), err
+	}
+	if len(o.Columns) > 0 || o.Positive != "" {
+		return out, true, tidemill.Invalid("%s is an exported model, which names its columns and classes", "leave --columns and --positive out", o.File)
+	}
+	f, err := exported.Decode(ctx, data)
+	if err != nil {
+		return out, true, err
+	}
+	defer f.Close()
+	out = Imported{Model: o.Model, Notes: []string{fmt.Sprintf("it was exported as version %d of model %s", f.Version.Number, f.Version.Model)}}
+	v, err := svc.exportedVersion(ctx, o, f, &out)
+	if err == nil {
+		err = svc.addExported(ctx, o, f, v, &out)
+	}
+	return out, true, err
+}
+
+// exportedVersion returns the file's version as one of o.Model. It keeps the file's probe rows, with which the judge verifies it.
+func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.File, out *Imported) (*snapshot.VersionFiles, error) {
+	v, err := snapshot.ReadVersionBeside(ctx, f.Store, f.VersionManifest, nil)
+	if err != nil {
+		return nil, err
+	}
+	s := &v.Spec
+	if _, err := model.Driver(s); err != nil {
+		return nil, err
+	}
+	if err := svc.adoptSpec(ctx, o, s); err != nil {
+		return nil, err
+	}
+	topic, err := source.OpenSpec(ctx, svc.cfg.Source, &s.Stream)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, tidemill.Invalid("there is no topic %q to judge %s on", "produce its rows first, or name another one with --topic", s.Stream.Topic, o.File)
+	} else if err != nil {
+		return nil, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if out.Joins, err = sameColumns(s, f.Schema, info.Schema); err != nil {
+		return nil, readable(err, o.File)
+	}
+	if v.SchemaIPC, err = model.EncodeSchema(info.Schema); err != nil {
+		return nil, err
+	}
+	if v.Graph != nil && svc.cfg.TryGraph != nil {
+		if err := svc.cfg.TryGraph(ctx, s, v.SchemaIPC, v.Graph); err != nil {
+			return nil, readable(err, o.File)
+		}
+	}
+	if windowed.Needed(s) && info.Partitions > 1 { // this topic may be partitioned by another key
+		s.Train.Lanes = 1
+	}
+	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)
+	if note != "" {
+		out.Notes = append(out.Notes, note)
+	}
+	v.Version = tidemill.Version{
+		Model: o.Model, Lineage: tidemill.ImportLineage, Cut: cut, Ready: cut, SpecHash: s.Hash(), Created: time.Now().UTC(),
+		Profile: f.Version.Profile, Digest: f.Version.Digest, Baseline: f.Version.Baseline,
+	}
+	return v, err
+}
+
+// adoptSpec changes the spec of an exported version into one of o.Model. It changes nothing that predictions depend on.
+func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) error {
+	host, err := svc.newestTrained(ctx, o.Model)
+	if err != nil {
+		return err
+	}
+	s.Model, s.Train.End, s.Train.Backlog = o.Model, nil, nil
+	switch {
+	case o.Label != "" && o.Label != s.Label.Column:
+		return tidemill.Invalid("%s predicts column %s, not %s", "leave --label out", o.File, s.Label.Column, o.Label)
+	case host == nil:
+		s.Stream = tidemill.StreamSpec{Topic: cmp.Or(o.Topic, s.Stream.Topic)}
+		return svc.free(ctx, o.Model)
+	case o.Topic != "" && o.Topic != host.Stream.Topic:
+		return tidemill.Invalid("model %q has versions, which read topic %s", "leave --topic out, or choose another name", o.Model, host.Stream.Topic)
+	}
+	s.Stream, s.Gate, s.Weight = host.Stream, host.Gate, host.Weight
+	s.Serve.MaxBatch, s.Serve.Keep = host.Serve.MaxBatch, host.Serve.Keep
+	if !s.Remembers() { // windows count only the rows that meet the condition
+		s.Where = host.Where
+	}
+	if len(s.Label.Positive) > 0 && slices.Equal(s.Label.Positive, host.Label.Positive) {
+		s.Label.Negative = host.Label.Negative
+	}
+	const remedy = "import it under a new model name"
+	if !s.SameTask(host) {
+		return tidemill.Invalid("%s cannot be compared with model %q: it predicts %s, and the model %s", remedy, o.File, o.Model, taskText(s), taskText(host))
+	}
+	if s.Remembers() && !reflect.DeepEqual(s.Columns, host.Columns) {
+		_, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model)
+		if errors.Is(err, tidemill.ErrNotFound) && host.Remembers() || !host.Gate.Lined() && host.Gate.Mode != "off" {
+			return tidemill.Invalid("%s has other windows than model %q; comparing them needs a job with the default gate", remedy, o.File, o.Model)
+		} else if !errors.Is(err, tidemill.ErrNotFound) {
+			return err
+		}
+	}
+	return nil
+}
+
+// taskText describes the label and the rows of a spec.
+func taskText(s *tidemill.Spec) string {
+	l := &s.Label
+	text := fmt.Sprintf("column %s (%s)", l.Column, cmp.Or(l.Type, tidemill.Binary))
+	if classes := slices.Concat(l.Negative, l.Positive, l.Classes); len(classes) > 0 {
+		text += fmt.Sprintf(" with the classes %q", classes)
+	}
+	if l.AtLeast != nil {
+		text += fmt.Sprintf(" at least %v", *l.AtLeast)
+	}
+	if l.Offset != 0 {
+		text += fmt.Sprintf(" with the offset %v", l.Offset)
+	}
+	if s.Where != "" {
+		text += " where " + s.Where
+	}
+	return text
+}
+
+// sameColumns returns the columns that s reads. It checks that a topic has them with the types that s was trained on.
+func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, error) {
+	names, err := requestColumns(s, trained)
+	if err != nil {
+		return nil, err
+	}
+	var joins []expr.Join
+	for _, name := range names {
+		want, _ := trained.FieldsByName(name)
+		got, ok := topic.FieldsByName(name)
+		switch {
+		case len(want) == 0: // the job computes it
+			continue
+		case !ok:
+			return nil, tidemill.Invalid("it reads column %q, which topic %s lacks", "produce rows with that column first", name, s.Stream.Topic)
+		case !arrow.TypeEqual(want[0].Type, got[0].Type):
+			return nil, tidemill.Invalid("it reads column %q as %s, and topic %s has %s", "create a topic with that type: produce --schema",
+				name, rows.TypeName(want[0].Type), s.Stream.Topic, rows.TypeName(got[0].Type))
+		}
+		joins = append(joins, expr.Join{Input: name, Column: name})
+	}
+	_, _, err = model.Plans(s, topic) // checks the label too
+	return joins, err
+}
+
+// addExported stores v with its graph and model files, and tells the judge.
+func (svc *Service) addExported(ctx context.Context, o *Import, f *exported.File, v *snapshot.VersionFiles, out *Imported) error {
+	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
+	if err != nil {
+		return err
+	}
+	if rec != nil && rec.Constant == nil {
+		out.Against = rec.Version
+	}
+	if err := cmp.Or(svc.copyStored(ctx, f), ctx.Err()); err != nil {
+		return err
+	}
+	ctx, stop := completing(ctx)
+	defer stop()
+	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
+		return err
+	}
+	if err := svc.copyStored(ctx, f); err != nil { // again, now that a version needs them (snapshot.CollectGraphs)
+		return err
+	}
+	out.Version = v.Version.Number
+	if _, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model); err == nil {
+		svc.happened(ctx, o.Model, "imported", fmt.Sprintf("version %d, from %s, by %s", out.Version, o.File, o.By))
+	}
+	if svc.cfg.Judge != nil {
+		svc.cfg.Judge.Offered(o.Model)
+	}
+	return nil
+}
+
+// copyStored copies the graph and model files of f to the cluster's store.
+func (svc *Service) copyStored(ctx context.Context, f *exported.File) error {
+	for _, sum := range f.Spec.Stored() {
+		svc.uploads.Note(sum)
+		data, err := snapshot.ReadGraph(ctx, f.Store, sum)
+		if err != nil {
+			return err
+		}
+		if _, err := snapshot.WriteGraph(ctx, svc.cfg.Bucket, data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
