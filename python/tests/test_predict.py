@@ -1,11 +1,15 @@
 from __future__ import annotations
 
+import contextlib
+from datetime import datetime
+
 import pyarrow as pa
 import pytest
 
+from tidemill._address import TLS
 from tidemill._pb import inference_pb2
 from tidemill.columns import to_table
-from tidemill.predict import Question, Tensor, spelling
+from tidemill.predict import Predictor, Question, Tensor, spelling
 
 
 @pytest.mark.parametrize("lists", [[[], []], [["a"], ["b"]], [["a", "b"], ["c", "d"]]])
@@ -56,3 +60,53 @@ def test_columns_are_matched_in_other_letters() -> None:
     assert spelling("day", ["DAY", "day"], ["day"]) == "day"
     assert spelling("day", ["DAY", "Day"], ["day"]) is None
     assert spelling("day", ["DAY"], ["day", "DAY"]) is None
+
+
+def metadata(**inputs: str) -> inference_pb2.ModelMetadataResponse:
+    meta = inference_pb2.ModelMetadataResponse()
+    for name, datatype in inputs.items():
+        meta.inputs.add(name=name, datatype=datatype, shape=[-1])
+    return meta
+
+
+@pytest.mark.parametrize(
+    ("value", "datatype"),
+    [
+        (0.1, "FP64"),
+        (0.1, "FP32"),
+        (3, "FP64"),
+        (-(2**62) - 1, "INT64"),
+        (True, "BOOL"),
+        ("Köln", "BYTES"),
+        ("", "BYTES"),
+        (None, "BYTES"),
+        (datetime.fromisoformat("2026-03-01T08:00:00.000123+01:00"), "INT64"),
+    ],
+)
+def test_one_row_is_encoded_as_many_are(value: object, datatype: str) -> None:
+    pd = pytest.importorskip("pandas")
+    row, meta = {"X": value, "y": 1.5, "unused": 1}, metadata(x=datatype, y="FP64")
+    want = Question("m", None, row, 1).requests(meta)
+    for rows in (row, [row], pd.DataFrame([row])):
+        assert [Question("m", None, rows, 1).row_request(meta)] == want
+
+
+def test_metadata_are_read_again_for_a_new_version() -> None:
+    predictor = Predictor("", TLS("", "", ""))
+
+    def calls(version: int, meta: inference_pb2.ModelMetadataResponse) -> list[str]:
+        reply = inference_pb2.ModelInferResponse(model_version=str(version), raw_output_contents=[bytes(4)])
+        reply.outputs.add(datatype="FP32", shape=[1])
+        steps, seen = predictor.steps(Question("m", None, {"x": 1.0, "y": 2.0}, 1)), []
+        with contextlib.suppress(StopIteration):
+            _, request = next(steps)
+            while True:
+                infers = isinstance(request, inference_pb2.ModelInferRequest)
+                seen.append("".join(i.name for i in request.inputs) if infers else "metadata")
+                _, request = steps.send(reply if infers else meta)
+        return seen
+
+    assert calls(1, metadata(x="FP64")) == ["metadata", "x"]
+    assert calls(1, metadata(x="FP64")) == ["x"]
+    assert calls(2, metadata(x="FP64")) == ["x", "metadata"]
+    assert calls(3, metadata(x="FP64", y="FP64")) == ["x", "metadata", "xy"]

@@ -9,7 +9,7 @@
         print(client.predict("clicks", table))
 
 `learn` makes a served model from a table and the name of its label, `connect` finds a node, `local`
-starts one for this process, `load_snapshot` reads what was trained, and `tidemill.sklearn` has
+starts one for this process, `load` reads an exported model, `load_snapshot` trained parameters, and `tidemill.sklearn` has
 estimators. Errors are the kinds of `tidemill.errors`."""
 
 from ._stream.produce import Produced, Progress
@@ -33,6 +33,7 @@ from .errors import (
     UnavailableError,
 )
 from .evaluated import ColumnImportance, Evaluation, Importance, Threshold
+from .exported import ExportedModel, load
 from .job import Job, JobStatus, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
@@ -61,6 +62,7 @@ __all__ = [
     "Evaluation",
     "ExistsError",
     "Explanation",
+    "ExportedModel",
     "Feature",
     "FencedError",
     "FullError",
@@ -99,6 +101,7 @@ __all__ = [
     "backtest",
     "connect",
     "learn",
+    "load",
     "load_snapshot",
     "load_version",
     "local",

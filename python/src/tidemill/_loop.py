@@ -7,6 +7,8 @@ import threading
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
+from . import _deadline
+
 T = TypeVar("T")
 
 
@@ -34,7 +36,8 @@ class Loop:
         """Runs c and returns what it returns. An interrupt of the caller ends c."""
         future = asyncio.run_coroutine_threadsafe(c, self.started())
         try:
-            return future.result()
+            with _deadline.aborting(future.cancel):
+                return future.result()
         except BaseException:
             future.cancel()
             raise

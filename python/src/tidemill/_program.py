@@ -6,10 +6,10 @@ import os
 import shutil
 import sys
 import sysconfig
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from .errors import NotFoundError
+from .errors import InvalidError, JobFailedError, NotFoundError, TidemillError, UnavailableError
 
 WAYS = (
     "install a wheel that contains it (`make wheels`), or install Go 1.26 or later and then this package again with "
@@ -17,6 +17,9 @@ WAYS = (
     "$TIDEMILL_BINARY"
 )
 STAND_IN = b"tidemill._program"  # what the script in the program's place imports
+
+# The node ends when its standard input does, so also when this process is killed and cannot say so.
+SCRIPT = 'exec 3<&0; "$@" 3<&- & node=$!; { cat <&3 >/dev/null; kill -TERM "$node" 2>/dev/null; } >/dev/null & wait "$node"'
 
 
 def find_binary() -> Path:
@@ -51,6 +54,17 @@ def stands_in(program: Path) -> bool:
     except OSError:
         return False
     return head.startswith(b"#!") and STAND_IN in head
+
+
+def failure(code: int, said: Sequence[str]) -> TidemillError:
+    """Returns the error that the program ended with."""
+    at = next((i for i, line in enumerate(said) if line.startswith("tidemill: ")), max(0, len(said) - 1))
+    text = "\n".join(said[at:]).removeprefix("tidemill: ") or f"tidemill ended with code {code} and said nothing"
+    if code == 2:
+        return InvalidError(text)
+    if "not found" in text:
+        return NotFoundError(text)
+    return UnavailableError(text) if "unavailable" in text else JobFailedError(text)
 
 
 def main(why: str = "") -> int:

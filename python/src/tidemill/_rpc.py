@@ -13,6 +13,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import grpc.aio
 
+from . import _deadline
 from ._address import TLS
 from ._pb import inference_pb2, status_pb2, trainer_pb2
 from .errors import (
@@ -149,7 +150,8 @@ class Line:
     meanwhile; since the other side may have come back, a call that finds it so tries once more by a new
     one."""
 
-    def __init__(self, who: str, address: str, tls: TLS) -> None:
+    def __init__(self, who: str, address: str, tls: TLS, *, timeout: float | None = None) -> None:
+        self.timeout = timeout  # seconds for each request of a call without a deadline; None means CALL_TIMEOUT
         self.who, self.address, self.tls = who, address, tls
         self.lock = threading.Lock()
         self.channel: Any = None
@@ -164,8 +166,8 @@ class Line:
             return self.channel
 
     def call(self, m: tuple[str, Any, Any], request: Any, *, unlimited: bool = False) -> Any:
-        """Calls a method: its name, and what writes requests and reads answers. `unlimited` lifts the time limit."""
-        timeout = None if unlimited else CALL_TIMEOUT
+        """Calls a method: its name, and what writes requests and reads answers. `unlimited` lifts the default time limit."""
+        timeout = self.timeout or (None if unlimited else CALL_TIMEOUT)
         before = self.channel
         used = self.open()
         try:
@@ -182,17 +184,17 @@ class Line:
         if fresh:
             self.loops[loop] = aio_channel(self.address, self.tls)
         try:
-            return await calling_async(method(self.loops[loop], m), request, self.who, self.address)
+            return await calling_async(method(self.loops[loop], m), request, self.who, self.address, self.timeout or CALL_TIMEOUT)
         except UnavailableError as e:
             if fresh or not e.absent:
                 raise
             self.loops[loop] = aio_channel(self.address, self.tls)
-            return await calling_async(method(self.loops[loop], m), request, self.who, self.address)
+            return await calling_async(method(self.loops[loop], m), request, self.who, self.address, self.timeout or CALL_TIMEOUT)
 
     def send(self, m: tuple[str, Any, Any], requests: Callable[[], Any]) -> Any:
         """Makes a call that takes several messages, and returns its one answer. `requests` gives them anew for each try."""
         call = self.open().stream_unary(m[0], request_serializer=m[1], response_deserializer=m[2])
-        return calling(lambda _, **more: call(requests(), **more), None, self.who, self.address)
+        return calling(lambda _, **more: call(requests(), **more), None, self.who, self.address, self.timeout or CALL_TIMEOUT)
 
     def follow(self, m: tuple[str, Any, Any], request: Any) -> Any:
         """Makes a call that is answered again and again until it is cancelled."""
@@ -225,15 +227,16 @@ class Pauses:
 
     def next(self) -> float | None:
         """Returns the next pause in seconds, or None when time is up."""
-        if time.monotonic() > self.end:
+        left = _deadline.left()
+        if time.monotonic() > self.end or (left is not None and left <= self.wait):
             return None
         wait, self.wait = self.wait, min(2 * self.wait, 1.0)
         return wait * random.uniform(0.8, 1.0)
 
 
-def retrying(call: Callable[[], T]) -> T:
+def retrying(call: Callable[[], T], most: float = READY_TIMEOUT) -> T:
     """Calls again while the answer is that the moment is wrong."""
-    pauses = Pauses()
+    pauses = Pauses(most)
     while True:
         try:
             return call()
@@ -247,20 +250,20 @@ def retrying(call: Callable[[], T]) -> T:
 def calling(method: Callable[..., T], request: Any, who: str, address: str, timeout: float | None = CALL_TIMEOUT) -> T:
     def once() -> T:
         try:
-            return method(request, timeout=timeout, metadata=(("tidemill-protocol", PROTOCOLS),))
+            return method(request, timeout=_deadline.left(timeout), metadata=(("tidemill-protocol", PROTOCOLS),))
         except grpc.RpcError as e:
             raise error_of(e, who, address) from None
 
-    return retrying(once)
+    return retrying(once, min(timeout or READY_TIMEOUT, READY_TIMEOUT))
 
 
 async def calling_async(
     method: Callable[..., Awaitable[T]], request: Any, who: str, address: str, timeout: float = CALL_TIMEOUT
 ) -> T:
-    pauses = Pauses()
+    pauses = Pauses(min(timeout, READY_TIMEOUT))
     while True:
         try:
-            return await method(request, timeout=timeout, metadata=(("tidemill-protocol", PROTOCOLS),))
+            return await method(request, timeout=_deadline.left(timeout), metadata=(("tidemill-protocol", PROTOCOLS),))
         except grpc.RpcError as e:
             err = error_of(e, who, address)
         if not isinstance(err, NotReadyError):

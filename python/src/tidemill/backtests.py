@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,10 +12,10 @@ from datetime import date, datetime, timedelta
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from ._program import find_binary
+from . import _deadline
+from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
-from .learned import failure
 from .spec import JobSpec, Spec, document
 
 
@@ -121,7 +120,7 @@ def backtest(
         }
         command = [str(find_binary()), "backtest", "--json", *flags, *(f"--{k}={v}" for k, v in options.items() if v is not None)]
         arguments = [job_argument(job, folder / f"job{i + 1}") for i, job in enumerate(given)]
-        done = subprocess.run([*command, "--", *arguments], capture_output=True, text=True, encoding="utf-8")
+        done = _deadline.run([*command, "--", *arguments])
     if done.returncode:
         raise failure(done.returncode, done.stderr.splitlines())
     o = json.loads(done.stdout)

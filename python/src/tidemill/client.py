@@ -27,6 +27,7 @@ import pyarrow as pa
 
 from . import _rpc
 from ._address import TLS, Addresses, announced, resolve, sign_in, stamp
+from ._deadline import checked, limited, within
 from ._files import JOB_LIMIT, read_whole
 from ._graph import graph_of, models_of
 from ._jobs import Jobs
@@ -42,6 +43,7 @@ from .columns import Rows
 from .contributions import BATCH_ROWS, Contributions
 from .errors import DeniedError, InvalidError, MissingError, NotFoundError, NotReadyError, TidemillError, UnavailableError
 from .evaluated import Evaluation, Importance, evaluate, importance
+from .exported import export
 from .imported import Imported, import_model
 from .job import Job, JobStatus
 from .learned import Learned, learn
@@ -62,6 +64,7 @@ def connect(
     tls_ca: str | os.PathLike[str] = "",
     tls_cert: str | os.PathLike[str] = "",
     tls_key: str | os.PathLike[str] = "",
+    timeout: float | None = None,
 ) -> Client:
     """Returns a client of the node at `url`: its data directory on this machine, or the address of
     its RPC port, `HOST:PORT` or `tidemill://HOST:PORT`. Without one it is the node in the default
@@ -72,7 +75,10 @@ def connect(
     (`nats://HOST:PORT`) and `serving` (`HOST:PORT`) say otherwise. Nothing is dialled before it is
     needed.
 
-    `tls_…` name PEM files: the authority to believe, and the own certificate with its key."""
+    `tls_…` name PEM files: the authority to believe, and the own certificate with its key.
+
+    `timeout` is the number of seconds that each request to the node may take, 120 by default. The `timeout=` of a method
+    replaces it, and limits that whole call. Both raise UnavailableError."""
     tls = TLS(os.fspath(tls_ca), os.fspath(tls_cert), os.fspath(tls_key))
     tls.read()
     found = resolve(url, stream, serving)
@@ -81,7 +87,7 @@ def connect(
     again = None
     if file is not None:
         again = Whereabouts(file, stamp(file), partial(resolve, file.parent, stream, serving), not (stream or serving))
-    return Client(found, tls, again, through=not stream)
+    return Client(found, tls, again, through=not stream, timeout=timeout)
 
 
 @dataclass
@@ -98,7 +104,16 @@ class Whereabouts:
 class Client:
     """What `connect` returns. Safe for use by several threads; `close` it, or use it in a `with`."""
 
-    def __init__(self, addresses: Addresses, tls: TLS, whereabouts: Whereabouts | None = None, through: bool = False) -> None:
+    def __init__(
+        self,
+        addresses: Addresses,
+        tls: TLS,
+        whereabouts: Whereabouts | None = None,
+        through: bool = False,
+        *,
+        timeout: float | None = None,
+    ) -> None:
+        self._timeout = checked(timeout)
         self._through = through  # rows go through the node
         self._addresses, self._tls, self._whereabouts = addresses, tls, whereabouts
         self._lock = threading.Lock()
@@ -178,7 +193,7 @@ class Client:
         address = self.addresses.rpc
         node = self._node
         if node is None:
-            node = self._node = _rpc.Line("node", address, self._tls)
+            node = self._node = _rpc.Line("node", address, self._tls, timeout=self._timeout)
         return node
 
     @property
@@ -195,11 +210,15 @@ class Client:
             out = ["--data-dir", str(w.file.parent)]
         else:
             out = ["--server", found.rpc, "--stream-url", found.stream]
+        return out + self._tls_flags()
+
+    def _tls_flags(self) -> list[str]:
         names = {"--tls-ca": self._tls.ca, "--tls-cert": self._tls.cert, "--tls-key": self._tls.key}
-        return out + [word for flag, path in names.items() if path for word in (flag, path)]
+        return [word for flag, path in names.items() if path for word in (flag, path)]
 
     # Rows.
 
+    @limited
     def produce(
         self,
         topic: str,
@@ -209,6 +228,7 @@ class Client:
         partitions: int = 0,
         key: str | None = None,
         progress: bool | Callable[[Progress], None] | None = None,
+        timeout: float | None = None,
     ) -> Produced:
         """Appends rows to a topic, which is made when there is none. Columns that the topic lacks
         are added to it; one of another type is converted when no value changes by that, and
@@ -247,7 +267,10 @@ class Client:
             warnings.warn(text, stacklevel=2)
         return done
 
-    def append(self, topic: str, rows: Any, *, partitions: int = 0, key: str | None = None) -> Produced:
+    @limited
+    def append(
+        self, topic: str, rows: Any, *, partitions: int = 0, key: str | None = None, timeout: float | None = None
+    ) -> Produced:
         """Appends events as they happen: each call adds its rows, also those that are there already.
 
         `rows` is one row (a dict of values) or what `produce` takes, but for files; of an iterator they
@@ -281,18 +304,21 @@ class Client:
         except MissingError:
             self._through = False
 
-    def read(self, topic: str) -> pa.Table:
+    @limited
+    def read(self, topic: str, *, timeout: float | None = None) -> pa.Table:
         """Returns the rows that a topic holds, by partition and there in their order: all that were there when it was called."""
         return remembered(self, plain(topic), topic)
 
-    def topics(self) -> list[str]:
+    @limited
+    def topics(self, *, timeout: float | None = None) -> list[str]:
         """Returns the names of all topics."""
         if self._by_node():
             with self._released():
                 return self._hosted.names()
         return self._loop.run(self._stream().names())
 
-    def delete_topic(self, topic: str) -> None:
+    @limited
+    def delete_topic(self, topic: str, *, timeout: float | None = None) -> None:
         """Deletes a topic with all its rows, whoever reads it."""
         if self._by_node():
             with self._released():
@@ -321,6 +347,7 @@ class Client:
 
     # Jobs.
 
+    @limited
     def submit(
         self,
         spec: Spec | os.PathLike[str] | None = None,
@@ -330,6 +357,7 @@ class Client:
         start_from: str = "",
         yes: bool = False,
         rival_of: str = "",
+        timeout: float | None = None,
     ) -> Job:
         """Checks a spec whole, against its topic, and starts the job, which is named as its model.
 
@@ -354,7 +382,8 @@ class Client:
             raise e if e.problems else doc.explain(e) from None
         return self.job(name)
 
-    def features(self, job: Spec | os.PathLike[str], data: Any) -> pa.Table:
+    @limited
+    def features(self, job: Spec | os.PathLike[str], data: Any, *, timeout: float | None = None) -> pa.Table:
         """Returns rows with the columns that a job remembers beside their own: each row with what was known when it came.
 
         `job` is what `submit` takes. `data` is a table of rows in their order, the path of a file, or the name of a topic, whose
@@ -362,7 +391,8 @@ class Client:
         spec, file, _ = read_spec(job)
         return remembered(self, document(spec, file), data)
 
-    def backtest(self, jobs: Contenders, data: Any = None, **options: Any) -> Backtest:
+    @limited
+    def backtest(self, jobs: Contenders, data: Any = None, *, timeout: float | None = None, **options: Any) -> Backtest:
         """Is `tidemill.backtest`, where `jobs` may also name jobs of the cluster, and `data` and `labels` its topics. Without
         `data` the jobs' own topic is replayed. The cluster is not changed."""
         return backtest(jobs, data, **{**options, "flags": [*self.flags(), *options.get("flags", ())]})
@@ -371,18 +401,21 @@ class Client:
         """Returns a job by its name; whether there is one says its first use."""
         return Job(self._jobs, name, self.versions, self.loaded)
 
-    def jobs(self) -> list[JobStatus]:
+    @limited
+    def jobs(self, *, timeout: float | None = None) -> list[JobStatus]:
         """Returns how all jobs stand."""
         return [JobStatus.of(o) for o in self._jobs.jobs()]
 
-    def delete_job(self, name: str) -> dict[str, Any]:
+    @limited
+    def delete_job(self, name: str, *, timeout: float | None = None) -> dict[str, Any]:
         """Deletes a job that is over, with its snapshots, savepoints and dead letters, for good; returns what went.
 
         The model and its versions stay. A job that is not over is refused.
         """
         return self._jobs.delete("job", name)
 
-    def delete_model(self, name: str) -> dict[str, Any]:
+    @limited
+    def delete_model(self, name: str, *, timeout: float | None = None) -> dict[str, Any]:
         """Deletes all versions of a model, for good; returns what went. The job that trains it has to be over.
 
         Nothing serves the model any more. Versions that are made later go on counting where these ended.
@@ -391,23 +424,28 @@ class Client:
 
     # Versions.
 
-    def versions(self, model: str, *, evidence: bool = False) -> list[Version]:
+    @limited
+    def versions(self, model: str, *, evidence: bool = False, timeout: float | None = None) -> list[Version]:
         """Returns a model's versions with the last decision on each, oldest first."""
         return [Version.of(o) for o in self.command("versions", model=model, evidence=str(evidence).lower())]
 
-    def rivals(self, model: str) -> list[Contender]:
+    @limited
+    def rivals(self, model: str, *, timeout: float | None = None) -> list[Contender]:
         """Returns a model's job, its rivals, its imports and its labelled versions, each with its quality on the newest rows."""
         return [Contender.of(o) for o in self.command("rivals", model=model)]
 
-    def explain(self, model: str, version: int | None = None) -> Explanation:
+    @limited
+    def explain(self, model: str, version: int | None = None, *, timeout: float | None = None) -> Explanation:
         """Says why a version, by default the one that serves, is or is not live."""
         return Explanation.of(self.command("explain", model=model, version=digits(version)))
 
-    def promote(self, model: str, version: int, *, why: str) -> Champion:
+    @limited
+    def promote(self, model: str, version: int, *, why: str, timeout: float | None = None) -> Champion:
         """Makes a version serve, whatever the gate said of it. Who did it and why is kept."""
         return self._by_hand("promote", model, version, why)
 
-    def rollback(self, model: str, version: int | None = None, *, why: str) -> Champion:
+    @limited
+    def rollback(self, model: str, version: int | None = None, *, why: str, timeout: float | None = None) -> Champion:
         """Makes an earlier version serve again: the one that served before, or the one given."""
         return self._by_hand("rollback", model, version, why)
 
@@ -416,13 +454,15 @@ class Client:
             raise InvalidError("why is missing (say why; it is kept with the record)")
         return Champion.of(self.command(verb, model=model, version=digits(version), why=why))
 
-    def label(self, model: str, name: str, version: int | None, *, why: str = "") -> dict[str, int]:
+    @limited
+    def label(self, model: str, name: str, version: int | None, *, why: str = "", timeout: float | None = None) -> dict[str, int]:
         """Gives a version a name that requests may ask for, or with None takes the name away, and returns
         the versions with names."""
         return dict(self.command("label", model=model, name=name, version=digits(version), why=why))
 
     # A model from a table.
 
+    @limited
     def learn(
         self,
         data: Any,
@@ -434,6 +474,7 @@ class Client:
         seed: int = 1,
         progress: bool | None = None,
         delay: str | timedelta | None = None,
+        timeout: float | None = None,
     ) -> Learned:
         """Learns to predict the column `label` of a table, serves the model and returns it, with how
         well it does beside a constant. What each column is, and how it is learned, is chosen from the
@@ -471,6 +512,22 @@ class Client:
 
     # Predictions.
 
+    @limited
+    def export(
+        self,
+        model: str,
+        path: str | os.PathLike[str],
+        *,
+        version: int | str | None = None,
+        probes: bool = True,
+        store: str = "",
+        timeout: float | None = None,
+    ) -> int:
+        """Writes a version, by default the serving one, to a file for `tidemill.load`, and returns its number. The file contains
+        up to 16 rows of the topic unless `probes` is false. `store` is the object store's URL, if the node does not host it."""
+        return export(self, model, path, version, probes, store)
+
+    @limited
     def evaluate(
         self,
         model: str,
@@ -483,6 +540,7 @@ class Client:
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
+        timeout: float | None = None,
     ) -> Evaluation:
         """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss,
         AUC and average precision, or the errors of a regression. `data` is a table, the path of a file, or a topic, of
@@ -493,17 +551,30 @@ class Client:
         rows to flag) each ask for a threshold, which the answer has in `chosen`."""
         return evaluate(self, model, data, version, by, bins=bins, label=label, precision=precision, recall=recall, share=share)
 
-    def importance(self, model: str, data: Any, *, version: int | str | None = None, label: str | None = None) -> Importance:
+    @limited
+    def importance(
+        self, model: str, data: Any, *, version: int | str | None = None, label: str | None = None, timeout: float | None = None
+    ) -> Importance:
         """Measures by how much the loss grows when the values of each column are shuffled among labelled rows, a random sample of
         `data`, which is as for `evaluate`: rows that the version has learned make columns look better than they are."""
         return importance(self, model, data, version, label=label)
 
-    def plot(self, model: str, data: Any = None, *, version: int | str | None = None, label: str | None = None) -> dict[str, Any]:
+    @limited
+    def plot(
+        self,
+        model: str,
+        data: Any = None,
+        *,
+        version: int | str | None = None,
+        label: str | None = None,
+        timeout: float | None = None,
+    ) -> dict[str, Any]:
         """Draws how a model has done so far, as the node's page does: loss over time, calibration, lag and freshness. With
         labelled rows, `data` as for `evaluate`, also calibration, curves and the importance of columns. Returns matplotlib's
         axes by the name of the chart; `axes["loss"].figure.savefig("loss.png")` keeps the picture."""
         return plot(self, model, data, version, label=label)
 
+    @limited
     def predict(
         self,
         model: str,
@@ -512,6 +583,7 @@ class Client:
         version: int | str | None = None,
         batch_rows: int = 256,
         explain: bool = False,
+        timeout: float | None = None,
     ) -> Predictions:
         """Asks for predictions on rows with the stream's own columns, or on one row, a dict of values;
         columns that the model does not want are left out. A two-dimensional numpy array has the model's columns in its order
@@ -520,7 +592,10 @@ class Client:
         `made` has the columns that the model made of each row, such as how often a card paid within the hour."""
         return self._serving().ask(Question(model, version, rows, batch_rows, explain))
 
-    def contributions(self, model: str, rows: Rows, *, version: int | str | None = None, words: bool = False) -> Contributions:
+    @limited
+    def contributions(
+        self, model: str, rows: Rows, *, version: int | str | None = None, words: bool = False, timeout: float | None = None
+    ) -> Contributions:
         """Says what each column adds to the predictions on rows, which are as for `predict`: Shapley values, which take as long
         as thousands of predictions a row. With `words`, the answer also has the contribution of each word of a text."""
         answer = self._serving().ask(Question(model, version, rows, BATCH_ROWS, contributions=True, words=words)).contributions
@@ -535,11 +610,14 @@ class Client:
         version: int | str | None = None,
         batch_rows: int = 256,
         explain: bool = False,
+        timeout: float | None = None,
     ) -> Predictions:
         """Is `predict` for the caller's event loop."""
-        return await self._serving().ask_async(Question(model, version, rows, batch_rows, explain))
+        with within(timeout):
+            return await self._serving().ask_async(Question(model, version, rows, batch_rows, explain))
 
-    def inputs(self, model: str, version: int | None = None) -> dict[str, str]:
+    @limited
+    def inputs(self, model: str, version: int | None = None, *, timeout: float | None = None) -> dict[str, str]:
         """Returns the columns that a model wants, in its order, with their datatypes."""
         return {i.name: i.datatype for i in self._serving().inputs(model, version).inputs}
 
@@ -558,7 +636,7 @@ class Client:
             raise InvalidError(f"the node of {self.addresses.source} does not serve (name one that does by serving=…)")
         predictor = self._predictor
         if predictor is None:
-            predictor = self._predictor = Predictor(address, self._tls)
+            predictor = self._predictor = Predictor(address, self._tls, timeout=self._timeout)
         return predictor
 
 

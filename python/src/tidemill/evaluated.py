@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import tempfile
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from ._program import find_binary
+from . import _deadline
+from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError
-from .learned import failure
 
 if TYPE_CHECKING:
     from .client import Client
@@ -86,7 +85,7 @@ class Importance:
 
 
 def evaluate(
-    client: Client, model: str, data: Any, version: int | str | None, by: str | None, **options: str | float | None
+    client: Client | None, model: str, data: Any, version: int | str | None, by: str | None, **options: str | float | None
 ) -> Evaluation:
     """Runs `tidemill evaluate` against the client's node. The options are its flags."""
     o = measured(client, model, data, version, flags(by=by, **options))
@@ -112,7 +111,9 @@ def flags(**options: str | float | None) -> list[str]:
     return [f"--{name}={value}" for name, value in options.items() if value is not None]
 
 
-def importance(client: Client, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> Importance:
+def importance(
+    client: Client | None, model: str, data: Any, version: int | str | None, *, label: str | None = None
+) -> Importance:
     """Runs `tidemill evaluate --importance` against the client's node."""
     o = measured(client, model, data, version, ["--importance", *flags(label=label)])
     i = o["importance"]
@@ -128,25 +129,29 @@ def importance(client: Client, model: str, data: Any, version: int | str | None,
     return Importance(model=o["model"], version=o["version"], loss=i["loss"], value=i["value"], rows=i["rows"], columns=columns)
 
 
+def rows_file(data: Any, folder: str) -> str:
+    """Returns rows as an argument of the program. A table is written to a file in `folder`."""
+    if isinstance(data, (str, Path)):
+        return str(data)
+    table, path = to_table(data), Path(folder) / "rows.arrow"
+    write_arrow(table.select(schema.filled(table.schema).names), path)
+    return str(path)
+
+
 def measured(
-    client: Client, model: str, data: Any, version: int | str | None, more: list[str], verb: str = "evaluate"
+    client: Client | None, model: str, data: Any, version: int | str | None, more: list[str], verb: str = "evaluate"
 ) -> dict[str, Any]:
-    """Returns what `tidemill evaluate --json` prints, or another verb that takes labelled rows. `report` can do without."""
-    if not client.addresses.serving and data is not None:
+    """Returns what `tidemill evaluate --json` prints, or another verb that takes labelled rows. `report` can do without.
+    Without a client, `model` is the path of an exported model."""
+    if client is not None and not client.addresses.serving and data is not None:
         raise InvalidError(f"the node of {client.addresses.source} does not serve (name one that does by serving=…)")
     with tempfile.TemporaryDirectory(prefix="tidemill-evaluate-") as folder:
-        source = ""
-        if isinstance(data, (str, Path)):
-            source = str(data)
-        elif data is not None:
-            table = to_table(data)
-            table = table.select(schema.filled(table.schema).names)
-            source = str(Path(folder) / "rows.arrow")
-            write_arrow(table, Path(source))
-        command = [str(find_binary()), verb, model if version is None else f"{model}@{version}", "--json", *client.flags(), *more]
-        if source:
-            command += ["--serving", client.addresses.serving, "--", source]
-        done = subprocess.run(command, capture_output=True, text=True, encoding="utf-8")
+        command = [str(find_binary()), verb, model if version is None else f"{model}@{version}", "--json", *more]
+        if client is not None:
+            command += [*client.flags(), "--serving", client.addresses.serving]
+        if data is not None:
+            command += ["--", rows_file(data, folder)]
+        done = _deadline.run(command)
     if done.returncode:
         raise failure(done.returncode, done.stderr.splitlines())
     out: dict[str, Any] = json.loads(done.stdout)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import display
+from ._deadline import limited
 from ._jobs import Jobs, News
 from .errors import InvalidError, JobFailedError, NotFoundError
 from .models import ServedLoss, Version
@@ -132,7 +133,8 @@ class Job:
     def __repr__(self) -> str:
         return f"<tidemill job {self.name}>"
 
-    def status(self) -> JobStatus:
+    @limited
+    def status(self, *, timeout: float | None = None) -> JobStatus:
         """Asks how it stands."""
         return self._note(self._jobs.get(self.name))
 
@@ -203,36 +205,44 @@ class Job:
             st = st if told is None else self._note(told)
             pause = min(1.5 * pause, 0.25)
 
-    def pause(self) -> JobStatus:
+    @limited
+    def pause(self, *, timeout: float | None = None) -> JobStatus:
         """Stops training; the state stays."""
         return self._note(self._jobs.pause(self.name))
 
-    def resume(self, max_bad_rows: int | str | None = None) -> JobStatus:
+    @limited
+    def resume(self, max_bad_rows: int | str | None = None, *, timeout: float | None = None) -> JobStatus:
         """Goes on after a pause. Rows put aside so far are accepted; `max_bad_rows`, a number or a
         share such as "1%", is a new budget."""
         return self._note(self._jobs.resume(self.name, "" if max_bad_rows is None else str(max_bad_rows)))
 
-    def finish(self) -> JobStatus:
+    @limited
+    def finish(self, *, timeout: float | None = None) -> JobStatus:
         """Ends it after a last snapshot."""
         return self._note(self._jobs.stop(self.name, cancel=False))
 
-    def cancel(self) -> JobStatus:
+    @limited
+    def cancel(self, *, timeout: float | None = None) -> JobStatus:
         """Ends it without a last snapshot."""
         return self._note(self._jobs.stop(self.name, cancel=True))
 
-    def savepoint(self, label: str = "", why: str = "") -> dict[str, Any]:
+    @limited
+    def savepoint(self, label: str = "", why: str = "", *, timeout: float | None = None) -> dict[str, Any]:
         """Takes a snapshot now and keeps it by name until it is deleted. Returns its record."""
         return self._jobs.savepoint(self.name, label, why)
 
-    def savepoints(self) -> list[dict[str, Any]]:
+    @limited
+    def savepoints(self, *, timeout: float | None = None) -> list[dict[str, Any]]:
         """Lists what is kept."""
         return self._jobs.savepoints(self.name)
 
-    def delete_savepoint(self, label: str) -> None:
+    @limited
+    def delete_savepoint(self, label: str, *, timeout: float | None = None) -> None:
         """Lets go what a label keeps."""
         self._jobs.delete_savepoint(self.name, label)
 
-    def versions(self) -> list[Version]:
+    @limited
+    def versions(self, *, timeout: float | None = None) -> list[Version]:
         """Returns the versions of the job's model so far, oldest first."""
         try:
             return self._versions(self.status().model or self.name)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
+import os
 import re
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -20,10 +21,13 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from ._program import find_binary
+from . import _deadline
+from ._deadline import limited
+from ._program import failure, find_binary
 from ._stream import identity, schema
 from .columns import to_table, write_arrow
-from .errors import InvalidError, JobFailedError, NotFoundError, NotReadyError, TidemillError, UnavailableError
+from .errors import InvalidError, NotReadyError
+from .exported import ExportedModel, fetch
 from .job import Job
 from .models import ServedLoss
 from .predict import Predictions
@@ -35,6 +39,15 @@ if TYPE_CHECKING:
 
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load the version
 TASKS = ("", "binary", "regression", "multiclass")
+
+
+class NoClient:
+    """The client of an unpickled model, which has no node."""
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        raise InvalidError("an unpickled model has no node or job (use predict, classify, evaluate, importance or contributions)")
 
 
 @dataclass(frozen=True)
@@ -66,6 +79,26 @@ class Learned:
     classes: list[Any]
     """The label's values in the order of predictions."""
     client: Client = field(repr=False)
+    _file: ExportedModel | None = field(default=None, kw_only=True, repr=False, compare=False)
+    """Answers in place of the node after unpickling."""
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A pickle contains the serving version, and needs no node."""
+        return {**self.__dict__, "client": NoClient(), "_file": self._exported()}
+
+    def __copy__(self) -> Learned:
+        return replace(self)
+
+    def _exported(self) -> ExportedModel:
+        if self._file is not None:
+            return self._file
+        self.check()
+        return fetch(self.client, self.model)
+
+    @limited
+    def save(self, path: str | os.PathLike[str], *, timeout: float | None = None) -> None:
+        """Exports the serving version to a file for `tidemill.load`. The file contains up to 16 rows of the table."""
+        self._exported().save(path)
 
     @property
     def job(self) -> Job:
@@ -77,8 +110,12 @@ class Learned:
         """The job as YAML, with every choice written out, to change and submit."""
         return self.client._jobs.spec(self.model)
 
-    def predict(self, rows: Any) -> Predictions:
-        """Returns numbers, the probabilities of the last of two `classes`, or those of each class."""
+    @limited
+    def predict(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> Predictions:
+        """Returns numbers, the probabilities of the last of two `classes`, or those of each class. With `replay`, windowed
+        aggregates are computed from these rows alone; see `ExportedModel.predict`."""
+        if self._file is not None or replay:
+            return self._exported().predict(rows, replay=replay)
         if not self.served_version:
             self.check()
         return self.client.predict(self.model, rows)
@@ -96,6 +133,7 @@ class Learned:
             f"or serve it all the same by client.promote({self.model!r}, {v.number}, why=…))"
         )
 
+    @limited
     def evaluate(
         self,
         data: Any,
@@ -106,31 +144,42 @@ class Learned:
         precision: float | None = None,
         recall: float | None = None,
         share: float | None = None,
+        timeout: float | None = None,
     ) -> Evaluation:
         """Measures the predictions on rows whose labels are known; see `Client.evaluate`."""
+        if self._file is not None:
+            return self._file.evaluate(data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share)
         return self.client.evaluate(
             self.model, data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share
         )
 
-    def importance(self, data: Any, *, label: str | None = None) -> Importance:
+    @limited
+    def importance(self, data: Any, *, label: str | None = None, timeout: float | None = None) -> Importance:
         """Measures what each column is worth to the predictions on rows whose labels are known; see `Client.importance`."""
+        if self._file is not None:
+            return self._file.importance(data, label=label)
         return self.client.importance(self.model, data, label=label)
 
-    def contributions(self, rows: Any, *, words: bool = False) -> Contributions:
+    @limited
+    def contributions(self, rows: Any, *, words: bool = False, timeout: float | None = None) -> Contributions:
         """Says what each column adds to the predictions on rows; see `Client.contributions`."""
+        if self._file is not None:
+            return self._file.contributions(rows, words=words)
         return self.client.contributions(self.model, rows, words=words)
 
-    def plot(self, data: Any = None, *, label: str | None = None) -> dict[str, Any]:
+    @limited
+    def plot(self, data: Any = None, *, label: str | None = None, timeout: float | None = None) -> dict[str, Any]:
         """Draws how the model has done so far, and with labelled rows what its columns are worth; see `Client.plot`."""
         return self.client.plot(self.model, data, label=label)
 
-    def classify(self, rows: Any) -> npt.NDArray[Any]:
+    @limited
+    def classify(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> npt.NDArray[Any]:
         """Returns the likeliest class of each row, as the label has it."""
         if not self.classes:
             raise InvalidError(
                 f"model {self.model!r} predicts {'numbers' if self.task == 'regression' else 'no named classes'} (use predict)"
             )
-        answer = self.predict(rows)
+        answer = self.predict(rows, replay=replay)
         values, classes = answer.values, self.classes
         if added := list(answer.classes[len(classes) :]):  # a job that went on from this one has found them
             with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # else they stay text
@@ -225,7 +274,10 @@ def run(
         command += ["--ignore", f'"{name}"' if "," in name else name]
     show = progress if progress is not None else sys.stderr is not None and sys.stderr.isatty()
     said: list[str] = []
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, encoding="utf-8") as p:
+    with (
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, encoding="utf-8") as p,
+        _deadline.aborting(p.kill),
+    ):
         assert p.stdout is not None
         assert p.stderr is not None
         try:
@@ -255,14 +307,3 @@ def run(
     while done.served_version and not client.loaded(done.model, done.served_version) and time.monotonic() < until:
         time.sleep(0.05)
     return done
-
-
-def failure(code: int, said: Sequence[str]) -> TidemillError:
-    """Returns the error that the program ended with."""
-    at = next((i for i, line in enumerate(said) if line.startswith("tidemill: ")), max(0, len(said) - 1))
-    text = "\n".join(said[at:]).removeprefix("tidemill: ") or f"tidemill learn ended with code {code} and said nothing"
-    if code == 2:
-        return InvalidError(text)
-    if "not found" in text:
-        return NotFoundError(text)
-    return UnavailableError(text) if "unavailable" in text else JobFailedError(text)

@@ -17,6 +17,8 @@ from types import TracebackType
 from typing import Any
 
 from ._address import stamp
+from ._deadline import limited
+from ._program import SCRIPT
 from ._program import find_binary as find_binary
 from .client import Client, connect
 from .errors import InvalidError, TidemillError, UnavailableError
@@ -24,9 +26,6 @@ from .learned import Learned
 
 START_TIMEOUT = 60.0  # seconds
 STOP_TIMEOUT = 20.0  # seconds that a node may take to drain
-
-# The node ends when its standard input does, so also when this process is killed and cannot say so.
-SCRIPT = 'exec 3<&0; "$@" 3<&- & node=$!; { cat <&3 >/dev/null; kill -TERM "$node" 2>/dev/null; } & wait "$node"'
 
 
 _lock = threading.Lock()
@@ -43,6 +42,15 @@ def shared() -> Client:
         return node.client if isinstance(node, LocalNode) else node
 
 
+def started() -> Client | None:
+    """Is `shared`, but returns None instead of starting a node."""
+    with _lock:
+        node = _shared.get(os.getpid())
+        if isinstance(node, LocalNode):
+            return node.client if node.running else None
+        return node
+
+
 def adopt(folder: str) -> None:
     """Has `shared` use the node of another process, if it is there and this one has none yet."""
     with _lock:
@@ -53,6 +61,7 @@ def adopt(folder: str) -> None:
                 _shared[os.getpid()] = client
 
 
+@limited
 def learn(
     data: Any,
     *,
@@ -63,9 +72,10 @@ def learn(
     seed: int = 1,
     progress: bool | None = None,
     delay: str | timedelta | None = None,
+    timeout: float | None = None,
 ) -> Learned:
-    """Is `Client.learn` on a node that this process starts and that ends with it. For a model that stays,
-    use a node that does: `tidemill.connect(…).learn(…)`."""
+    """Is `Client.learn` on a node that this process starts and that ends with it. To keep the model,
+    save or pickle it, or use a node that lasts: `tidemill.connect(…).learn(…)`."""
     return shared().learn(data, label=label, model=model, task=task, ignore=ignore, seed=seed, progress=progress, delay=delay)
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import datetime
 import json
+import time
 import unicodedata
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
@@ -15,7 +16,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from . import _rpc
+from . import _row, _rpc
 from ._address import TLS
 from ._pb import inference_pb2
 from .columns import Rows, is_row, to_table
@@ -23,6 +24,8 @@ from .contributions import OUTPUT, WORDS, Contributions, contributed
 from .errors import CorruptError, InvalidError, NotFoundError
 
 WHO = "serving node"
+KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
+MOST_KNOWN = 256  # models and versions whose metadata are kept
 
 
 @dataclass(frozen=True, eq=False)
@@ -107,6 +110,27 @@ class Question:
 
     def about(self) -> inference_pb2.ModelMetadataRequest:
         return inference_pb2.ModelMetadataRequest(name=self.model, version=self.wanted)
+
+    def row_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
+        """Returns the request for one row of plain values, or None if `requests` is needed."""
+        row = None if self.explain or self.contributions else _row.single(self.rows)
+        if row is None:
+            return None
+        inputs = {i.name: i for i in (*meta.inputs, *meta.optional_inputs)}
+        fills, others = {i.name for i in meta.optional_inputs}, [c for c in row if c not in inputs]
+        req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
+        for name, i in inputs.items():
+            given = name if name in row else spelling(name, others, ())
+            if given is None and name in fills:
+                continue
+            if given is None or len(i.shape) != 1 or (encoded := _row.encode(row[given], i.datatype)) is None:
+                return None
+            datatype, data, missing = encoded
+            tensor = req.inputs.add(name=name, datatype=datatype, shape=(1,))
+            if missing:
+                tensor.parameters["nulls"].string_param = "0"
+            req.raw_input_contents.append(data)
+        return req if req.inputs else None
 
     def requests(self, meta: inference_pb2.ModelMetadataResponse) -> list[inference_pb2.ModelInferRequest]:
         """Returns the requests, without rows none. Their version is the one wanted."""
@@ -381,15 +405,38 @@ def moments(column: Any) -> list[bytes]:
 class Predictor:
     """Asks one serving node. Safe for concurrent use."""
 
-    def __init__(self, address: str, tls: TLS) -> None:
-        self.line = _rpc.Line(WHO, address, tls)
+    def __init__(self, address: str, tls: TLS, *, timeout: float | None = None) -> None:
+        self.line = _rpc.Line(WHO, address, tls, timeout=timeout)
+        # By model and wanted version: the metadata, the version that answered with them, and when they expire.
+        self.known: dict[tuple[str, str], tuple[inference_pb2.ModelMetadataResponse, int, float]] = {}
 
     def inputs(self, model: str, version: int | str | None) -> inference_pb2.ModelMetadataResponse:
         got: inference_pb2.ModelMetadataResponse = self.line.call(_rpc.METADATA, Question(model, version, [], 1).about())
         return got
 
-    def ask(self, q: Question) -> Predictions:
-        meta = self.line.call(_rpc.METADATA, q.about())
+    def steps(self, q: Question) -> Generator[tuple[Any, Any], Any, Predictions]:
+        """Yields each method and request that a question needs, and is sent the reply or thrown the error."""
+        key = (q.model, q.wanted)
+        sent = reply = None
+        if known := self.known.get(key):
+            meta, version, expires = known
+            if time.monotonic() < expires and (sent := q.row_request(meta)) is not None:
+                with contextlib.suppress(InvalidError):  # a new version may want other columns
+                    reply = yield _rpc.INFER, sent
+                    if answered(reply) == version:
+                        return q.answer(meta, [reply], version)
+        meta = yield _rpc.METADATA, q.about()
+        if (req := q.row_request(meta)) is None:
+            return (yield from self.chunks(q, meta))
+        if reply is None or req != sent:
+            reply = yield _rpc.INFER, req
+        if len(self.known) >= MOST_KNOWN:
+            self.known.clear()
+        self.known[key] = (meta, answered(reply), time.monotonic() + KNOWN_FOR)
+        return q.answer(meta, [reply], answered(reply))
+
+    def chunks(self, q: Question, meta: inference_pb2.ModelMetadataResponse) -> Generator[tuple[Any, Any], Any, Predictions]:
+        """Is `steps` for any number of rows."""
         requests = q.requests(meta)
         while True:
             answers: list[inference_pb2.ModelInferResponse] = []
@@ -397,7 +444,7 @@ class Predictor:
             try:
                 for req in requests:
                     req.model_version = wanted
-                    answers.append(self.line.call(_rpc.INFER, req))
+                    answers.append((yield _rpc.INFER, req))
                     version = answered(answers[-1])
                     wanted = str(version or "")
                 if one(answers):
@@ -407,23 +454,35 @@ class Predictor:
                 if q.number or not answers:
                     raise
 
+    def ask(self, q: Question) -> Predictions:
+        steps = self.steps(q)
+        try:
+            call = next(steps)
+            while True:
+                try:
+                    reply = self.line.call(*call)
+                except (InvalidError, NotFoundError) as e:
+                    call = steps.throw(e)
+                else:
+                    call = steps.send(reply)
+        except StopIteration as done:
+            answer: Predictions = done.value
+            return answer
+
     async def ask_async(self, q: Question) -> Predictions:
-        meta = await self.line.call_async(_rpc.METADATA, q.about())
-        requests = q.requests(meta)
-        while True:
-            answers: list[inference_pb2.ModelInferResponse] = []
-            wanted, version = first(q, requests), q.number
-            try:
-                for req in requests:
-                    req.model_version = wanted
-                    answers.append(await self.line.call_async(_rpc.INFER, req))
-                    version = answered(answers[-1])
-                    wanted = str(version or "")
-                if one(answers):
-                    return q.answer(meta, answers, version)
-            except NotFoundError:
-                if q.number or not answers:
-                    raise
+        steps = self.steps(q)
+        try:
+            call = next(steps)
+            while True:
+                try:
+                    reply = await self.line.call_async(*call)
+                except (InvalidError, NotFoundError) as e:
+                    call = steps.throw(e)
+                else:
+                    call = steps.send(reply)
+        except StopIteration as done:
+            answer: Predictions = done.value
+            return answer
 
     def close(self) -> None:
         self.line.close()

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import subprocess
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from ._program import find_binary
+from . import _deadline
+from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError
-from .learned import failure
 from .spec import Document
 
 if TYPE_CHECKING:
@@ -36,13 +35,7 @@ def remembered(client: Client, doc: Document, data: Any) -> pa.Table:
             table = table.select(schema.filled(table.schema).names)
             source = str(Path(name) / "rows.arrow")
             write_arrow(table, Path(source))
-        done = subprocess.run(
-            [str(find_binary()), "features", "-", source, "--output", str(out), *flags],
-            input=doc.text,
-            capture_output=True,
-            text=True,
-            encoding="utf-8",
-        )
+        done = _deadline.run([str(find_binary()), "features", "-", source, "--output", str(out), *flags], doc.text)
         if done.returncode:
             e = failure(done.returncode, done.stderr.splitlines())
             raise dataclasses.replace(doc, file="-").explain(e) if isinstance(e, InvalidError) else e

@@ -4,9 +4,8 @@ Each `fit` is a job: the rows go into a topic of its own, as often as `epochs` s
 them, its last version serves, and the topic is deleted. `partial_fit` is a job that starts from what
 the one before has trained. Predictions come from serving, by the version of the fit.
 
-Without a `url` the node is one that this process starts and shares between all estimators; what was
-fitted there is gone with the process, so estimators that are to be kept need the `url` of a node that
-lasts. Models of earlier fits stay on the node until it ends."""
+Without a `url` the node is one that this process starts and shares between all estimators. A pickle contains
+the fitted model, and predicts without that node. Models of earlier fits stay on the node until it ends."""
 
 from __future__ import annotations
 
@@ -15,6 +14,7 @@ import os
 import threading
 import time
 import uuid
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -29,8 +29,9 @@ from sklearn.utils.validation import _check_sample_weight, check_is_fitted, colu
 
 from ._stream.schema import MAX_COLUMNS
 from .client import Client, connect
-from .errors import InvalidError, NotFoundError, TidemillError
-from .local import adopt, shared
+from .errors import InvalidError, NotFoundError, TidemillError, UnavailableError
+from .exported import ExportedModel, fetch
+from .local import adopt, shared, started
 from .spec import Architecture, Feature, Gate, JobSpec, Label, Optimizers, Serve, Stream, Train
 
 TIMEOUT = 600.0  # seconds that one fit may take
@@ -94,9 +95,14 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
 
     def __getstate__(self) -> dict[str, Any]:
         """Sends along where this process's node is: joblib's workers train there, so that what they
-        return can be asked here."""
+        return can be asked here. The fitted model goes along too, for a process without the node."""
         state: dict[str, Any] = dict(super().__getstate__())
-        if self.url is None:
+        if getattr(self, "version_", 0):
+            try:
+                state["_file"] = self._exported()
+            except TidemillError as e:
+                warnings.warn(f"the pickle needs the node to predict, because the model cannot be exported: {e}", stacklevel=2)
+        if self.url is None and (started() is not None or "_file" not in state):
             with contextlib.suppress(TidemillError):
                 state["node_dir"] = str(shared().data_dir)
         return state
@@ -106,6 +112,29 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         if folder is not None:
             adopt(folder)
         super().__setstate__(state)
+
+    def _node(self) -> Client:
+        """Returns a client of the node that has the fitted model."""
+        if self.url is not None:
+            return client_at(self.url)
+        client = started()
+        if client is None or client.addresses.rpc != self.node_:
+            raise NotFoundError(
+                "this estimator was fitted on the node of another process, which has ended or is not known here "
+                "(fit it with url=… of a node that lasts)"
+            )
+        return client
+
+    def _exported(self) -> ExportedModel:
+        return getattr(self, "_file", None) or fetch(self._node(), self.model_, self.version_)
+
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Exports the model as the node has it, for `tidemill.load` and `tidemill serve`. Its columns are x0, x1, …, its classes
+        are positions in `classes_`, and a regressor's output is `(y - y_mean_) / y_scale_`. To keep the estimator, pickle it."""
+        check_is_fitted(self)
+        if not self.version_:
+            raise InvalidError("this estimator has seen one class, and has no model to export (pickle it instead)")
+        self._exported().save(path)
 
     def _label(self) -> Label:
         raise NotImplementedError
@@ -195,7 +224,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
 
     def _train(self, X: Any, y: npt.NDArray[Any], w: npt.NDArray[np.float64] | None, epochs: int) -> None:
         """Trains the model on rows, from where it stands."""
-        client = client_at(self.url)
+        client = self._node() if self.snapshot_ else client_at(self.url)
         topic = f"{self.model_}-{self.snapshot_}"
         self._weighted = w is not None
 
@@ -216,8 +245,9 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         finally:
             with contextlib.suppress(NotFoundError):
                 client.delete_topic(topic)
+        self.__dict__.pop("_file", None)  # of an earlier fit
         self.version_, self.snapshot_, self.examples_ = version, st.snapshot, st.examples
-        self.node_ = os.fspath(self.url) if self.url is not None else client.addresses.rpc
+        self.node_: str = os.fspath(self.url) if self.url is not None else client.addresses.rpc
 
     def _published(self, client: Client, snapshot: int) -> int:
         """Waits until serving has the version of a snapshot."""
@@ -242,17 +272,19 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         X, _ = self._read(X, None, reset=False)
         if not self.version_:
             return np.zeros(X.shape[0], dtype=np.float32)
-        client = client_at(self.url)
-        if self.url is None and client.addresses.rpc != self.node_:
-            raise NotFoundError(
-                "this estimator was fitted on the node of another process, which has ended or is not known here "
-                "(fit it with url=… of a node that lasts)"
-            )
         pieces = range(0, X.shape[0], 16 * CHUNK)
-        asked = (
-            client.predict(self.model_, by_name(X[at : at + 16 * CHUNK]), version=self.version_, batch_rows=2048) for at in pieces
-        )
-        return np.concatenate([p.values for p in asked])
+        return np.concatenate([self._predict(by_name(X[at : at + 16 * CHUNK])) for at in pieces])
+
+    def _predict(self, columns: dict[str, npt.NDArray[Any]]) -> npt.NDArray[np.floating[Any]]:
+        """Asks the node if it still has the model, so that an ensemble does not need a process for each member."""
+        file: ExportedModel | None = getattr(self, "_file", None)
+        if file is None or file._running is None:
+            try:
+                return self._node().predict(self.model_, columns, version=self.version_, batch_rows=2048).values
+            except (NotFoundError, UnavailableError):
+                if file is None:
+                    raise
+        return file.predict(columns, batch_rows=2048).values
 
 
 class Columns:

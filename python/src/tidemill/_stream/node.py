@@ -12,7 +12,7 @@ import grpc
 import pyarrow as pa
 import pyarrow.ipc
 
-from .. import _rpc, columns
+from .. import _deadline, _rpc, columns
 from .._pb import topics_pb2 as pb
 from ..errors import InvalidError, NotFoundError
 from . import schema
@@ -85,7 +85,8 @@ class Feed:
             w.write_table(rows.combine_chunks())
         self.given.put(pb.Rows(rows=out.getvalue().to_pybytes()))
         try:
-            return next(self.answers)
+            with _deadline.aborting(self.answers.cancel, self.line.timeout):
+                return next(self.answers)
         except grpc.RpcError as e:
             raise _rpc.error_of(e, self.line.who, self.line.address) from None
 
@@ -172,7 +173,7 @@ class Events:
         self.had: Any = pb.Stored()
 
     def append(self, rows: pa.Table) -> Produced:
-        with self.lock:
+        with _deadline.holding(self.lock):
             again = self.feed is not None
             try:
                 return self.put(rows)

@@ -1,0 +1,206 @@
+"""Exported models, which predict without a node."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import errno
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+import threading
+import weakref
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+import pyarrow as pa
+
+from . import _deadline
+from ._address import TLS
+from ._deadline import limited
+from ._program import SCRIPT, failure, find_binary
+from .columns import Rows, is_row
+from .contributions import BATCH_ROWS, Contributions
+from .errors import CorruptError, InvalidError, NotFoundError
+from .evaluated import Evaluation, Importance, evaluate, importance, rows_file
+from .predict import Predictions, Predictor, Question
+
+if TYPE_CHECKING:
+    from .client import Client
+
+MAGIC = b"\x89TMMODEL"
+
+
+def load(path: str | os.PathLike[str]) -> ExportedModel:
+    """Reads a file that `tidemill export`, `Client.export` or `save` wrote. A damaged file raises CorruptError."""
+    try:
+        with Path(path).open("rb") as f:
+            if f.read(len(MAGIC)) != MAGIC:
+                raise InvalidError(f"{path}: this is not an exported model (write one with `tidemill export MODEL FILE`)")
+            model = ExportedModel(MAGIC + f.read(), Path(path).name)
+    except OSError as e:
+        raise (NotFoundError if e.errno == errno.ENOENT else InvalidError)(f"{path}: {e.strerror}") from e
+    model._server()  # verifies the file
+    return model
+
+
+def export(client: Client, model: str, path: str | os.PathLike[str], version: int | str | None, probes: bool, store: str) -> int:
+    """Runs `tidemill export`, and returns the version's number."""
+    flags = ["--server", client.addresses.rpc, *client._tls_flags(), f"--no-probes={not probes}", f"--store={store}"]
+    return int(run("export", *flags, "--", model if version is None else f"{model}@{version}", os.fspath(path))["version"])
+
+
+def fetch(client: Client, model: str, version: int | None = None) -> ExportedModel:
+    """Exports a version into memory."""
+    with tempfile.TemporaryDirectory(prefix="tidemill-export-") as folder:
+        path = Path(folder) / "model.tidemill"
+        client.export(model, path, version=version)
+        return ExportedModel(path.read_bytes())
+
+
+def run(verb: str, *args: str) -> Any:
+    done = _deadline.run([str(find_binary()), verb, "--json", *args])
+    if done.returncode:
+        raise failure(done.returncode, done.stderr.splitlines())
+    return json.loads(done.stdout)
+
+
+class Server:
+    """A `tidemill serve` process on a loopback port. It ends with `stop`, with this object, or with this process."""
+
+    def __init__(self, data: bytes, name: str) -> None:
+        program, self.pid = find_binary(), os.getpid()
+        folder = Path(tempfile.mkdtemp(prefix="tidemill-model-"))
+        cleanup = contextlib.ExitStack()
+        cleanup.callback(shutil.rmtree, folder, ignore_errors=True)
+        self.stop = weakref.finalize(self, close_in, self.pid, cleanup)
+        self.path, log = folder / "model.tidemill", folder / "serve.log"
+        try:
+            self.path.write_bytes(data)
+            flags = ["--json", "--grpc=127.0.0.1:0", "--http=-", "--serve-grace=0", "--log-level=error"]
+            with log.open("wb") as errors:
+                self.process = subprocess.Popen(
+                    ["/bin/sh", "-c", SCRIPT, "tidemill", str(program), "serve", str(self.path), *flags],
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    stderr=errors,
+                    start_new_session=True,
+                )
+            cleanup.enter_context(self.process)
+            cleanup.callback(kill, self.process)
+            assert self.process.stdout is not None
+            with _deadline.aborting(lambda: kill(self.process)):
+                ready = json.loads(self.process.stdout.readline() or "{}")
+            if "grpc" not in ready:
+                e = failure(self.process.wait(), log.read_text("utf-8").replace(str(self.path), name).splitlines())
+                raise CorruptError(str(e)) if "corrupt" in str(e) else e
+        except BaseException:
+            self.stop()
+            raise
+        self.model: str = ready["model"]
+        self.version: int = ready["version"]
+        self.predictor = Predictor(ready["grpc"], TLS("", "", ""))
+
+
+def kill(process: subprocess.Popen[bytes]) -> None:
+    if process.poll() is None:
+        with contextlib.suppress(OSError):
+            os.killpg(process.pid, 9)
+
+
+def close_in(pid: int, cleanup: contextlib.ExitStack) -> None:
+    """Cleans up, but not in a fork: the server belongs to the parent."""
+    if os.getpid() == pid:
+        cleanup.close()
+
+
+class ExportedModel:
+    """The model that `load` returns. It can be pickled, and used by several threads.
+
+    A child process computes the predictions. It ends with `close`, or when the model is garbage collected."""
+
+    def __init__(self, data: bytes, name: str = "model") -> None:
+        self._data, self._name = data, name
+        self._lock = threading.Lock()
+        self._running: Server | None = None
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return ExportedModel, (self._data, self._name)
+
+    def __repr__(self) -> str:
+        return f"<tidemill exported model {self._name!r}, {len(self._data):,} bytes>"
+
+    def __enter__(self) -> ExportedModel:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _server(self) -> Server:
+        with _deadline.holding(self._lock):
+            s = self._running
+            if s is None or s.pid != os.getpid() or s.process.poll() is not None:
+                s = self._running = Server(self._data, self._name)
+            return s
+
+    def close(self) -> None:
+        """Ends the child process. Another one starts if the model is used again."""
+        with self._lock:
+            s, self._running = self._running, None
+        if s is not None:
+            s.stop()
+
+    @property
+    def model(self) -> str:
+        """The name under which the model was exported."""
+        return self._server().model
+
+    @property
+    def version(self) -> int:
+        """The number of the exported version."""
+        return self._server().version
+
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Writes the model to a file."""
+        Path(path).write_bytes(self._data)
+
+    @limited
+    def predict(self, rows: Rows, *, replay: bool = False, batch_rows: int = 256, timeout: float | None = None) -> Predictions:
+        """Is `Client.predict`. If the model has windows, the rows must contain the aggregates. With `replay` these are computed
+        along the rows instead, from empty windows: begin one window before the first row of interest."""
+        s = self._server()
+        q = Question(s.model, None, rows, batch_rows)
+        if not replay:
+            return s.predictor.ask(q)
+        empty = q.answer(s.predictor.inputs(s.model, None), [], s.version)
+        with tempfile.TemporaryDirectory(prefix="tidemill-replay-") as folder:
+            source, out = rows_file([rows] if is_row(rows) else rows, folder), str(Path(folder) / "scored.arrow")
+            if not run("predict", str(s.path), "--replay", "--file", source, "--output", out)["rows"]:
+                return empty
+            with pa.OSFile(out) as f:
+                columns = pa.ipc.open_file(f).read_all().columns[-1 - len(empty.names()) : -1]  # the last one is the version
+        values = np.column_stack([c.to_numpy() for c in columns])
+        return dataclasses.replace(empty, values=values.reshape(-1, *empty.values.shape[1:]))
+
+    @limited
+    def contributions(self, rows: Rows, *, words: bool = False, timeout: float | None = None) -> Contributions:
+        """Is `Client.contributions`, with the file's probe rows as the background."""
+        s = self._server()
+        answer = s.predictor.ask(Question(s.model, None, rows, BATCH_ROWS, contributions=True, words=words)).contributions
+        assert answer is not None
+        return answer
+
+    @limited
+    def evaluate(
+        self, data: Any, *, by: str | None = None, timeout: float | None = None, **options: str | float | None
+    ) -> Evaluation:
+        """Is `Client.evaluate` on a table or a file, with the same options."""
+        return evaluate(None, str(self._server().path), data, None, by, **options)
+
+    @limited
+    def importance(self, data: Any, *, label: str | None = None, timeout: float | None = None) -> Importance:
+        """Is `Client.importance` on a table or a file."""
+        return importance(None, str(self._server().path), data, None, label=label)
