@@ -22,7 +22,9 @@ def single(rows: Any) -> dict[str, Any] | None:
     elif type(rows).__module__.partition(".")[0] == "pandas" and getattr(rows, "ndim", 0) == 2 and len(rows) == 1:
         if rows.index.names != [None] or not rows.columns.is_unique:
             return None
-        rows = dict(zip(rows.columns.tolist(), rows.to_numpy(dtype=object)[0], strict=True))
+        first = rows.iloc[0]  # quicker, but it turns integers into floats in a frame of numbers only
+        values = first.tolist() if first.dtype == object else rows.to_numpy(dtype=object)[0]
+        rows = dict(zip(rows.columns.tolist(), values, strict=True))
     return rows if type(rows) is dict and all(type(name) is str for name in rows) else None
 
 

@@ -264,7 +264,7 @@ class Client:
             if bar is not None:
                 bar.done()
         for text in done.remarks(id):
-            warnings.warn(text, stacklevel=2)
+            warnings.warn(text, stacklevel=3)  # the caller, beyond @limited
         return done
 
     @limited

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import datetime
 import json
+import math
 import time
 import unicodedata
 from collections.abc import Generator, Iterator, Sequence
@@ -210,7 +211,7 @@ def decode(a: inference_pb2.ModelInferResponse) -> npt.NDArray[np.floating[Any]]
     wide = a.outputs[0].datatype == "FP64"
     values = np.frombuffer(a.raw_output_contents[0], dtype="<f8" if wide else "<f4")
     shape = tuple(a.outputs[0].shape)
-    if len(shape) not in (1, 2) or int(np.prod(shape)) != len(values):
+    if len(shape) not in (1, 2) or math.prod(shape) != len(values):
         raise CorruptError(f"the answer has {len(values)} numbers of shape {list(shape)}")
     return values.reshape(shape).astype(np.float64 if wide else np.float32)
 
