@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -55,7 +56,7 @@ func IsFile(name string) bool {
 	info, err := os.Stat(name)
 	switch {
 	case err != nil || !info.Mode().IsRegular():
-		return strings.HasSuffix(name, Extension) && snapshot.CheckName("model", name) != nil
+		return strings.ContainsRune(name, os.PathSeparator) && filepath.Ext(name) != ""
 	case strings.HasSuffix(name, Extension) || strings.ContainsRune(name, os.PathSeparator):
 		return true
 	}
