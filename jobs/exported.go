@@ -16,7 +16,6 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -31,8 +30,8 @@ func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported
 	if !exported.Known(data) {
 		return out, err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid), err
 	}
-	if len(o.Columns) > 0 || o.Positive != "" {
-		return out, true, tidemill.Invalid("%s is an exported model, which names its columns and classes", "leave --columns and --positive out", o.File)
+	if len(o.Columns) > 0 || o.Positive != "" || len(o.Classes) > 0 || o.Scale != "" || len(o.Check) > 0 || o.Missing != nil || o.Codes || len(o.Categorical) > 0 {
+		return out, true, errExportedFacts(o)
 	}
 	f, err := exported.Decode(ctx, data)
 	if err != nil {
@@ -42,9 +41,18 @@ func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported
 	out = Imported{Model: o.Model, Notes: []string{fmt.Sprintf("it was exported as version %d of model %s", f.Version.Number, f.Version.Model)}}
 	v, err := svc.exportedVersion(ctx, o, f, &out)
 	if err == nil {
-		err = svc.addExported(ctx, o, f, v, &out)
+		err = svc.copyStored(ctx, f)
+	}
+	if err == nil {
+		err = svc.addImported(ctx, o, v, &out, func(ctx context.Context) error { return svc.copyStored(ctx, f) })
 	}
 	return out, true, err
+}
+
+// errExportedFacts refuses the options that describe or verify a file of another library.
+func errExportedFacts(o *Import) error {
+	return tidemill.Invalid("%s is an exported model, which names its columns and classes and has its own checks",
+		"give no option but --topic and --unseen-from", o.File)
 }
 
 // exportedVersion returns the file's version as one of o.Model. It keeps the file's probe rows, with which the judge verifies it.
@@ -177,36 +185,6 @@ func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, e
 	}
 	_, _, err = model.Plans(s, topic) // checks the label too
 	return joins, err
-}
-
-// addExported stores v with its graph and model files, and tells the judge.
-func (svc *Service) addExported(ctx context.Context, o *Import, f *exported.File, v *snapshot.VersionFiles, out *Imported) error {
-	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
-	if err != nil {
-		return err
-	}
-	if rec != nil && rec.Constant == nil {
-		out.Against = rec.Version
-	}
-	if err := cmp.Or(svc.copyStored(ctx, f), ctx.Err()); err != nil {
-		return err
-	}
-	ctx, stop := completing(ctx)
-	defer stop()
-	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
-		return err
-	}
-	if err := svc.copyStored(ctx, f); err != nil { // again, now that a version needs them (snapshot.CollectGraphs)
-		return err
-	}
-	out.Version = v.Version.Number
-	if _, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model); err == nil {
-		svc.happened(ctx, o.Model, "imported", fmt.Sprintf("version %d, from %s, by %s", out.Version, o.File, o.By))
-	}
-	if svc.cfg.Judge != nil {
-		svc.cfg.Judge.Offered(o.Model)
-	}
-	return nil
 }
 
 // copyStored copies the graph and model files of f to the cluster's store.

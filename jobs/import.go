@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
@@ -86,6 +87,9 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err := ctx.Err(); err != nil { // the caller gave up while it waited for the lock
 		return out, err
 	}
+	if out, handled, err := svc.importExported(ctx, o); handled {
+		return out, err
+	}
 	s, notes, err := svc.importSpec(ctx, o)
 	if err != nil {
 		return out, err
@@ -129,36 +133,49 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	if err != nil {
 		return out, err
 	}
-	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
+	err = svc.addImported(ctx, o, v, &out, func(ctx context.Context) error {
+		_, err := snapshot.WriteGraph(ctx, svc.cfg.Bucket, data)
+		return err
+	})
 	if err != nil {
 		return out, err
+	}
+	out.Answers = v.Probes.Expected[:min(3*len(s.Features), len(v.Probes.Expected))]
+	for i := range out.Answers {
+		out.Answers[i] += float32(s.Label.Offset)
+	}
+	return out, nil
+}
+
+// addImported stores v and tells the judge. store writes the graph and model files of v again, because they may have been collected while
+// no version referred to them.
+func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.VersionFiles, out *Imported, store func(context.Context) error) error {
+	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
+	if err != nil {
+		return err
 	}
 	if rec != nil && rec.Constant == nil {
 		out.Against = rec.Version
 	}
 	if err := ctx.Err(); err != nil {
-		return out, err
+		return err
 	}
 	ctx, stop := completing(ctx) // a version is never left without its file or its judge
 	defer stop()
 	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
-		return out, err
+		return err
 	}
-	// Once more, now that a version says that it is needed (snapshot.CollectGraphs).
-	if _, err := snapshot.WriteGraph(ctx, svc.cfg.Bucket, data); err != nil {
-		return out, err
+	if err := store(ctx); err != nil {
+		return err
 	}
-	out.Version, out.Answers = v.Version.Number, v.Probes.Expected[:min(3*len(s.Features), len(v.Probes.Expected))]
-	for i := range out.Answers {
-		out.Answers[i] += float32(s.Label.Offset)
-	}
+	out.Version = v.Version.Number
 	if _, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model); err == nil {
 		svc.happened(ctx, o.Model, "imported", fmt.Sprintf("version %d, from %s, by %s", out.Version, o.File, o.By))
 	}
 	if svc.cfg.Judge != nil {
 		svc.cfg.Judge.Offered(o.Model)
 	}
-	return out, nil
+	return nil
 }
 
 // ImportPreview has the columns and rows from which a client makes Import.Check.
@@ -174,6 +191,9 @@ type ImportPreview struct {
 func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string) (out ImportPreview, err error) {
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return out, err
+	}
+	if data, _ := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum); exported.Known(data) { // modelFile reports a read error
+		return out, errExportedFacts(o)
 	}
 	s, _, err := svc.importSpec(ctx, o)
 	if err != nil {

@@ -53,6 +53,9 @@ func (r *report) update(s wire.Judging, rule gate.Rule) {
 			r.log.Info("version is under test", "version", c.Version, "rows", c.Rows, "waits", c.Reason)
 		}
 	}
+	if line, ok := rule.(*gate.Line); ok {
+		s.Pending, s.Lacks = line.Pending()
+	}
 	maps.DeleteFunc(r.logged, func(version, _ int64) bool { _, waits := s.Waits[version]; return !waits })
 	if s.Watch != "" && r.trouble == "" {
 		r.log.Warn("what serves is in doubt", "why", s.Watch)

@@ -158,7 +158,11 @@ func (s *VersionStatus) follow(judging *wire.Judging) {
 			s.Recent = c.Recent
 		}
 	}
-	if waits := judging.Waits[s.Number]; waits != "" && s.Imported() && s.Decision == tidemill.Held { // newer than the decision
+	waits := judging.Waits[s.Number]
+	if judging.Pending == s.Number {
+		waits = judging.Lacks
+	}
+	if waits != "" && s.Imported() && s.Decision == tidemill.Held { // newer than the decision
 		s.Reason, s.Waits = "under test", waits
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -30,7 +31,7 @@ func newImport(a *app) *cobra.Command {
 		Use:   "import MODEL FILE",
 		Short: "Import a model trained with scikit-learn, LightGBM, XGBoost, CatBoost or PyTorch",
 		Long: `Create a version of MODEL from a file written by another library: ONNX, LightGBM text, or XGBoost
-JSON or UBJSON.
+JSON or UBJSON. FILE may also be a model that tidemill export wrote.
 
 The new version is a challenger. It is compared with the serving version on labelled rows that
 arrive from now on, and replaces it once it proves better. It is withdrawn if it later does worse
@@ -80,7 +81,7 @@ func (a *app) importModel(ctx context.Context, p *peer, path, check string, o *j
 	if err != nil {
 		return err
 	}
-	if _, err := foreign.Read(data); err != nil { // before anything is sent
+	if _, err := foreign.Read(data); err != nil && !exported.Known(data) { // before anything is sent
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	c, err := p.connect()

@@ -42,6 +42,9 @@ type Judging struct {
 	Drift []Notice `json:"drift,omitempty"`
 	// Contenders are the model's followed versions, its rivals and, beside these, its own job.
 	Contenders []Contender `json:"contenders,omitempty"`
+	// Pending is the newest version if it does not serve, and Lacks the evidence that it lacks now. It may be held already.
+	Pending int64  `json:"pending,omitempty"`
+	Lacks   string `json:"lacks,omitempty"`
 }
 
 // Kinds of Contender.

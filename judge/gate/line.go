@@ -464,6 +464,15 @@ func (l *Line) Standings() []Standing {
 	return out
 }
 
+// Pending returns the newest version of the line and the evidence that it lacks, or 0 if it serves. Unlike Standings, it includes a version
+// that was held at the end of its job: the line still scores it on new rows.
+func (l *Line) Pending() (version int64, reason string) {
+	if l.s.Newest == 0 || l.s.Serves == byNewest || l.s.Serves == byKept && l.s.Kept == l.s.Newest {
+		return 0, ""
+	}
+	return l.s.Newest, l.missing()
+}
+
 // Stuck reports whether the labels look stuck.
 func (l *Line) Stuck() bool { return l.s.Label.Stands }
 

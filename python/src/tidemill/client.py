@@ -490,6 +490,7 @@ class Client:
         "forever", trains a model that answers without learning further labels."""
         return learn(self, data, label, model, task, ignore, seed, progress, delay=delay)
 
+    @limited
     def import_model(
         self,
         model: str,
@@ -506,6 +507,7 @@ class Client:
         missing: float | None = None,
         codes: bool = False,
         categorical: Sequence[str] = (),
+        timeout: float | None = None,
     ) -> Imported:
         """Makes a version of `model` of what another library trained, and has it compared with what serves: it
         takes over where it proves better. `source` is a file (ONNX, LightGBM's text, XGBoost's JSON or UBJSON), or
@@ -516,7 +518,7 @@ class Client:
         `unseen_from` is a time from which on no row was used to train it, such as 2026-12-01T00:00:00Z; else now.
 
         A fitted model predicts some hundred of the topic's rows, and is refused if Tidemill's answers differ.
-        `check=False` skips that. The last five parameters give facts that a file lacks, as the flags of `tidemill import` do."""
+        `check=False` skips that. `classes` to `categorical` give facts that a file lacks, as the flags of `tidemill import` do."""
         facts = {"classes": classes, "scale": scale, "missing": missing, "codes": codes, "categorical": categorical}
         return import_model(self._jobs, model, source, columns, positive, topic, label, unseen_from, check=check, **facts)
 
