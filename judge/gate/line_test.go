@@ -159,6 +159,9 @@ func TestHindsight(t *testing.T) {
 		if c.serves == 0 && (len(outs) != 1 || outs[0].Decision.Decision != tidemill.Held || !strings.Contains(outs[0].Decision.Reason, c.says)) {
 			t.Errorf("%+v, want %q", outs, c.says)
 		}
+		if version, reason := l.Pending(); version != 10-c.serves || c.serves == 0 && !strings.Contains(reason, c.says) {
+			t.Errorf("version %d is pending after the end (%q), while version %d serves", version, reason, c.serves)
+		}
 	}
 }
 

@@ -105,6 +105,8 @@ def test_an_import_with_its_own_windows_takes_over(client: tidemill.Client, topi
     spec: dict[str, Any] = {"model": topic, "stream": {"topic": topic}, "label": {"column": "fraud", "positive": 1}}
     spec |= {"features": [{"column": "amount"}], "architecture": {"kind": "auto"}}
     client.submit(spec, until_end=True).wait(timeout=60)
+    with pytest.raises(tidemill.InvalidError, match="is an exported model"):
+        client.import_model(topic, FRAUD, scale="log-odds")
     version = client.import_model(topic, FRAUD).version
     assert client.explain(topic).number != version
     client.append(topic, rows[2000:])

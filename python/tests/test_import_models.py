@@ -30,7 +30,9 @@ PLAIN, GAPS, MIXED = ["z", "amount", "age"], ["z", "gap", "amount"], ["z", "gap"
 
 def table(n: int, seed: int) -> pd.DataFrame:
     r = np.random.default_rng(seed)
-    d: pd.DataFrame = pd.DataFrame({"z": r.normal(size=n).round(2), "amount": r.lognormal(1, 1, n).round(2), "age": r.integers(18, 80, n)})
+    d: pd.DataFrame = pd.DataFrame(
+        {"z": r.normal(size=n).round(2), "amount": r.lognormal(1, 1, n).round(2), "age": r.integers(18, 80, n)}
+    )
     level, lost = r.integers(0, 3, n), r.random(n) < 0.25
     d["gap"] = np.where(lost, np.nan, r.normal(size=n).round(2))
     d["mark"], d["flag"] = d.gap.fillna(999), r.integers(0, 3, n)

@@ -518,7 +518,7 @@ class Client:
         `unseen_from` is a time from which on no row was used to train it, such as 2026-12-01T00:00:00Z; else now.
 
         A fitted model predicts some hundred of the topic's rows, and is refused if Tidemill's answers differ.
-        `check=False` skips that. `classes` to `categorical` give facts that a file lacks, as the flags of `tidemill import` do."""
+        `check=False` skips that. `classes` to `categorical` give facts that a file lacks, like the flags of `tidemill import`."""
         facts = {"classes": classes, "scale": scale, "missing": missing, "codes": codes, "categorical": categorical}
         return import_model(self._jobs, model, source, columns, positive, topic, label, unseen_from, check=check, **facts)
 
