@@ -61,7 +61,7 @@ func (m *Model) batch(columns map[string][]any, rows int) (arrow.RecordBatch, er
 		var a arrow.Array
 		text, err := json.Marshal(inUnit(columns[f.Name], f.Type))
 		if err == nil {
-			a, _, err = array.FromJSON(memory.DefaultAllocator, f.Type, bytes.NewReader(text), array.WithUseNumber())
+			a, _, err = array.FromJSON(memory.DefaultAllocator, f.Type, bytes.NewReader(text))
 		}
 		if err != nil {
 			return nil, tidemill.Invalid("column %q: %v", "give values of type "+source.TypeName(f.Type), f.Name, err)
