@@ -152,6 +152,9 @@ func (c *candidate) positiveClass() (int, error) {
 	byName := !numbered || !slices.ContainsFunc(slices.Concat(l.Positive, l.Negative), func(v string) bool { return classIndex(names, v) < 0 })
 	for k := range 2 {
 		if byName && (in(l.Positive, k) && !in(l.Positive, 1-k) || in(l.Negative, 1-k) && !in(l.Negative, k)) {
+			if len(c.file.Classes) == 0 && len(o.Classes) == 0 {
+				c.note("the file does not name its classes: its class %d is taken for %s = %s; --positive %d takes the other class", k, l.Column, evaluate.Positive(*l), 1-k)
+			}
 			return k, nil
 		}
 	}
