@@ -1,10 +1,13 @@
 package natskv
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 // TestListMissesNothing: an entry that is renewed while others are listed is in every list, once.
@@ -54,4 +57,30 @@ func TestListMissesNothing(t *testing.T) {
 	}
 	close(stop)
 	renewing.Wait()
+}
+
+// silentOnce leaves the first request for a bucket unanswered.
+type silentOnce struct {
+	jetstream.JetStream
+	asked bool
+}
+
+func (s *silentOnce) KeyValue(ctx context.Context, bucket string) (jetstream.KeyValue, error) {
+	if !s.asked {
+		s.asked = true
+		<-ctx.Done()
+	}
+	return s.JetStream.KeyValue(ctx, bucket)
+}
+
+func TestListRepeatsAnUnansweredRequest(t *testing.T) {
+	srv, _ := startServer(t, t.TempDir(), -1)
+	s := open(t, connect(t, srv), "SILENT", Options{})
+	if _, err := s.Create(t.Context(), "members.a", []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	s.js = &silentOnce{JetStream: s.js}
+	if got, err := s.List(t.Context(), "members."); err != nil || len(got) != 1 {
+		t.Fatalf("got %v, %v; want one entry", got, err)
+	}
 }

@@ -178,6 +178,13 @@ func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) 
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	r, err := s.replay(ctx, prefix)
+	// A cluster does not answer if it places the subscription on a server that has just died. The next attempt may get another server.
+	for end := time.Now().Add(giveUp); errors.Is(err, context.Canceled) && ctx.Err() == nil; {
+		if time.Now().After(end) {
+			return nil, s.wrap("list", prefix, context.DeadlineExceeded)
+		}
+		r, err = s.replay(ctx, prefix)
+	}
 	if err != nil {
 		return nil, s.wrap("list", prefix, err)
 	}
