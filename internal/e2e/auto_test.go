@@ -57,6 +57,7 @@ func autoData(seed uint64, n int) []byte {
 // The state of architecture auto is solved by one owner from what every batch says, in the order of partitions: how many compute,
 // when snapshots are taken and how often everything was stopped changes no bit, and versions can be rebuilt.
 func TestAutoSameDigest(t *testing.T) {
+	t.Parallel()
 	const seed = 30
 	t.Logf("seed %d", seed)
 	csv := autoData(seed, autoRows)

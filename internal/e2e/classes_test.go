@@ -139,6 +139,7 @@ func (s *system) checkConversions(job string, rows arrow.RecordBatch) (conversio
 // Two classes appear in turn, and the node is stopped after each conversion, before the job's record says so. The job reaches the same
 // bits as one that was never stopped, and its versions can be rebuilt.
 func TestNewClassesAcrossCrashes(t *testing.T) {
+	t.Parallel()
 	const seed, n = 59, 1200
 	t.Logf("seed %d", seed)
 	const features = "features: [{column: width}, {column: maker, hash: {}}, {column: note, multi_hot: {separator: \" \"}}]\n"

@@ -29,6 +29,7 @@ const (
 
 // With a label delay, many partitions give the bits of one, and versions can be rebuilt.
 func TestLabelDelayIsReproducible(t *testing.T) {
+	t.Parallel()
 	text := shopData(testrun.Seed(t), 3000, 500)
 	s := start(t, t.TempDir(), node.Config{})
 	s.byShop("one", "0", 1, text)
@@ -63,6 +64,7 @@ func TestLabelDelayIsReproducible(t *testing.T) {
 
 // A warm start can add a delay, change it and remove it. The model keeps what it has learned.
 func TestWarmStartChangesTheDelay(t *testing.T) {
+	t.Parallel()
 	const each = 1500
 	text := shopData(5, 4*each, 0)
 	s := start(t, t.TempDir(), node.Config{})

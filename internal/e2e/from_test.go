@@ -47,6 +47,7 @@ func (s *system) pausedWith(doc *spec.Document, label string) snapshot.Savepoint
 // metrics, of a job that was never interrupted; with other workers, servers and shards of the
 // key space too. Part of that: averages, FTRL's state, learned transforms.
 func TestFromSavepointSameDigest(t *testing.T) {
+	t.Parallel()
 	testrun.Slow(t, "each job is trained three times")
 	yaml, csv := power(t, powerRows)
 	learned := func(sp *tidemill.Spec) {
