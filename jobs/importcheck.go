@@ -42,7 +42,7 @@ type candidate struct {
 	o      *Import
 	spec   *tidemill.Spec
 	file   *foreign.Model
-	sample arrow.RecordBatch // of the topic; may be empty
+	sample arrow.RecordBatch // rows of the topic; may be empty
 	joins  []expr.Join
 	notes  []string
 

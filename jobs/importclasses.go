@@ -107,7 +107,7 @@ func (c *candidate) binaryScore() (string, error) {
 	switch {
 	case probabilities:
 		score = "-LN(1 / " + clamped(score) + " - 1)"
-	case m.Outputs > 1 && m.Scale == foreign.Logits: // of a softmax. The margins of other classifiers are log-odds already
+	case m.Outputs > 1 && m.Scale == foreign.Logits: // logits of a softmax. The margins of other classifiers are log-odds already
 		var others []string
 		for j := range m.Outputs {
 			if j != k {

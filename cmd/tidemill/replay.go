@@ -112,7 +112,7 @@ func (p *peer) newReplay(ctx context.Context, c *cluster, url string, v judge.Ex
 	return r, func() {}, nil
 }
 
-// replayOptions returns q.opts with what a job knows about the columns of a file. The columns of its condition get the topic's types, so that
+// replayOptions returns q.opts with a job's column settings. The columns of its condition get the topic's types, so that
 // a text of digits stays a text.
 func (q *question) replayOptions(ctx context.Context, r *replay.Replay) file.Options {
 	opts := q.opts

@@ -56,7 +56,7 @@ func newCopies(schema *arrow.Schema) *copies {
 	return &copies{schema: schema, cells: make([][]uint64, schema.NumFields())}
 }
 
-// add appends rows. They may have further columns after those of the schema.
+// add appends rows. The batch may have more columns than the schema, at its end.
 func (c *copies) add(rec arrow.RecordBatch) {
 	var (
 		reader feature.Reader

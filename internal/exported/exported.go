@@ -37,7 +37,7 @@ const (
 // File is an exported model whose checksum was verified.
 type File struct {
 	*snapshot.VersionManifest
-	Schema *arrow.Schema // of the topic that the version was trained on
+	Schema *arrow.Schema // the schema of the topic that the version was trained on
 	Store  *blob.Bucket  // holds the version, in memory
 }
 

@@ -67,7 +67,7 @@ type Model struct {
 	Unsupported error
 
 	former *Model   // see Former
-	owner  *Model   // of a copy: keeps the original in the cache of Held
+	owner  *Model   // set in a copy, to keep the original in the cache of Held
 	ranges []string // LightGBM's feature_infos
 
 	compute computer

@@ -123,7 +123,7 @@ func (f filter) then(counts *Skipped, next Visitor) Visitor {
 	}
 }
 
-// withoutRepeats returns a Visitor for rows with their windowed columns. It passes on those that are no repeats.
+// withoutRepeats returns a Visitor for rows with their windowed columns. The Visitor drops repeated rows.
 func (r *Replay) withoutRepeats(next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
 		repeats := feature.Repeats(rows)

@@ -47,7 +47,7 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	return m.predict(ctx, columns, len(rows))
 }
 
-// batch returns those of the columns that the topic has, with the topic's types. The caller releases it.
+// batch returns the given columns that the topic has, with the topic's types. The caller releases it.
 func (m *Model) batch(columns map[string][]any, rows int) (arrow.RecordBatch, error) {
 	var (
 		fields []arrow.Field

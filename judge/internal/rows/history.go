@@ -27,7 +27,7 @@ const (
 // history is the state of the detector.
 type history struct {
 	measured time.Time    // when the version was made that last showed the topic to be live
-	previous tidemill.Cut // of the last version
+	previous tidemill.Cut // the cut of the last version
 	seen     tidemill.Cut // FindHistory has had the rows before it
 	excess   int64        // rows of history minus current rows, never below 0
 }

@@ -54,7 +54,7 @@ type Reader struct {
 	length  tidemill.Cut   // the topic has at least these rows
 	learned tidemill.Cut   // Baseline has learned the rows before it
 	tail    *tail          // nil unless Follow was called
-	clock   *feature.Clock // of the job's time column, named or inferred; nil if it has none
+	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
 	drift   drift
 	history history
 }
