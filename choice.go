@@ -7,6 +7,7 @@ const (
 	AsCategory = "category"
 	AsWords    = "words"
 	AsNamed    = "category and words" // text whose values come again: the whole and its words
+	AsVector   = "vector"             // a list of floats with the same length in every row
 	AsTime     = "time"               // hour, weekday, week and month
 	AsDate     = "date"               // the same and a number of years: a time that is not the row's own, as of birth
 	AsLabel    = "label"

@@ -259,6 +259,10 @@ type FeatureSpec struct {
 	Name   string `json:"name,omitempty" yaml:"name"` // default: the column, or the crossed names joined by _x_
 	Column string `json:"column,omitempty" yaml:"column"`
 
+	// Length is the number of elements of a vector: a list of numbers, each of which is transformed by itself. For a list of floats, submit
+	// sets it from the topic's rows.
+	Length int `json:"length,omitempty" yaml:"length"`
+
 	// Numeric, applied in this order.
 	Impute *float64 `json:"impute,omitempty" yaml:"impute"` // value of a null; default 0 (the mean, if standardized)
 	// Subtract is taken from the number: inputs are 32-bit numbers, in which those far from 0 lose what tells them apart.
@@ -273,6 +277,8 @@ type FeatureSpec struct {
 	Hash       *HashSpec   `json:"hash,omitempty" yaml:"hash"`
 	Vocabulary *Vocabulary `json:"vocabulary,omitempty" yaml:"vocabulary"`
 	MultiHot   *MultiHot   `json:"multi_hot,omitempty" yaml:"multi_hot"`
+	// IDs names the ids of the feature's values; the default is the feature's name. Features with the same ids share their embeddings.
+	IDs string `json:"ids,omitempty" yaml:"ids"`
 	// Part makes a time a category: PartHour, PartWeekday, PartWeek or PartMonth. Times are timestamps, dates, Unix times or text.
 	Part string `json:"part,omitempty" yaml:"part"`
 	// Zone is where clocks show that part; "" is TimeSpec.Zone.
@@ -326,6 +332,8 @@ type MultiHot struct {
 	Separator string `json:"separator,omitempty" yaml:"separator"` // default: a space
 	Max       int    `json:"max,omitempty" yaml:"max"`             // entries used of one row; default 64
 	Words     bool   `json:"words,omitempty" yaml:"words"`         // runs of letters and digits, in lower case, whatever stands between them
+	// Attend names the feature that holds the candidate. The entries are then weighted by their relevance to it, and not summed.
+	Attend string `json:"attend,omitempty" yaml:"attend"`
 }
 
 // Architecture kinds.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 )
 
@@ -52,6 +53,22 @@ func newerKey(s *tidemill.Spec) string {
 	return ""
 }
 
+// rankingKey returns a key of ranking models, which programs before tidemill.RulesLanes would ignore; else "".
+func rankingKey(s *tidemill.Spec) string {
+	if i := feature.Attends(s); i >= 0 {
+		return fmt.Sprintf("features[%d].multi_hot.attend", i)
+	}
+	for i, f := range s.Features {
+		switch {
+		case f.IDs != "":
+			return fmt.Sprintf("features[%d].ids", i)
+		case f.Length != 0:
+			return fmt.Sprintf("features[%d].length", i)
+		}
+	}
+	return ""
+}
+
 // unknownKey is the error for a key that the oldest members do not know.
 func (j *newJob) unknownKey(key string) error {
 	return &tidemill.InputError{
@@ -67,6 +84,9 @@ func (j *newJob) checkRules(context.Context) error {
 		return nil
 	}
 	if key := newerKey(j.doc.Spec); key != "" && j.oldest.Rules < tidemill.RulesTrees {
+		return j.unknownKey(key)
+	}
+	if key := rankingKey(j.doc.Spec); key != "" && j.oldest.Rules < tidemill.RulesLanes {
 		return j.unknownKey(key)
 	}
 	if rules := j.doc.Spec.Rules; rules > j.oldest.Rules {

@@ -89,6 +89,7 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.implyDelay,
 		j.chooseFeatures,
 		j.followEvents,
+		j.measureVectors,
 		j.checkRules,
 		j.limitClasses,
 		j.check,

@@ -30,6 +30,9 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	if err == nil {
 		err = v.widen(c.Inputs, place, grown)
 	}
+	if err == nil {
+		err = countRepeats(c.Inputs, place, rows, grown)
+	}
 	work := rows
 	if err == nil && (c.explains || c.words) {
 		work, err = v.effort(c, rows)
@@ -117,7 +120,7 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	return values, err
 }
 
-// arrange finds the input of each column of the version, as its index + 1, and how many rows they all have.
+// arrange finds the input of each column of the version, as its index + 1, and the number of rows. Each input has so many, or one.
 func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	if len(inputs) > maxInputs {
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
@@ -157,7 +160,7 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	if len(inputs) == 0 {
 		return nil, 0, tidemill.Invalid("the request has no input", "")
 	}
-	rows := int64(-1)
+	rows := int64(1)
 	for c, p := range place {
 		if p == 0 {
 			continue
@@ -173,10 +176,10 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 		} else if t.Lengths != "" {
 			return nil, 0, tidemill.Invalid("input %s has the parameter lengths, and is no list column with two dimensions", "leave the parameter out", Quote(t.Name))
 		}
-		if rows >= 0 && t.Shape[0] != rows {
-			return nil, 0, tidemill.Invalid("input %s has %d rows, and another input %d", "all inputs have the same number of rows", Quote(t.Name), t.Shape[0], rows)
+		if rows > 1 && t.Shape[0] > 1 && t.Shape[0] != rows {
+			return nil, 0, tidemill.Invalid("input %s has %d rows, and another input %d", "all inputs have the same number of rows, or one row that stands for all", Quote(t.Name), t.Shape[0], rows)
 		}
-		rows = t.Shape[0]
+		rows = max(rows, t.Shape[0])
 	}
 	return place, int(rows), nil
 }
@@ -227,6 +230,9 @@ func (v *version) decode(inputs []Input, place []int, rows int64, now time.Time)
 			continue
 		}
 		arr, err := v.columns[c].array(&inputs[p-1])
+		if err == nil && int64(arr.Len()) < rows {
+			arr, err = repeat(arr, int(rows))
+		}
 		if err != nil {
 			return nil, fmt.Errorf("input %s: %w", Quote(inputs[p-1].Name), err)
 		}

@@ -93,7 +93,7 @@ func (f *form) fill(inputs []Input, place []int) arrow.RecordBatch {
 			return nil
 		}
 		in, c := &inputs[p-1], &f.cells[i]
-		if in.Raw == nil || in.Nulls != "" || c.column.list || in.Datatype != c.column.datatype || len(in.Shape) == 2 && in.Shape[1] != 1 {
+		if in.Raw == nil || in.Shape[0] != int64(f.rows) || in.Nulls != "" || c.column.list || in.Datatype != c.column.datatype || len(in.Shape) == 2 && in.Shape[1] != 1 {
 			return nil
 		}
 		if c.offsets != nil {

@@ -37,8 +37,8 @@ func showChoice(w io.Writer, c *tidemill.Choice) {
 	if len(rest) > 0 {
 		var parts []string
 		for _, as := range []string{
-			tidemill.AsNumber, tidemill.AsBoth, tidemill.AsCategory, tidemill.AsWords, tidemill.AsNamed, tidemill.AsTime, tidemill.AsDate, tidemill.AsCount, tidemill.AsEarlier,
-			tidemill.AsLabel, tidemill.AsWeight, tidemill.AsLeftOut,
+			tidemill.AsNumber, tidemill.AsBoth, tidemill.AsCategory, tidemill.AsWords, tidemill.AsNamed, tidemill.AsVector, tidemill.AsTime, tidemill.AsDate,
+			tidemill.AsCount, tidemill.AsEarlier, tidemill.AsLabel, tidemill.AsWeight, tidemill.AsLeftOut,
 		} {
 			if rest[as] > 0 {
 				parts = append(parts, fmt.Sprintf("%s: %d", as, rest[as]))

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
 )
 
 // Sample is some rows of a topic: for each partition, parts of it in the order of their offsets.
@@ -101,6 +102,10 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 			continue
 		}
+		if feature.IsVector(f.Type) && cmp.Or(s.Rules, tidemill.RulesNow) >= tidemill.RulesLanes {
+			c.vector(f.Name, parts)
+			continue
+		}
 		col := read(f, parts)
 		c.column(f, col)
 		use := &c.choice.Columns[len(c.choice.Columns)-1]
@@ -164,6 +169,7 @@ type found struct {
 	years    string   // the expression of a time as a number of years; "": it does not count as one
 	clock    bool     // text is of times of day
 	length   bool     // the length of a text is a number too
+	elements int      // of a vector
 }
 
 func (c *chooser) use(name, as, why string) {
@@ -178,6 +184,29 @@ func (c *chooser) note(format string, args ...any) {
 func (c *chooser) add(f found, why string) {
 	c.use(f.name, f.as, why)
 	c.found = append(c.found, f)
+}
+
+// vector uses a column of lists of floats if they all have the same length, and the job's vectors stay within mostColumns numbers.
+func (c *chooser) vector(name string, parts []arrow.RecordBatch) {
+	var lists []arrow.Array
+	for _, part := range parts {
+		for _, at := range part.Schema().FieldIndices(name) {
+			lists = append(lists, part.Column(at))
+		}
+	}
+	length, same := feature.VectorLength(lists)
+	total := length
+	for _, f := range c.found {
+		total += f.elements
+	}
+	switch {
+	case length == 0 || !same:
+		c.use(name, tidemill.AsLeftOut, "lists of numbers without one length; a vector has the same length in every row")
+	case total > mostColumns:
+		c.use(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; list it under features to use more than %d", length, mostColumns))
+	default:
+		c.add(found{name: name, as: tidemill.AsVector, elements: length}, fmt.Sprintf("a list of %d numbers in every row", length))
+	}
 }
 
 // column decides what a column is.
@@ -430,6 +459,8 @@ func (f found) inputs() int {
 	switch f.as {
 	case tidemill.AsNumber:
 		return perNumber
+	case tidemill.AsVector:
+		return perNumber * f.elements
 	case tidemill.AsBoth:
 		return perNumber + 1
 	case tidemill.AsNamed:

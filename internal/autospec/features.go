@@ -32,6 +32,8 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 		case tidemill.AsBoth:
 			b.number(f)
 			b.add(tidemill.FeatureSpec{Name: b.free(f.name + "="), Column: f.name, Hash: &tidemill.HashSpec{}})
+		case tidemill.AsVector:
+			b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Length: f.elements})
 		case tidemill.AsCategory:
 			b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
 		case tidemill.AsWords, tidemill.AsNamed:

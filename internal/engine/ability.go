@@ -23,11 +23,13 @@ type Ability struct {
 	Accelerated []string
 	// Deltas: a batch may have a HuberDelta of its own.
 	Deltas bool
+	// Attention is true if it computes attended fields (Shape.Attended).
+	Attention bool
 }
 
 var abilities = []Ability{
 	{
-		Name: "native", Everywhere: true, Deltas: true, Precisions: []string{tidemill.Float32, tidemill.BFloat16, tidemill.TF32},
+		Name: "native", Everywhere: true, Deltas: true, Attention: true, Precisions: []string{tidemill.Float32, tidemill.BFloat16, tidemill.TF32},
 		Kinds: append(slices.Clone(planned), tidemill.Auto), Accelerated: planned,
 	},
 	{

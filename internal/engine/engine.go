@@ -132,4 +132,5 @@ type Shape struct {
 	IsCross    []bool   // len Fields: a cross goes to the wide part of wide_deep only
 	IsMulti    []bool   // len Fields: an example may have several ids, as texts have words; nil: none may
 	Outputs    int      // classes of a multiclass label, else 1
+	Attended   []Attended
 }

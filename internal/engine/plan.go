@@ -65,6 +65,7 @@ type Plan struct {
 
 	Interaction *Interaction // DLRM: makes Deep's input
 	Cross       *Cross       // DCN
+	Attention   *Attention   // nil: no field is attended
 }
 
 // Wide is the linear part. Table and tensor are indexes into the plan, -1 where the features
@@ -166,7 +167,8 @@ const (
 //	dcn                        mlp's; cross1 [In,In] or cross1_left [In,r] and cross1_right
 //	                           [r,In], cross1_bias [In], …, cross_head [In,K]
 //
-// With layer norm, each hidden layer also has hidden1_gain and hidden1_shift [h₁].
+// With layer norm, each hidden layer also has hidden1_gain and hidden1_shift [h₁]. With attended
+// fields there are attention and attention_positions; see Attention.
 //
 // and "bias" [K] for all of them.
 func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
@@ -229,6 +231,9 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 		if err = b.deep(b.embeddings(dim, all), hidden); err == nil {
 			err = b.cross(a.CrossLayers, a.Rank)
 		}
+	}
+	if err == nil {
+		err = b.attention()
 	}
 	if err != nil {
 		return nil, err

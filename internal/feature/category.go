@@ -128,7 +128,7 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 // emptyIsMissing has an empty text be no value, as it is in a file: null in a stream, in a request and in a file then mean the
 // same. A vocabulary that lists it knows better.
 func (f *field) emptyIsMissing() {
-	if f.role == roleBucket || f.role == roleCross || f.part != "" {
+	if f.role == roleBucket || f.role == roleCross || f.role == roleConstant || f.part != "" {
 		return
 	}
 	if id := hashText(f.seed, nil); f.vocab == nil || f.vocab.get(id) < 0 {

@@ -48,6 +48,10 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 		if w.index[i] < 0 {
 			continue
 		}
+		if c.length > 0 {
+			bad = checkVectors(bad, c, rows.Column(w.index[i]))
+			continue
+		}
 		switch arr := rows.Column(w.index[i]).(type) {
 		case *array.Float64:
 			bad = checkFloats(bad, c, arr, arr.Float64Values())

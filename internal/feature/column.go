@@ -20,16 +20,17 @@ const (
 	classInt
 	classFloat
 	classBool
-	classTime // timestamp or date, as Unix milliseconds
-	classText // text, bytes, or a dictionary of them
-	classList // of integers or text
+	classTime   // timestamp or date, as Unix milliseconds
+	classText   // text, bytes, or a dictionary of them
+	classList   // of integers or text
+	classVector // a list of floats
 	classOther
 )
 
 func (c class) number() bool { return c == classInt || c == classFloat }
 
 func (c class) String() string {
-	return [...]string{"an unknown type", "a whole number", "a number", "true or false", "a time", "text", "a list", "of a type that is not supported"}[c]
+	return [...]string{"an unknown type", "a whole number", "a number", "true or false", "a time", "text", "a list", "a list of numbers", "of a type that is not supported"}[c]
 }
 
 // classOf returns the class of t.
@@ -51,8 +52,11 @@ func classOf(t arrow.DataType) class {
 			return classText
 		}
 	case arrow.LIST, arrow.LARGE_LIST, arrow.FIXED_SIZE_LIST:
-		if c := classOf(t.(arrow.ListLikeType).Elem()); c == classInt || c == classText {
+		switch classOf(t.(arrow.ListLikeType).Elem()) {
+		case classInt, classText:
 			return classList
+		case classFloat:
+			return classVector
 		}
 	}
 	return classOther

@@ -15,12 +15,12 @@
 //
 // # What a feature becomes
 //
-// A number without bucketize is one dense column. Everything else is a sparse field: a 64-bit
-// id per value, hashed with a seed made from the feature's name, so that one table holds all
-// fields. A null, an unknown vocabulary entry and a value whose buckets are not learned yet
+// A number without bucketize is one dense column, and a vector one for each element. Everything else is a sparse field: a 64-bit
+// id per value, hashed with a seed made from the feature's name or its key ids, so that one table holds all
+// fields. A list with attention has a second field, for the strength of its match. A null, an unknown vocabulary entry and a value whose buckets are not learned yet
 // each have an id of their own. All values are 1, so Inputs.Values stays empty.
 //
-// Each transform has a file: subtract, clip and log1p are in number_steps.go, standardize, bucketize, vocabulary, multihot, cross and part in
+// Each transform has a file: subtract, clip and log1p are in number_steps.go, standardize, bucketize, vocabulary, multihot, attend, vector, cross and part in
 // those of their names, and what hash makes of a value in category.go.
 //
 // # What is learned

@@ -15,12 +15,13 @@ const golden = 0x9e3779b97f4a7c15
 
 // Tags keep values of one kind apart from equal bits of another.
 const (
-	tagNull    = 0xd1b54a32d192ed03 // a null
-	tagOther   = 0x8cb92ba72f3d8dd7 // not in the vocabulary
-	tagUnknown = 0xabc98388fb8fac03 // buckets or vocabulary not learned yet
-	tagFloat   = 0x139408dcbbf7a44d // a number that is no 64-bit integer
-	tagUint    = 0x2545f4914f6cdd1d // an integer ≥ 2⁶³
-	tagCross   = 0xff51afd7ed558ccd
+	tagNull     = 0xd1b54a32d192ed03 // a null
+	tagOther    = 0x8cb92ba72f3d8dd7 // not in the vocabulary
+	tagUnknown  = 0xabc98388fb8fac03 // buckets or vocabulary not learned yet
+	tagFloat    = 0x139408dcbbf7a44d // a number that is no 64-bit integer
+	tagUint     = 0x2545f4914f6cdd1d // an integer ≥ 2⁶³
+	tagCross    = 0xff51afd7ed558ccd
+	tagStrength = 0xc4ceb9fe1a85ec53 // the strength of an attended feature's match
 )
 
 // seedOf is the seed of the feature called name.

@@ -28,6 +28,7 @@ type multi struct {
 	separator []byte
 	max       int
 	words     bool
+	repeats   bool // a value counts each time that it occurs in a row
 }
 
 // lists reads the ranges of a list column.
@@ -66,8 +67,39 @@ func (l *lists) at(i int) (lo, hi int) {
 	return i * l.width, (i + 1) * l.width
 }
 
-// raw fills out with each row's distinct raw ids, at most max of them, in order of first
-// occurrence. A null row has the null id alone, an empty one none.
+// allEqual reports whether the first n rows, at least two, hold the same list. It recognises text and 64-bit integers without nulls.
+func (l *lists) allEqual(n int) bool {
+	first, second := l.at(0)
+	width := second - first
+	if bitmap, _ := nulls(l.child); n < 2 || width == 0 || bitmap != nil {
+		return false
+	}
+	for i := 1; i < n; i++ {
+		if lo, hi := l.at(i); hi-lo != width {
+			return false
+		}
+	}
+	end := first + n*width
+	switch a := l.child.(type) {
+	case *array.Int64:
+		values := a.Int64Values()
+		return slices.Equal(values[second:end], values[first:end-width])
+	case *array.String:
+		t, err := textsOf(a)
+		offsets := a.ValueOffsets()
+		size := offsets[second] - offsets[first]
+		for k := second; k <= end; k++ {
+			if offsets[k] != offsets[k-width]+size {
+				return false
+			}
+		}
+		return err == nil && bytes.Equal(t.data[offsets[second]:offsets[end]], t.data[offsets[first]:offsets[end-width]])
+	}
+	return false
+}
+
+// raw fills out with each row's raw ids, at most max of them, in order of first
+// occurrence, and distinct unless m.repeats. A null row has the null id alone, an empty one none.
 func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 	n := arr.Len()
 	out.ids, out.offs = out.ids[:0], append(out.offs[:0], 0)
@@ -78,22 +110,31 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 	if l, ok := listsOf(arr); ok {
 		lo, _ := l.at(0)
 		_, hi := l.at(n - 1)
+		rows := n
+		if bitmap == nil && l.allEqual(n) { // as when one user's history comes with many candidates
+			_, hi = l.at(0)
+			rows = 1
+		}
 		elems := grow(&w.elems, hi-lo)
 		if err := m.category.raw(elems, w, l.child, lo); err != nil {
 			return err
 		}
-		for i := range n {
+		for i := range rows {
 			start := len(out.ids)
 			if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 				out.ids = append(out.ids, m.null)
 			} else {
 				a, b := l.at(i)
 				for _, id := range elems[a-lo : b-lo] {
-					if out.ids = appendNew(out.ids, start, id); len(out.ids)-start == m.max {
+					if out.ids = m.add(out.ids, start, id); len(out.ids)-start == m.max {
 						break
 					}
 				}
 			}
+			out.offs = append(out.offs, int32(len(out.ids)))
+		}
+		for range n - rows {
+			out.ids = append(out.ids, out.ids[:out.offs[1]]...)
 			out.offs = append(out.offs, int32(len(out.ids)))
 		}
 		return nil
@@ -137,7 +178,7 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 	return nil
 }
 
-// split appends the distinct raw ids of the non-empty parts of text.
+// split appends the raw ids of the non-empty parts of text.
 func (m *multi) split(ids []uint64, text []byte) []uint64 {
 	if m.composed {
 		text = composed(text)
@@ -154,13 +195,13 @@ func (m *multi) split(ids []uint64, text []byte) []uint64 {
 			text = nil
 		}
 		if len(part) > 0 {
-			ids = appendNew(ids, start, hashText(m.seed, part))
+			ids = m.add(ids, start, hashText(m.seed, part))
 		}
 	}
 	return ids
 }
 
-// tell appends the distinct raw ids of the words of text: runs of letters, digits and _, in lower case.
+// tell appends the raw ids of the words of text: runs of letters, digits and _, in lower case.
 func (m *multi) tell(ids []uint64, text []byte) []uint64 {
 	start := len(ids)
 	var short [64]byte
@@ -181,7 +222,7 @@ func (m *multi) tell(ids []uint64, text []byte) []uint64 {
 		case r >= utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsMark(r)):
 			word = utf8.AppendRune(word, unicode.ToLower(r))
 		case len(word) > 0:
-			ids, word = appendNew(ids, start, hashText(m.seed, word)), word[:0]
+			ids, word = m.add(ids, start, hashText(m.seed, word)), word[:0]
 		}
 	}
 	return ids
@@ -200,17 +241,15 @@ func Split(m *tidemill.MultiHot, text string) (parts []string, separator string)
 	return slices.DeleteFunc(strings.Split(text, separator), func(part string) bool { return part == "" }), separator
 }
 
-// appendNew appends id unless ids[start:] holds it. Rows are short, so a scan is cheapest.
-func appendNew(ids []uint64, start int, id uint64) []uint64 {
-	for _, have := range ids[start:] {
-		if have == id {
-			return ids
-		}
+// add appends id to the row that begins at start, unless it is a repeat that does not count. Rows are short, so a scan is cheapest.
+func (m *multi) add(ids []uint64, start int, id uint64) []uint64 {
+	if !m.repeats && slices.Contains(ids[start:], id) {
+		return ids
 	}
 	return append(ids, id)
 }
 
-// final turns raw ids into final ones, again distinct within each row.
+// final turns raw ids into final ones, again distinct within each row unless m.repeats.
 func (m *multi) final(f *fieldIDs, st *State) {
 	if m.direct() {
 		return
@@ -221,7 +260,7 @@ func (m *multi) final(f *fieldIDs, st *State) {
 	for i := 1; i < len(f.offs); i++ {
 		start, hi := len(out), f.offs[i]
 		for _, id := range f.ids[lo:hi] {
-			out = appendNew(out, start, id)
+			out = m.add(out, start, id)
 		}
 		lo, f.offs[i] = hi, int32(len(out))
 	}

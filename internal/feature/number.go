@@ -17,10 +17,12 @@ type number struct {
 	steps   []func(x []float64)
 	bounded bool // the steps make every finite value small enough for a float32
 	moments int  // index of the running moments, or -1
+
+	element, length int // of a vector; length is 0 for a plain number
 }
 
 func newNumber(f *tidemill.FeatureSpec, col int) number {
-	n := number{col: col, impute: f.Subtract, moments: -1}
+	n := number{col: col, impute: f.Subtract, moments: -1, length: f.Length}
 	if f.Impute != nil {
 		n.imputes, n.impute = true, *f.Impute
 	}
@@ -34,7 +36,13 @@ func newNumber(f *tidemill.FeatureSpec, col int) number {
 
 // load writes the column's values to x, changed by all steps.
 func (n *number) load(x []float64, w *Workspace, arr arrow.Array) error {
-	if err := loadNumbers(x, arr, &w.millis); err != nil {
+	var err error
+	if n.length > 0 {
+		err = loadElement(x, arr, n.element, n.length)
+	} else {
+		err = loadNumbers(x, arr, &w.millis)
+	}
+	if err != nil {
 		return err
 	}
 	fillNulls(x, arr, n.impute)

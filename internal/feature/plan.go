@@ -1,6 +1,7 @@
 package feature
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -70,14 +71,15 @@ type planColumn struct {
 	bounded bool
 	clock   *zone.Clock // of its times without a zone; nil: UTC, or it has none
 	local   bool        // times were written without a zone
+	length  int         // of the vector in each row; 0: it is none
 }
 
 // field is one sparse field.
 type field struct {
 	name string
 	role role
-	col  int // index in Plan.columns; -1 for a cross
-	seed uint64
+	col  int    // index in Plan.columns; -1 for a cross or a constant
+	seed uint64 // of a constant: its id
 
 	number // roleBucket
 	edges  []float64
@@ -135,6 +137,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 			x.parts = append(x.parts, byName[part])
 		}
 	}
+	p.attend(s, byName)
 	p.shape.Fields, p.shape.Width, p.shape.Outputs = len(p.fields), len(p.dense), max(1, len(s.Label.Classes))
 	p.shape.DenseNames = slices.Clone(p.denseNames)
 	for i := range p.fields {
@@ -185,7 +188,7 @@ func (p *Plan) use(schema *arrow.Schema, name string) int {
 
 // add compiles one feature whose defaults are filled in.
 func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[string]int) {
-	fd := field{name: f.Name, col: -1, learn: -1, seed: seedOf(f.Name)}
+	fd := field{name: f.Name, col: -1, learn: -1, seed: seedOf(cmp.Or(f.IDs, f.Name))}
 	fd.category.learned, fd.moments = -1, -1
 	if len(f.Cross) > 0 {
 		fd.role, fd.seed = roleCross, special(fd.seed, tagCross)
@@ -199,15 +202,20 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 	fd.role = roleOf(f, c.class)
 	switch fd.role {
 	case roleDense:
-		n := newNumber(f, fd.col)
+		n, name := newNumber(f, fd.col), f.Name
 		if n.blanks = p.blanks; n.blanks && f.Impute == nil {
 			n.impute = math.NaN()
 		}
-		if f.Standardize != nil {
-			p.standardize(&n, f.Name)
+		c.bounded, c.length = c.bounded || !n.bounded, f.Length
+		for n.element = range max(1, f.Length) {
+			if f.Length > 0 {
+				name = fmt.Sprintf("%s[%d]", f.Name, n.element)
+			}
+			if f.Standardize != nil {
+				p.standardize(&n, f.Name)
+			}
+			p.dense, p.denseNames = append(p.dense, n), append(p.denseNames, name)
 		}
-		c.bounded = c.bounded || !n.bounded
-		p.dense, p.denseNames = append(p.dense, n), append(p.denseNames, f.Name)
 		return
 	case roleBucket:
 		fd.category = newCategory(fd.seed) // for its null and unknown ids
@@ -279,6 +287,9 @@ func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
 		}
 		if f.Subtract != 0 {
 			_, _ = fmt.Fprintf(h, " subtract %v", f.Subtract)
+		}
+		if f.Length != 0 || f.IDs != "" {
+			_, _ = fmt.Fprintf(h, " length %d ids %q", f.Length, f.IDs)
 		}
 		if e := madeOf[d.Column]; e != "" {
 			_, _ = fmt.Fprintf(h, " made of %s", e)

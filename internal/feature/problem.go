@@ -67,7 +67,7 @@ func Complete(s *tidemill.Spec, schema *arrow.Schema) {
 		if at < 0 || f.Raw || f.Standardize != nil {
 			continue
 		}
-		if c := classOf(schema.Field(at).Type); (c.number() || c == classBool) && roleOf(f, c) == roleDense {
+		if c := classOf(schema.Field(at).Type); (c.number() || c == classBool || f.Length > 0) && roleOf(f, c) == roleDense {
 			f.Standardize = &tidemill.Standardize{}
 		}
 	}
@@ -83,6 +83,7 @@ const (
 	roleCategory             // one category
 	roleMulti                // several categories
 	roleCross
+	roleConstant // one id in every row; no feature, but the strength of an attended one
 )
 
 func roleOf(f *tidemill.FeatureSpec, c class) role {
@@ -95,7 +96,7 @@ func roleOf(f *tidemill.FeatureSpec, c class) role {
 		return roleCategory
 	case f.Bucketize != nil:
 		return roleBucket
-	case f.Impute != nil || Changes(f) || f.Standardize != nil || f.Raw:
+	case f.Impute != nil || Changes(f) || f.Standardize != nil || f.Raw || f.Length != 0:
 		return roleDense
 	case c == classUnknown:
 		return roleUnknown
@@ -110,7 +111,7 @@ func roleOf(f *tidemill.FeatureSpec, c class) role {
 // without one (nil) only what the spec says by itself. It fills in no defaults and changes
 // nothing.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
-	c := checker{s: s, schema: schema}
+	c := checker{s: s, schema: schema, lengths: map[string]int{}}
 	c.expressions()
 	c.label()
 	if s.Weight != "" {
@@ -147,6 +148,7 @@ type checker struct {
 	schema   *arrow.Schema // with the columns that the job computes
 	made     *expr.Columns
 	broken   map[string]bool // columns whose expression is wrong
+	lengths  map[string]int  // of the columns that features read as vectors
 	problems []Problem
 }
 
@@ -220,8 +222,10 @@ func (c *checker) features() {
 		first[name], roles[name] = i, r
 		names = append(names, name)
 	}
+	c.sharedIDs(roles)
 	for i := range s.Features {
 		f := &s.Features[i]
+		c.attention(fmt.Sprintf("features[%d]", i), f, roles, names)
 		for k, part := range f.Cross {
 			at := fmt.Sprintf("features[%d].cross[%d]", i, k)
 			r, ok := roles[part]

@@ -50,6 +50,10 @@ func (c *checker) feature(path string, f *tidemill.FeatureSpec) role {
 	c.numeric(path, f)
 	c.categorical(path, f, cl)
 	c.part(path, f, cl)
+	if f.Length != 0 || cl == classVector {
+		c.vector(path, f, r, cl)
+		return r
+	}
 	if !known || cl == classUnknown {
 		return r
 	}
@@ -59,7 +63,11 @@ func (c *checker) feature(path string, f *tidemill.FeatureSpec) role {
 	case r == roleMulti && cl != classList && cl != classText:
 		c.add(path+".multi_hot", "use hash: {}", "column %q is %s, multi_hot needs a list or text", f.Column, cl)
 	case r != roleMulti && cl == classList:
-		c.add(path+".column", "add multi_hot: {}", "column %q is a list", f.Column)
+		remedy := "add multi_hot: {}"
+		if numericList(c.schema.Field(findColumn(c.schema, f.Column, 0)).Type) {
+			remedy += " if it holds ids, or length: N if it is a vector"
+		}
+		c.add(path+".column", remedy, "column %q is a list", f.Column)
 	case (r == roleDense || r == roleBucket) && cl == classText:
 		c.add(path+".column", "use hash: {} or vocabulary: {…}", "column %q is text and has no numeric transforms", f.Column)
 	}
@@ -76,7 +84,7 @@ func (c *checker) cross(path string, f *tidemill.FeatureSpec) {
 	if f.Column != "" {
 		c.add(path+".column", "keep one of them", "column and cross exclude each other")
 	}
-	if f.Impute != nil || Changes(f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.MultiHot != nil || f.Part != "" {
+	if f.Impute != nil || Changes(f) || f.Standardize != nil || f.Bucketize != nil || f.Hash != nil || f.Vocabulary != nil || f.MultiHot != nil || f.Part != "" || f.Length != 0 {
 		c.add(path, "transform the features that it crosses", "a cross takes no transforms of its own")
 	}
 	seen := map[string]bool{}

@@ -15,7 +15,7 @@ func (c *checker) label() {
 	} else {
 		cl, ok = c.column("label.column", l.Column)
 	}
-	if ok && (cl == classList || cl == classOther || cl == classTime) {
+	if ok && (cl == classList || cl == classVector || cl == classOther || cl == classTime) {
 		c.add("label.column", "", "column %q is %s and cannot be a label", l.Column, cl)
 		ok = false
 	}

@@ -100,7 +100,7 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 			continue
 		}
 		c := classOf(schema.Field(findColumn(schema, f.Column, 0)).Type)
-		sense := senseOf(&f, c, dense[f.Name])
+		sense := senseOf(&f, c, dense[f.Name] || f.Length > 0)
 		if e := madeOf[f.Column]; e != "" {
 			sense.Means = append(sense.Means, "made of "+e)
 		}
@@ -130,13 +130,19 @@ func (p *Plan) DenseNames() []string { return slices.Clone(p.denseNames) }
 // classNames are what is written of a column's type. Whole and other numbers of equal value
 // have equal ids.
 var classNames = map[class]string{
-	classInt: "numbers", classFloat: "numbers", classBool: "booleans", classTime: "times", classText: "text", classList: "lists",
+	classInt: "numbers", classFloat: "numbers", classBool: "booleans", classTime: "times", classText: "text", classList: "lists", classVector: "lists",
 }
 
 // senseOf is the sense of a feature that reads a column of class c.
 func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 	s := Sense{Name: f.Name, Dense: dense, Means: []string{fmt.Sprintf("column %s of %s", f.Column, classNames[c])}}
 	add := func(format string, args ...any) { s.Means = append(s.Means, fmt.Sprintf(format, args...)) }
+	if f.Length > 0 {
+		add("length: %d", f.Length)
+	}
+	if f.IDs != "" && f.IDs != f.Name {
+		add("ids: %s", f.IDs)
+	}
 	if dense || f.Bucketize != nil {
 		impute := 0.0
 		if f.Impute != nil {
@@ -185,6 +191,9 @@ func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 	}
 	if m := f.MultiHot; m != nil {
 		add("several values a row")
+		if m.Attend != "" {
+			add("attend: %s", m.Attend)
+		}
 		how := fmt.Sprintf("split at %q", m.Separator)
 		if m.Words {
 			how = "its words"
@@ -215,7 +224,7 @@ func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []s
 	}
 	for i, name := range p.standardizedNames {
 		if k := slices.Index(old.standardizedNames, name); k >= 0 && same(name) {
-			to.moments[i] = from.moments[k]
+			to.moments[i] = from.moments[k+p.standardized[i].element] // the elements of a vector have one name
 			carried(name)
 		}
 	}

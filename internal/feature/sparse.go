@@ -124,6 +124,12 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 			continue // after the fields that it crosses
 		}
 		out := &w.fields[i]
+		if f.role == roleConstant {
+			for k := range grow(&out.ids, n) {
+				out.ids[k] = f.seed
+			}
+			continue
+		}
 		arr, err := w.column(rows, f.col)
 		if err != nil {
 			return err

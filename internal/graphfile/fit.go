@@ -101,6 +101,9 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 			}
 		}
 	}
+	if err := b.sharesIDs(features, shape); err != nil {
+		return nil, err
+	}
 	for i := range features {
 		for _, part := range features[i].Cross {
 			used[part] = true
@@ -112,6 +115,25 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 		}
 	}
 	return b, nil
+}
+
+// sharesIDs returns an error if features have the same ids, and the graph looks them up in different tables.
+func (b *Binding) sharesIDs(features []tidemill.FeatureSpec, shape engine.Shape) error {
+	first := map[string]int{} // field by the name of its ids
+	for i := range features {
+		ids, field := cmp.Or(features[i].IDs, features[i].Name), slices.Index(shape.FieldNames, features[i].Name)
+		if field < 0 {
+			continue
+		}
+		other, ok := first[ids]
+		if !ok {
+			first[ids] = field
+		} else if slices.ContainsFunc(b.Uses, func(uses []bool) bool { return uses[field] != uses[other] }) {
+			return tidemill.Invalid("features %q and %q share ids, and the graph looks them up in different embeddings",
+				"apply one Embedding layer to both inputs, or leave ids out", shape.FieldNames[other], features[i].Name)
+		}
+	}
+	return nil
 }
 
 // Features returns the names of the features that the graph takes, each once, in order of its

@@ -1,12 +1,14 @@
 package spec
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/feature"
 )
 
 // engine checks the engine that a spec asks for, and the device; whether they are there is for who runs the job.
@@ -19,6 +21,9 @@ func (c *checker) engine() {
 		c.add("engine", "write device: cuda instead", "cuda is no engine but a device")
 	default:
 		c.add("engine", suggest(s.Engine, engine.Names()), "unknown engine %q", s.Engine)
+	}
+	if i := feature.Attends(s); i >= 0 && known && !a.Attention {
+		c.add(fmt.Sprintf("features[%d].multi_hot.attend", i), "use engine: native, or leave attend out", "engine %s does not compute attention", a.Name)
 	}
 	number, numbered := strings.CutPrefix(s.Device, tidemill.DeviceCUDA+":")
 	if numbered {

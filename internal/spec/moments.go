@@ -37,5 +37,5 @@ func moment(t arrow.DataType) bool {
 
 // plain reports whether a feature is its column as it is.
 func plain(f *tidemill.FeatureSpec) bool {
-	return !feature.Changes(f) && f.Standardize == nil && f.Bucketize == nil && f.Hash == nil && f.Vocabulary == nil && f.Part == "" && f.MultiHot == nil && !f.Raw
+	return !feature.Changes(f) && f.Standardize == nil && f.Bucketize == nil && f.Hash == nil && f.Vocabulary == nil && f.Part == "" && f.MultiHot == nil && !f.Raw && f.Length == 0
 }

@@ -84,6 +84,17 @@ func inputRows(m *model.Model) [][]string {
 		set(plan.FM.Dense, dense)
 		set(plan.FM.DenseFactors, dense)
 	}
+	if a := plan.Attention; a != nil {
+		var fields, positions []string
+		for _, f := range shape.Attended {
+			fields = append(fields, shape.FieldNames[f.Field])
+			for k := range f.Max {
+				positions = append(positions, fmt.Sprintf("%s %d", shape.FieldNames[f.Field], k))
+			}
+		}
+		set(a.Weights, fields)
+		set(a.Positions, positions)
+	}
 	if x := plan.Interaction; x != nil {
 		var vectors, rows []string
 		if len(x.Bottom) > 0 {

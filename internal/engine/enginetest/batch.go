@@ -2,6 +2,7 @@ package enginetest
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/tidemill/tidemill"
@@ -42,8 +43,15 @@ func (x *subject) inputs(r *rand.Rand, n int) *engine.Inputs {
 	in.N = n
 	for range n {
 		for f := range x.shape.Fields {
-			for range r.IntN(4) {
-				in.IDs = append(in.IDs, tidemill.Mix(uint64(f)<<32|uint64(r.IntN(6))))
+			ids, space := r.IntN(4), uint64(f)<<32
+			if x.shared {
+				space = 0
+			}
+			if slices.ContainsFunc(x.shape.Attended, func(a engine.Attended) bool { return f == a.Target || f == a.Strength }) {
+				ids = 1
+			}
+			for range ids {
+				in.IDs = append(in.IDs, tidemill.Mix(space|uint64(r.IntN(6))))
 				v := float32(1)
 				if r.IntN(2) == 0 {
 					v = float32(r.NormFloat64())

@@ -98,23 +98,72 @@ func (r *reference) scores(i int) []float64 {
 	return z
 }
 
-// occurrences calls f for each id of field of example i.
-func (r *reference) occurrences(i, field int, f func(j int32, x float64)) {
+// occurrences calls f with the row and the value of each id of a field of example i, after attention.
+func (r *reference) occurrences(i, field int, table string, f func(row []float64, x float64)) {
 	at := i*r.in.Fields + field
+	for k, a := range r.shape.Attended {
+		switch field {
+		case a.Field:
+			pooled, _ := r.attend(i, k, table)
+			f(pooled, 1)
+			return
+		case a.Strength:
+			_, strength := r.attend(i, k, table)
+			f(r.row(table, r.in.Offsets[at]), strength)
+			return
+		}
+	}
 	for j := r.in.Offsets[at]; j < r.in.Offsets[at+1]; j++ {
 		x := 1.0
 		if len(r.in.Values) > 0 {
 			x = float64(r.in.Values[j])
 		}
-		f(j, x)
+		f(r.row(table, j), x)
 	}
+}
+
+// attend returns the pooled row in a table of the k-th attended field of example i, and the strength of its match.
+func (r *reference) attend(i, k int, table string) (pooled []float64, strength float64) {
+	a, offsets := r.shape.Attended[k], r.in.Offsets[i*r.in.Fields:]
+	embedding := func(j int32) []float64 {
+		if kind := r.spec.Architecture.Kind; kind == tidemill.FM || kind == tidemill.DeepFM {
+			return r.row("factors", j)[r.m.Outputs():]
+		}
+		return r.row("embeddings", j)
+	}
+	positions, target := r.tensor("attention_positions"), offsets[a.Target]
+	for _, earlier := range r.shape.Attended[:k] {
+		positions = positions[earlier.Max:]
+	}
+	pooled = make([]float64, len(r.row(table, target)))
+	n, total := offsets[a.Field+1]-offsets[a.Field], 0.0
+	if n == 0 {
+		return pooled, 0
+	}
+	for place := range n {
+		j, score := offsets[a.Field]+place, positions[place]
+		for d, q := range embedding(target) {
+			score += r.tensor("attention")[2*k] * q * embedding(j)[d]
+		}
+		if r.in.IDs[j] == r.in.IDs[target] {
+			score += r.tensor("attention")[2*k+1]
+		}
+		total += math.Exp(score)
+		for d, v := range r.row(table, j) {
+			pooled[d] += math.Exp(score) * v
+		}
+	}
+	for d := range pooled {
+		pooled[d] /= total
+	}
+	return pooled, math.Log(total / float64(n))
 }
 
 func (r *reference) linear(z []float64, i int, table string) {
 	for f := range r.in.Fields {
-		r.occurrences(i, f, func(j int32, x float64) {
+		r.occurrences(i, f, table, func(row []float64, x float64) {
 			for c := range z {
-				z[c] += x * r.row(table, j)[c]
+				z[c] += x * row[c]
 			}
 		})
 	}
@@ -129,8 +178,8 @@ func (r *reference) pairs(z []float64, i int) {
 	k, dim := len(z), r.spec.Architecture.Dim
 	var all []feature
 	for f := range r.in.Fields {
-		r.occurrences(i, f, func(j int32, x float64) {
-			all = append(all, feature{x, r.row("factors", j)[k:]})
+		r.occurrences(i, f, "factors", func(row []float64, x float64) {
+			all = append(all, feature{x, row[k:]})
 		})
 	}
 	for w := range r.in.Width {
@@ -150,9 +199,9 @@ func (r *reference) pairs(z []float64, i int) {
 // sum returns Σⱼ xⱼ·r[skip:skip+dim] of a field.
 func (r *reference) sum(i, f int, table string, skip, dim int) []float64 {
 	sum := make([]float64, dim)
-	r.occurrences(i, f, func(j int32, x float64) {
+	r.occurrences(i, f, table, func(row []float64, x float64) {
 		for d := range sum {
-			sum[d] += x * r.row(table, j)[skip+d]
+			sum[d] += x * row[skip+d]
 		}
 	})
 	return sum

@@ -34,11 +34,12 @@ type Suite struct {
 	Tolerance Tolerance
 	Kinds     []string // architecture kinds that the driver has; nil means all
 	Allocates bool     // the driver may allocate in the steady state
+	Attention bool     // the driver computes attended fields
 }
 
-// Run runs the suite with default settings.
+// Run runs the suite with default settings, and with attention.
 func Run(t *testing.T, compile func(*tidemill.Spec, engine.Shape) (engine.Model, error)) {
-	Suite{Compile: compile}.Run(t)
+	Suite{Compile: compile, Attention: true}.Run(t)
 }
 
 // Run runs the suite as subtests of t, named kind/loss/features/check.
@@ -49,7 +50,7 @@ func (s Suite) Run(t *testing.T) {
 	tol.Split = cmp.Or(tol.Split, 4e-6)
 	t.Run("refusals", s.refusals)
 	for _, c := range cases() {
-		if s.Kinds != nil && !slices.Contains(s.Kinds, c.spec.Architecture.Kind) {
+		if s.Kinds != nil && !slices.Contains(s.Kinds, c.spec.Architecture.Kind) || len(c.shape.Attended) > 0 && !s.Attention {
 			continue
 		}
 		t.Run(c.name, func(t *testing.T) { s.model(t, c) })
@@ -88,6 +89,8 @@ type testCase struct {
 	name  string
 	spec  *tidemill.Spec
 	shape engine.Shape
+	// shared is true if all fields draw from the same ids.
+	shared bool
 }
 
 func cases() []testCase {
@@ -154,6 +157,36 @@ func cases() []testCase {
 				name := k.kind + k.variant + "/" + h.label + "-" + h.loss + "/" + sh.name
 				all = append(all, testCase{name: name, spec: spec, shape: shape})
 			}
+		}
+	}
+	return append(all, rankingCases()...)
+}
+
+// rankingCases have fields that share their ids, without and with attention.
+func rankingCases() []testCase {
+	var all []testCase
+	for _, kind := range []string{tidemill.Logistic, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN} {
+		c := testCase{name: kind + "/binary-logistic/shared", shared: true}
+		c.shape = engine.Shape{Fields: 3, Width: 1, IsCross: make([]bool, 3), Outputs: 1}
+		c.spec = &tidemill.Spec{
+			Label:        tidemill.LabelSpec{Type: tidemill.Binary},
+			Architecture: tidemill.Architecture{Kind: kind, Loss: engine.LossLogistic, Dim: 3, Hidden: []int{5, 4}, Bottom: []int{4}, CrossLayers: 2},
+		}
+		if testrun.Long() || kind == tidemill.Logistic || kind == tidemill.DeepFM || kind == tidemill.DLRM {
+			all = append(all, c)
+		}
+		if !engine.Embeds(kind) {
+			continue
+		}
+		c.name = kind + "/binary-logistic/attention"
+		c.shape = engine.Shape{Fields: 6, Width: 1, IsCross: []bool{false, false, true, false, false, false}, Outputs: 1}
+		c.shape.Attended = []engine.Attended{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
+		if all = append(all, c); kind == tidemill.DeepFM {
+			classes := *c.spec
+			classes.Label = tidemill.LabelSpec{Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}
+			classes.Architecture.Loss, classes.Architecture.Dropout = engine.LossSoftmax, 0.3
+			c.name, c.spec, c.shape.Outputs = kind+"-dropout/multiclass-softmax/attention", &classes, 3
+			all = append(all, c)
 		}
 	}
 	return all

@@ -53,5 +53,8 @@ func (m *model) NewStepper() engine.Stepper {
 		s.counting = append(s.counting, int32(w))
 	}
 	s.planTasks()
+	if p.Attention != nil {
+		return newAttentive(s)
+	}
 	return s
 }

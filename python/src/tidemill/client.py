@@ -13,7 +13,7 @@ import os
 import threading
 import warnings
 import weakref
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
@@ -595,14 +595,16 @@ class Client:
         version: int | str | None = None,
         batch_rows: int = 256,
         explain: bool = False,
+        context: Mapping[str, Any] | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Asks for predictions on rows with the stream's own columns, or on one row, a dict of values;
         columns that the model does not want are left out. A two-dimensional numpy array has the model's columns in its order
         (`inputs`). All of one call are by one version: the one given, by its number or a label, or the one that serves.
         `batch_rows` is how many rows one request carries; a model may allow fewer than 1024. With `explain` the answer's
-        `made` has the columns that the model made of each row, such as how often a card paid within the hour."""
-        return self._serving().ask(Question(model, version, rows, batch_rows, explain))
+        `made` has the columns that the model made of each row, such as how often a card paid within the hour. `context` has
+        the columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request."""
+        return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context))
 
     @limited
     def contributions(
@@ -622,11 +624,12 @@ class Client:
         version: int | str | None = None,
         batch_rows: int = 256,
         explain: bool = False,
+        context: Mapping[str, Any] | None = None,
         timeout: float | None = None,
     ) -> Predictions:
         """Is `predict` for the caller's event loop."""
         with within(timeout):
-            return await self._serving().ask_async(Question(model, version, rows, batch_rows, explain))
+            return await self._serving().ask_async(Question(model, version, rows, batch_rows, explain, context=context))
 
     @limited
     def inputs(self, model: str, version: int | None = None, *, timeout: float | None = None) -> dict[str, str]:

@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import threading
 import weakref
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -168,13 +169,23 @@ class ExportedModel:
         Path(path).write_bytes(self._data)
 
     @limited
-    def predict(self, rows: Rows, *, replay: bool = False, batch_rows: int = 256, timeout: float | None = None) -> Predictions:
+    def predict(
+        self,
+        rows: Rows,
+        *,
+        replay: bool = False,
+        batch_rows: int = 256,
+        context: Mapping[str, Any] | None = None,
+        timeout: float | None = None,
+    ) -> Predictions:
         """Is `Client.predict`. If the model has windows, the rows must contain the aggregates. With `replay` these are computed
         along the rows instead, from empty windows: begin one window before the first row of interest."""
         s = self._server()
-        q = Question(s.model, None, rows, batch_rows)
+        q = Question(s.model, None, rows, batch_rows, context=context)
         if not replay:
             return s.predictor.ask(q)
+        if context:
+            raise InvalidError("a replay takes no context (add its columns to the rows)")
         empty = q.answer(s.predictor.inputs(s.model, None), [], s.version)
         with tempfile.TemporaryDirectory(prefix="tidemill-replay-") as folder:
             source, out = rows_file([rows] if is_row(rows) else rows, folder), str(Path(folder) / "scored.arrow")

@@ -8,7 +8,7 @@ import json
 import math
 import time
 import unicodedata
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
@@ -100,8 +100,9 @@ class Question:
         contributions: bool = False,
         *,
         words: bool = False,
+        context: Mapping[str, Any] | None = None,
     ) -> None:
-        self.contributions, self.words = contributions, words
+        self.contributions, self.words, self.context = contributions, words, dict(context or {})
         if batch_rows < 1:
             raise InvalidError(f"batch_rows is {batch_rows} (give 1 or more)")
         self.explain = explain
@@ -114,7 +115,7 @@ class Question:
 
     def row_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
         """Returns the request for one row of plain values, or None if `requests` is needed."""
-        row = None if self.explain or self.contributions else _row.single(self.rows)
+        row = None if self.explain or self.contributions or self.context else _row.single(self.rows)
         if row is None:
             return None
         inputs = {i.name: i for i in (*meta.inputs, *meta.optional_inputs)}
@@ -139,8 +140,13 @@ class Question:
         wants = [i for i in meta.inputs if i.name not in fills]  # the event time is listed as both
         names = [i.name for i in wants]
         odd: dict[str, str] = {}  # which matter only where the model wants them
-        table = to_table([self.rows] if is_row(self.rows) else self.rows, names, odd, empty_lists=True)
-        taken, given = [*names, *fills], [*table.column_names, *(c for c in odd if c not in table.column_names)]
+        own = [name for name in names if spelling(name, list(self.context), names) is None]
+        table = to_table([self.rows] if is_row(self.rows) else self.rows, own, odd, empty_lists=True)
+        shared = to_table([self.context], [], odd, empty_lists=True) if self.context else pa.table({})
+        if both := [c for c in shared.column_names if c in table.column_names]:
+            raise InvalidError(f"the rows and the context both have a column {both[0]!r} (give it in one of them)")
+        columns = [*table.column_names, *shared.column_names]
+        taken, given = [*names, *fills], [*columns, *(c for c in odd if c not in columns)]
         have = {name: c for name in taken if (c := spelling(name, given, taken)) is not None}
         for c in have.values():
             if c in odd:
@@ -149,12 +155,15 @@ class Question:
         if missing:
             raise InvalidError(f"the rows have no column {missing[0]!r} (the model wants {', '.join(names)})")
         inputs = [*wants, *(i for i in meta.optional_inputs if i.name in have)]
-        tensors = [Tensor(i.name, i.datatype, column_of(table, have[i.name], i)) for i in inputs]
+        once = {i.name for i in inputs if have[i.name] in shared.column_names}  # the server repeats these
+        if len(once) == len(inputs) and len(table) > 1:
+            raise InvalidError("the context has all columns that the model wants (leave those of the candidates in the rows)")
+        tensors = [Tensor(i.name, i.datatype, column_of(shared if i.name in once else table, have[i.name], i)) for i in inputs]
         out = []
-        for at in range(0, len(table), self.batch_rows):
-            n = min(self.batch_rows, len(table) - at)
+        for begin in range(0, len(table), self.batch_rows):
             req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
             for t in tensors:
+                at, n = (0, 1) if t.name in once else (begin, min(self.batch_rows, len(table) - begin))
                 data = t.rows(at, n)
                 tensor = inference_pb2.ModelInferRequest.InferInputTensor(name=t.name, datatype=t.datatype, shape=t.shape(n, at))
                 if lengths := t.lengths(at, n):

@@ -125,7 +125,7 @@ class Memory:
         "bucketize": _orders.keys("edges", "geometric", "uniform", "quantiles", "learn_rows", least=1),
         "hash": _orders.keys("buckets"),
         "vocabulary": _orders.keys("values", "learn_rows", "max_size"),
-        "multi_hot": _orders.keys("separator", "max", "words"),
+        "multi_hot": _orders.keys("separator", "max", "words", "attend"),
         "part": _orders.text,
         "cross": _orders.several,
     },
@@ -154,6 +154,10 @@ class Feature:
     cross: Sequence[str] | None = None
     _: KW_ONLY
     zone: str | None = None
+    ids: str | None = None
+    """features with the same ids share their embeddings; the default is the feature's name"""
+    length: int | None = None
+    """the number of elements of a vector; submit finds it for a list of floats"""
 
 
 @dataclass

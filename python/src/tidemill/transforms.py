@@ -125,7 +125,7 @@ def start(data: bytes, spec: Mapping[str, Any]) -> Start | None:
 
 
 def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
-    """Reads the full state of a spec's transforms, by feature."""
+    """Reads the full state of a spec's transforms, by feature. The elements of a vector are `name[0]`, `name[1]` and so on."""
     r, version = begin(data)
     weighs = version == 2 and bool(spec.get("weight"))
     label = spec.get("label") or {}
@@ -134,11 +134,13 @@ def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
     features = spec.get("features") or ()
     out: dict[str, Learned] = {}
     for f in features:
-        if f.get("standardize") is not None:
+        if f.get("standardize") is None:
+            continue
+        for name in [f"{f['name']}[{k}]" for k in range(f.get("length", 0))] or [f["name"]]:
             rows: float = r.float() if version == 2 else r.unsigned()
             weight = r.float() if version == 2 else rows
             mean, squares = r.float(), r.float()
-            out[f["name"]] = Moments(rows, mean, math.sqrt(squares / weight) if weight else 0.0)
+            out[name] = Moments(rows, mean, math.sqrt(squares / weight) if weight else 0.0)
     for f in features:
         if (f.get("bucketize") or {}).get("quantiles"):
             frozen, n = r.byte(), r.count()
@@ -219,7 +221,7 @@ def id_in(features: Mapping[str, Mapping[str, Any]], learned: Mapping[str, Learn
     f = features.get(name)
     if f is None:
         raise InvalidError(f"the job has no feature {name!r} (it has {', '.join(features)})")
-    seed = xxhash.xxh3_64_intdigest(name.encode())
+    seed = xxhash.xxh3_64_intdigest((f.get("ids") or name).encode())
     state = learned.get(name)
     if parts := f.get("cross"):
         if not isinstance(v, (tuple, list)) or len(v) != len(parts):
@@ -231,7 +233,7 @@ def id_in(features: Mapping[str, Mapping[str, Any]], learned: Mapping[str, Learn
         return bucket_id(seed, f, b, state, v)
     elif f.get("part"):
         h = special(seed, NULL) if absent(v) else number_id(seed, part_of(f["part"], v))
-    elif f.get("standardize") is not None or f.get("clip") or f.get("log1p") or f.get("impute") is not None:
+    elif any(f.get(key) is not None for key in ("standardize", "clip", "log1p", "impute", "length")):
         raise InvalidError(f"feature {name!r} is a number, which has no id (its weight is among the dense ones)")
     else:
         h = value_id(seed, v)

@@ -63,21 +63,21 @@ def fill(rows: Any, snapshot: Snapshot, table: str, feature: str, values: Sequen
     ids, weights = snapshot.table_weights(table)
     where = {int(i): k for k, i in enumerate(ids)}
     seed = int(snapshot.spec.get("seed", 0))
-    buckets = buckets_of(snapshot.spec, feature)
+    ids_name, buckets = ids_of(snapshot.spec, feature)
     for i, value in enumerate(values):
         if value is None:
             continue
-        row = id_of(feature, value, buckets)
+        row = id_of(ids_name, value, buckets)
         k = where.get(row)
         rows[i] = weights[k] if k is not None else first_row(begin, rows.shape[1], seed, table, row)
 
 
-def buckets_of(spec: Mapping[str, Any], feature: str) -> int:
-    """Returns how many buckets a feature is hashed to; 0: all 64 bits."""
+def ids_of(spec: Mapping[str, Any], feature: str) -> tuple[str, int]:
+    """Returns the name of a feature's ids, and how many buckets it is hashed to; 0: all 64 bits."""
     for f in spec.get("features") or ():
         if f.get("name") == feature:
             for other in ("vocabulary", "bucketize", "cross"):
                 if f.get(other):
                     raise refuse(f"feature {feature!r} has a {other}", "values are known of features with hash alone")
-            return int((f.get("hash") or {}).get("buckets", 0))
+            return f.get("ids") or feature, int((f.get("hash") or {}).get("buckets", 0))
     raise InvalidError(f"the snapshot's job has no feature {feature!r}")

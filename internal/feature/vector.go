@@ -1,0 +1,181 @@
+package feature
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill"
+)
+
+// A vector is a list of numbers of a fixed length. Each of its elements is a dense number of its own.
+
+// maxVector is the greatest length of a vector.
+const maxVector = 4096
+
+// IsVector reports whether a column of type t can only be used as a vector: it holds lists of floats.
+func IsVector(t arrow.DataType) bool { return classOf(t) == classVector }
+
+// VectorLength returns the most frequent length above 0 of the lists in arrays, the shorter of two equally frequent ones, or 0 if there is
+// none. same is false if a list that is not null has another length.
+func VectorLength(arrays []arrow.Array) (best int, same bool) {
+	counts, lists := map[int]int{}, 0
+	for _, arr := range arrays {
+		l, ok := listsOf(arr)
+		bitmap, off := nulls(arr)
+		for i := 0; ok && i < arr.Len(); i++ {
+			if !valid(bitmap, off, i) {
+				continue
+			}
+			lists++
+			if lo, hi := l.at(i); hi > lo {
+				n := hi - lo
+				if counts[n]++; counts[n] > counts[best] || counts[n] == counts[best] && n < best {
+					best = n
+				}
+			}
+		}
+	}
+	return best, counts[best] == lists
+}
+
+// numericList reports whether t is a list of whole or other numbers.
+func numericList(t arrow.DataType) bool {
+	c := classOf(t)
+	return c == classVector || c == classList && classOf(t.(arrow.ListLikeType).Elem()) == classInt
+}
+
+// vector checks a feature that has a length, or whose column needs one.
+func (c *checker) vector(path string, f *tidemill.FeatureSpec, r role, cl class) {
+	at := path + ".length"
+	switch {
+	case f.Length < 0 || f.Length > maxVector:
+		c.add(at, "", "length must be 1 to %d numbers, not %d", maxVector, f.Length)
+	case r != roleDense && f.Length > 0:
+		c.add(at, "keep either length or the transforms that make categories", "a vector is used as numbers, and cannot become categories")
+	case r != roleDense:
+		c.add(path+".column", "leave out the transforms that make categories", "column %q is a list of numbers, which is used as a vector", f.Column)
+	case cl == classUnknown:
+	case f.Length == 0:
+		c.add(at, "add length: with the number of elements in each row", "column %q is a vector, and no row shows its length", f.Column)
+	case cmp.Or(c.lengths[f.Column], f.Length) != f.Length:
+		c.add(at, "give both the same length", "another feature reads column %q as a vector of %d numbers", f.Column, c.lengths[f.Column])
+	default:
+		c.lengths[f.Column] = f.Length
+		t := c.schema.Field(findColumn(c.schema, f.Column, 0)).Type
+		if fixed, ok := t.(*arrow.FixedSizeListType); !numericList(t) {
+			c.add(at, "leave it out", "column %q has type %s, and a vector is a list of numbers", f.Column, t)
+		} else if ok && int(fixed.Len()) != f.Length {
+			c.add(at, "leave it out", "column %q has %d numbers in each row, not %d", f.Column, fixed.Len(), f.Length)
+		}
+	}
+}
+
+// loadElement writes one element of each row's vector to dst; null rows hold garbage.
+func loadElement(dst []float64, arr arrow.Array, element, length int) error {
+	l, ok := listsOf(arr)
+	if !ok || !numericList(arr.DataType()) {
+		return mismatch(arr, "a list of numbers")
+	}
+	bitmap, off := nulls(arr)
+	at := elementsOf(l.child)
+	for i := range dst {
+		switch lo, hi := l.at(i); {
+		case hi-lo == length:
+			dst[i] = at.value(lo + element)
+		case valid(bitmap, off, i):
+			return tidemill.Invalid("row %d: %s", "", i, wrongLength(hi-lo, length))
+		}
+	}
+	return nil
+}
+
+func wrongLength(have, want int) string {
+	return fmt.Sprintf("the list has %d numbers, and the vector needs %d", have, want)
+}
+
+// elements reads the numbers in a list column one by one.
+type elements struct {
+	f32 []float32
+	f64 []float64
+	arr arrow.Array
+}
+
+func elementsOf(arr arrow.Array) elements {
+	switch a := arr.(type) {
+	case *array.Float32:
+		return elements{f32: a.Float32Values()}
+	case *array.Float64:
+		return elements{f64: a.Float64Values()}
+	}
+	return elements{arr: arr}
+}
+
+func (e *elements) value(i int) float64 {
+	switch {
+	case e.f32 != nil:
+		return float64(e.f32[i])
+	case e.f64 != nil:
+		return e.f64[i]
+	}
+	switch a := e.arr.(type) {
+	case *array.Float16:
+		return float64(a.Value(i).Float32())
+	case *array.Int64:
+		return float64(a.Value(i))
+	case *array.Int32:
+		return float64(a.Value(i))
+	case *array.Int16:
+		return float64(a.Value(i))
+	case *array.Int8:
+		return float64(a.Value(i))
+	case *array.Uint64:
+		return float64(a.Value(i))
+	case *array.Uint32:
+		return float64(a.Value(i))
+	case *array.Uint16:
+		return float64(a.Value(i))
+	case *array.Uint8:
+		return float64(a.Value(i))
+	}
+	return math.NaN()
+}
+
+// checkVectors appends the rows whose list has another length than the column's vector, or an element that cannot be used.
+func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
+	l, ok := listsOf(arr)
+	if !ok || !numericList(arr.DataType()) {
+		return bad
+	}
+	limit := math.MaxFloat64
+	if c.bounded {
+		limit = math.MaxFloat32
+	}
+	bitmap, off := nulls(arr)
+	inner, innerOff := nulls(l.child)
+	at := elementsOf(l.child)
+	for i := range arr.Len() {
+		if !valid(bitmap, off, i) {
+			continue
+		}
+		lo, hi := l.at(i)
+		reason := ""
+		if hi-lo != c.length {
+			reason = wrongLength(hi-lo, c.length)
+		}
+		for k := lo; k < hi && reason == ""; k++ {
+			if !valid(inner, innerOff, k) {
+				reason = fmt.Sprintf("element %d is missing; a vector has all its numbers, or is null as a whole", k-lo)
+			} else if v := at.value(k); !(math.Abs(v) <= limit) {
+				reason = fmt.Sprintf("element %d, %v, is not a finite 32-bit number", k-lo, v)
+			}
+		}
+		if reason != "" {
+			bad = append(bad, BadRow{Row: i, Column: c.Name, Reason: reason, Cause: tidemill.BadValue})
+		}
+	}
+	return bad
+}

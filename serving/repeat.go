@@ -1,0 +1,45 @@
+package serving
+
+import (
+	"fmt"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	source "github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// An input with one row stands for all rows of its request. A client that ranks many candidates sends the user's columns once.
+
+// countRepeats adds the memory that the repeats of such inputs take to grown.
+func countRepeats(inputs []Input, place []int, rows int, grown *Growth) error {
+	for _, p := range place {
+		if p == 0 || inputs[p-1].Shape[0] == int64(rows) {
+			continue
+		}
+		t := &inputs[p-1]
+		size := 8*t.elements() + len(t.Raw) + len(t.JSON)
+		if t.Values != nil {
+			size += len(t.Values.Data)
+		}
+		if err := grown.Add(int64(rows-1) * int64(size)); err != nil {
+			return fmt.Errorf("input %s is repeated for %d rows: %w", Quote(t.Name), rows, err)
+		}
+	}
+	return nil
+}
+
+// repeat returns an array with the one row of arr n times. It releases arr, and the caller releases the result.
+func repeat(arr arrow.Array, n int) (arrow.Array, error) {
+	defer arr.Release()
+	one := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{{Type: arr.DataType(), Nullable: true}}, nil), []arrow.Array{arr}, 1)
+	defer one.Release()
+	all, err := source.Take(one, make([]int, n), memory.DefaultAllocator)
+	if err != nil {
+		return nil, err
+	}
+	defer all.Release()
+	all.Column(0).Retain()
+	return all.Column(0), nil
+}
