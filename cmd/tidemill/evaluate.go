@@ -32,7 +32,7 @@ func (f *evaluateFlags) add(cmd *cobra.Command, p *peer) {
 	fl.StringVar(&f.serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
 	fl.StringVar(&f.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
 	fl.StringVar(&f.Label, "label", "", "column that holds the label (default: the job's)")
-	fl.StringVar(&f.By, "by", "", "also report the metrics for each value of this column")
+	fl.StringVar(&f.By, "by", "", "also report the metrics for each value of this column, and their mean AUC")
 	fl.IntVar(&f.Bins, "bins", 0, "number of bins for numbers and times in --by; 0 lists each value (default: 10 if there are more than 31 values)")
 	fl.BoolVar(&f.All, "all", false, "for a topic, include the rows that the version was trained on")
 	fl.Float64SliceVar(&f.precision, "precision", nil, "find the threshold with the highest recall at this precision, such as 0.9")

@@ -114,6 +114,9 @@ func tellGroups(w io.Writer, e *replay.Evaluation) {
 	if more := len(e.Slices) - len(shown); more > 0 {
 		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
 	}
+	if e.MeanAUC != nil {
+		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, figure(e.MeanAUC), count(e.AUCValues), count(e.AUCRows))
+	}
 }
 
 // slicesShown is how many slices people are shown.

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"sort"
+
+	"github.com/tidemill/tidemill"
 )
 
 // A Group is the rows with one value of a column, or with a number in one bin.
@@ -31,22 +33,18 @@ const (
 type Grouping struct {
 	index   map[string]int32 // of values
 	values  []string
-	rows    []int32   // by row: the index of its value, or -1 beyond MaxGroups
+	rows    []int32   // by row: the index of its value
 	numbers []float64 // by row: its number, or NaN
 }
 
 // Add records the next row's value as text, and as a number. The number is NaN if the value is missing or no number.
 func (g *Grouping) Add(text string, number float64) {
 	at, ok := g.index[text]
-	switch {
-	case ok:
-	case len(g.values) == MaxGroups:
-		at = -1
-	default:
+	if !ok {
 		if g.index == nil {
 			g.index = map[string]int32{}
 		}
-		at = int32(len(g.values)) //nolint:gosec // at most MaxGroups
+		at = int32(len(g.values)) //nolint:gosec // memory holds fewer rows
 		g.index[text], g.values = at, append(g.values, text)
 	}
 	g.rows, g.numbers = append(g.rows, at), append(g.numbers, number)
@@ -66,19 +64,51 @@ func (g *Grouping) Groups(s *Sheet, bins int, format func(float64) string) (grou
 		slices.Sort(sorted)
 		return g.binned(s, sorted, bins, format), 0
 	}
-	members := make([][]int, len(g.values))
-	for row, at := range g.rows {
-		if at < 0 {
-			ungrouped++
+	for at, rows := range g.members() {
+		if at < MaxGroups {
+			groups = append(groups, Group{Value: g.values[at], Result: s.subset(rows).Result()})
 		} else {
-			members[at] = append(members[at], row)
+			ungrouped += int64(len(rows))
 		}
-	}
-	for at, value := range g.values {
-		groups = append(groups, Group{Value: value, Result: s.subset(members[at]).Result()})
 	}
 	slices.SortFunc(groups, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Rows, a.Rows), cmp.Compare(a.Value, b.Value)) })
 	return groups, ungrouped
+}
+
+// members returns the rows of each value.
+func (g *Grouping) members() [][]int {
+	members := make([][]int, len(g.values))
+	for row, at := range g.rows {
+		members[at] = append(members[at], row)
+	}
+	return members
+}
+
+// GroupAUC is the mean AUC of the rows with the same value, each value weighted by its rows. Values without an AUC are left out.
+type GroupAUC struct {
+	MeanAUC   *float64 `json:"group_auc,omitempty"` // nil if no value has an AUC
+	AUCValues int64    `json:"group_auc_values,omitempty"`
+	AUCRows   int64    `json:"group_auc_rows,omitempty"` // of those values
+}
+
+// AUC computes the GroupAUC of the rows of s. It covers all values, also those beyond MaxGroups and those that Groups puts into bins.
+func (g *Grouping) AUC(s *Sheet) (out GroupAUC) {
+	if s.label.Type == tidemill.Regression {
+		return out
+	}
+	var sum, total float64
+	for _, rows := range g.members() {
+		auc := s.subset(rows).Result().AUC
+		if auc == nil {
+			continue
+		}
+		out.AUCValues, out.AUCRows = out.AUCValues+1, out.AUCRows+int64(len(rows))
+		for _, i := range rows {
+			sum, total = sum+s.weight(i)**auc, total+s.weight(i)
+		}
+	}
+	out.MeanAUC = known(sum, total)
+	return out
 }
 
 // binned is Groups for numbers. Equal numbers share a bin, and the later bins share the remaining rows evenly.

@@ -50,8 +50,9 @@ type Evaluation struct {
 	Refused int64  `json:"refused,omitempty"` // rows of a topic with a value that the model cannot take
 	Where   string `json:"where,omitempty"`   // the job's condition
 
-	By         string                  `json:"by,omitempty"`
-	Slices     []evaluate.Group        `json:"slices,omitempty"`
+	By     string           `json:"by,omitempty"`
+	Slices []evaluate.Group `json:"slices,omitempty"`
+	evaluate.GroupAUC
 	Importance *attribution.Importance `json:"importance,omitempty"`
 	Notes      []string                `json:"notes,omitempty"`
 }
@@ -377,6 +378,7 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 		e.note("no threshold can be chosen, because all rows have the same label")
 	}
 	if e.By != "" {
+		out.GroupAUC = e.grouping.AUC(e.sheet)
 		var ungrouped int64
 		if out.Slices, ungrouped = e.grouping.Groups(e.sheet, e.Bins, e.bound); ungrouped > 0 {
 			e.note("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evaluate.MaxGroups, ungrouped)

@@ -559,8 +559,8 @@ class Client:
         which only the rows count that the version was not trained on. `version` may be any retained one.
 
         `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has
-        the metrics for each of its values, or for `bins` ranges of its numbers. `precision`, `recall` and `share` (of the
-        rows to flag) each ask for a threshold, which the answer has in `chosen`."""
+        the metrics for each of its values, or for `bins` ranges of its numbers, and `group_auc` is their mean AUC.
+        `precision`, `recall` and `share` (of the rows to flag) each ask for a threshold, which the answer has in `chosen`."""
         return evaluate(self, model, data, version, by, bins=bins, label=label, precision=precision, recall=recall, share=share)
 
     @limited

@@ -55,6 +55,8 @@ class Evaluation:
     """The threshold for each of the arguments `precision`, `recall` and `share` that was given; None if no threshold meets it."""
     notes: tuple[str, ...] = field(default=(), kw_only=True)
     """Warnings about the rows, such as windows that had no history."""
+    group_auc: float | None = field(default=None, kw_only=True)
+    """With `by`: the mean AUC of the rows with the same value, each value weighted by its rows."""
 
 
 @dataclass(frozen=True)
@@ -89,7 +91,7 @@ def evaluate(
 ) -> Evaluation:
     """Runs `tidemill evaluate` against the client's node. The options are its flags."""
     o = measured(client, model, data, version, flags(by=by, **options))
-    names = ("log_loss", "auc", "accuracy", "precision", "recall", "rmse", "mae", "r2", "average_precision")
+    names = ("log_loss", "auc", "accuracy", "precision", "recall", "rmse", "mae", "r2", "average_precision", "group_auc")
     return Evaluation(
         model=o["model"],
         version=o["version"],
