@@ -191,7 +191,7 @@ type TimeSpec struct {
 }
 
 // MemorySpec is a column that a job makes. One of Expr, Count, Sum and so on is given. All but Expr remember: they are over the
-// rows of one key within a time, up to the row itself and with it, but for Lag and Since. A window over the label
+// rows of one key within a time, up to the row itself and with it, but for Lag, Since and Recent. A window over the label
 // holds only earlier labels that are at least LabelSpec.Delay old.
 type MemorySpec struct {
 	Name string `json:"name" yaml:"name"`
@@ -221,12 +221,19 @@ type MemorySpec struct {
 	Tile time.Duration `json:"tile,omitempty" yaml:"tile"`
 	// Rows replaces Within in a window over the label: the window holds the labels of so many rows. It needs no event time, and has no key.
 	Rows int `json:"rows,omitempty" yaml:"rows"`
+	// Recent makes a history: the list of the key's last N values before the row, newest first and without nulls. It names a column or an
+	// expression, which may read the label. Its window is exactly Within.
+	Recent string `json:"recent,omitempty" yaml:"recent"`
+	N      int    `json:"n,omitempty" yaml:"n"`
+	// MaxBytes is the length of the longest text that Recent, Lag, First or Last keeps; 0 means 64. A longer text counts as null.
+	MaxBytes int `json:"max_bytes,omitempty" yaml:"max_bytes"`
 }
 
 // What a column remembers, by its key in a job file.
 const (
 	MeasureCount, MeasureSum, MeasureMean, MeasureMin, MeasureMax        = "count", "sum", "mean", "min", "max"
 	MeasureFirst, MeasureLast, MeasureLag, MeasureSince, MeasureDistinct = "first", "last", "lag", "since", "distinct"
+	MeasureRecent                                                        = "recent"
 )
 
 // Measure is one of them, of a column, an expression or all rows, "*". Known: nulls are passed over, as the words IGNORE NULLS behind it say.
@@ -240,7 +247,7 @@ func (m *MemorySpec) Measures() []Measure {
 	var all []Measure
 	for _, x := range []Measure{
 		{MeasureCount, m.Count, true}, {MeasureSum, m.Sum, true}, {MeasureMean, m.Mean, true}, {MeasureMin, m.Min, true}, {MeasureMax, m.Max, true}, {MeasureFirst, m.First, false}, {MeasureLast, m.Last, false},
-		{MeasureLag, m.Lag, false}, {MeasureSince, m.Since, true}, {MeasureDistinct, m.Distinct, true},
+		{MeasureLag, m.Lag, false}, {MeasureSince, m.Since, true}, {MeasureDistinct, m.Distinct, true}, {MeasureRecent, m.Recent, true},
 	} {
 		if x.Of == "" {
 			continue

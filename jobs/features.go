@@ -108,7 +108,11 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		}
 		for _, m := range s.Columns { // they are there to be used
 			if m.Expr == "" && !schema.HasField(m.Name) {
-				s.Features = append(s.Features, tidemill.FeatureSpec{Name: m.Name, Column: m.Name})
+				f := tidemill.FeatureSpec{Name: m.Name, Column: m.Name}
+				if m.Recent != "" {
+					f.MultiHot = &tidemill.MultiHot{}
+				}
+				s.Features = append(s.Features, f)
 			}
 		}
 		return j.tryColumns(ctx, s)

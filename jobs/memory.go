@@ -22,7 +22,7 @@ import (
 // dealtRows is how many rows are looked at to see how a topic is dealt.
 const dealtRows = 1 << 16
 
-// remembers refuses a topic whose partitions are dealt otherwise than columns that remember need it. It has a job that begins inside
+// remembers refuses a topic whose partitions are dealt otherwise than columns that remember need it, or whose texts are too long for them. It has a job that begins inside
 // the log read one window back first: those rows are remembered and not trained. It returns what there is to say.
 func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
 	s := doc.Spec
@@ -33,13 +33,16 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 	if err != nil || len(plan.Made()) == 0 {
 		return nil, err
 	}
-	if info.Partitions > 1 && !merged.InTimeOrder(s) {
+	if spread := info.Partitions > 1 && !merged.InTimeOrder(s); spread || plan.KeepsText() {
 		seen := plan.Spread(info.Name)
 		seen.Grown = len(info.Former) > 0
 		var bad error
 		if err := source.Sample(ctx, topic, info, dealtRows, func(p int, rows arrow.RecordBatch) {
-			if bad == nil {
+			if bad == nil && spread {
 				bad = seen.See(p, rows)
+			}
+			if bad == nil && plan.KeepsText() {
+				bad = plan.CheckTexts(rows)
 			}
 		}); err != nil {
 			return nil, err

@@ -254,9 +254,10 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 	})
 }
 
-// dealt refuses a topic whose partitions are dealt otherwise than columns that remember need it. locate places the refusal in the statement.
+// dealt refuses a topic whose partitions are dealt otherwise than columns that remember need it, or whose texts are too long for them.
+// locate places the refusal in the statement.
 func (s *submission) dealt(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
-	if s.info.Partitions == 1 {
+	if s.info.Partitions == 1 && !plan.KeepsText() {
 		return nil
 	}
 	seen := plan.Spread(s.info.Name)
@@ -265,6 +266,9 @@ func (s *submission) dealt(ctx context.Context, plan *windowed.Plan, locate func
 	err := source.Sample(ctx, s.from, s.info, dealtRows, func(p int, rows arrow.RecordBatch) {
 		if bad == nil {
 			bad = seen.See(p, rows)
+		}
+		if bad == nil && plan.KeepsText() {
+			bad = plan.CheckTexts(rows)
 		}
 	})
 	if in := (*tidemill.InputError)(nil); errors.As(bad, &in) {

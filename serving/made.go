@@ -23,7 +23,7 @@ type Made struct {
 	Name, Datatype string
 	Raw            []byte   // little-endian; BYTES with a 4-byte length each
 	Nulls          string   // the positions of missing elements, with commas between them
-	Width          []int64  // of contributions: the dimensions after the rows
+	Width          []int64  // of contributions and histories: the dimensions after the rows
 	Columns        []string // of contributions: what they are of
 	Classes        []string // of contributions: as in Description
 	Background     string   // of contributions: "recent" or "probes"; "" if a constant answers
@@ -54,13 +54,17 @@ func madeBy(m *predict.Model) ([]Field, error) {
 	var all []Field
 	for _, c := range m.Spec().Columns {
 		if t, ok := of[c.Name]; ok {
+			shape := []int64{-1}
+			if list, ok := t.(*arrow.ListType); ok {
+				t, shape = list.Elem(), []int64{-1, -1}
+			}
 			none := array.MakeArrayOfNull(memory.DefaultAllocator, t, 0)
 			datatype, _, err := tensor.Encode(none)
 			none.Release()
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, Field{Name: c.Name, Datatype: datatype, Shape: []int64{-1}})
+			all = append(all, Field{Name: c.Name, Datatype: datatype, Shape: shape})
 		}
 	}
 	return all, nil
@@ -100,11 +104,20 @@ func (v *version) show(rows arrow.RecordBatch, names []string) ([]Made, error) {
 		} else {
 			col = rows.Column(rows.Schema().FieldIndices(name)[0])
 		}
+		var width []int64
+		if lists, ok := col.(array.ListLike); ok {
+			elements, longest, err := tensor.Pad(lists)
+			if err != nil {
+				return nil, err
+			}
+			defer elements.Release()
+			col, width = elements, []int64{longest}
+		}
 		datatype, raw, err := tensor.Encode(col)
 		if err != nil {
 			return nil, err
 		}
-		out[i] = Made{Name: name, Datatype: datatype, Raw: raw, Nulls: tensor.Nulls(col)}
+		out[i] = Made{Name: name, Datatype: datatype, Raw: raw, Nulls: tensor.Nulls(col), Width: width}
 	}
 	return out, nil
 }

@@ -124,6 +124,7 @@ type featured struct {
 	Forgotten int64 `json:"forgotten,omitempty"`
 	Late      int64 `json:"late,omitempty"`
 	Beyond    int64 `json:"beyond,omitempty"`
+	Long      int64 `json:"long,omitempty"`
 	// WholeFrom is when windows no longer reach back before the first row that the topic still holds.
 	WholeFrom *time.Time `json:"whole_from,omitempty"`
 	Notes     []string   `json:"notes,omitempty"`
@@ -186,6 +187,7 @@ func (a *app) features(ctx context.Context, doc *spec.Document, l *rowLog, forma
 			return err
 		}
 		t.out.Forgotten, t.out.Late, t.out.Beyond = t.out.Forgotten+pages.Forgotten, t.out.Late+pages.Late, t.out.Beyond+pages.Beyond
+		t.out.Long += pages.Long
 	}
 	if err := errors.Join(w.Close(), b.Flush(), f.Close()); err != nil {
 		return err
@@ -322,6 +324,7 @@ func (t *tabler) note(strays int64) {
 	say(o.Forgotten > 0, "%s values are missing, as there was no room for their keys: raise train.max_rows above %s", count(o.Forgotten), count(int64(t.most)))
 	say(o.Late > 0, "%s rows came late, after some of what they look back at had made room: raise time.max_out_of_order", count(o.Late))
 	say(o.Beyond > 0, "%s numbers are not finite or too large for a sum, and left out of it", count(o.Beyond))
+	say(o.Long > 0, "%s texts are too long for the column that keeps them, and count as null: raise its max_bytes, which is %d by default", count(o.Long), windowed.DefaultBytes)
 	say(strays > 0, "about %d rows in a thousand lie in another partition than others of their key, and do not see those", strays)
 }
 

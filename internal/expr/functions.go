@@ -79,8 +79,11 @@ var aggregates = map[string]string{
 	"MEDIAN": "use AVG", "VARIANCE": "use AVG", "FIRST_VALUE": "", "LAST_VALUE": "", "LAG": "", "LEAD": "leave it out: it is not known yet when the row comes",
 	"ROW_NUMBER": "write COUNT(*) OVER a window", "RANK": "use COUNT, SUM or AVG", "DENSE_RANK": "use COUNT, SUM or AVG", "NTILE": "use COUNT, SUM or AVG", "APPROX_COUNT_DISTINCT": "", "ANY_VALUE": "use COUNT, SUM or AVG",
 	"COUNTIF": "write COUNT(NULLIF(amount > 1, FALSE))", "COUNT_IF": "write COUNT(NULLIF(amount > 1, FALSE))", "SUMIF": "write SUM(CASE WHEN country = 'de' THEN amount END)",
-	"GROUP_CONCAT": "use COUNT, SUM or AVG", "STRING_AGG": "use COUNT, SUM or AVG", "LISTAGG": "use COUNT, SUM or AVG", "ARRAY_AGG": "use COUNT, SUM or AVG", "COLLECT_LIST": "use COUNT, SUM or AVG",
+	"GROUP_CONCAT": "use COUNT, SUM or AVG", "STRING_AGG": "use COUNT, SUM or AVG", "LISTAGG": "use COUNT, SUM or AVG", "ARRAY_AGG": forHistory, "COLLECT_LIST": forHistory,
+	"LIST": forHistory, "MAX_BY": "", "ARG_MAX": "",
 }
+
+const forHistory = "write MAX_BY(item, ts, 20) OVER a window for the last 20 items"
 
 // Aggregate reports whether a word is a function over rows; remedy is what works in place of one that is not there.
 func Aggregate(word string) (remedy string, ok bool) {

@@ -1,6 +1,9 @@
 package feature
 
-import "github.com/apache/arrow-go/v18/arrow"
+import (
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+)
 
 // Reader reads single columns as transforms do, for who makes columns of rows before there is a Plan. It belongs to one
 // goroutine.
@@ -22,6 +25,36 @@ func (r *Reader) Numbers(dst []float64, arr arrow.Array) error {
 func (r *Reader) Wholes(dst []int64, arr arrow.Array) bool {
 	return classOf(arr.DataType()) == classInt && loadInts(dst, arr)
 }
+
+// Texts writes the values of a column of text, which share its memory, and which of them are null.
+func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
+	values, index := arr, func(i int) int { return i }
+	if d, ok := arr.(*array.Dictionary); ok {
+		values, index = array.MakeFromData(d.Data().Dictionary()), d.GetValueIndex
+		defer values.Release()
+	}
+	t, err := textsOf(values)
+	if err != nil {
+		return err
+	}
+	for i := range dst {
+		if dst[i], null[i] = nil, true; arr.IsNull(i) {
+			continue
+		}
+		if k := index(i); k < 0 || k >= t.n {
+			return mismatch(arr, "a dictionary with indices inside it")
+		} else if values.IsValid(k) {
+			dst[i], null[i] = t.at(k), false
+		}
+	}
+	return nil
+}
+
+// Text reports whether values of a type are text or bytes.
+func Text(t arrow.DataType) bool { return classOf(t) == classText }
+
+// UTF8 reports whether values of a type are text, and not any bytes.
+func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 
 // ColumnTimes is Plan.Times of a column whose times are in UTC where they name no zone.
 func ColumnTimes(dst []int64, arr arrow.Array) []int64 { return timesOf(dst, arr, nil) }

@@ -118,6 +118,9 @@ func memorySense(m *tidemill.MemorySpec) string {
 	for _, x := range m.Measures() {
 		what = x.Kind + " of " + x.Of
 	}
+	if m.N > 0 {
+		what = fmt.Sprintf("%d %s", m.N, what)
+	}
 	if m.Rows > 0 {
 		return fmt.Sprintf("%s in %d rows", what, m.Rows)
 	}

@@ -184,7 +184,7 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 		outputs = outputs[:last]
 	}
 	for i, o := range outputs[1:] {
-		col, err := tensor.Decode(o.Datatype, raw[i+1], o.Parameters[servingpb.ParamNulls].GetStringParam(), int(rows.NumRows()))
+		col, err := madeColumn(o, raw[i+1], int(rows.NumRows()))
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", o.Name, err)
 		}
@@ -192,6 +192,23 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	}
 	e.Made = array.NewRecordBatch(arrow.NewSchema(fields, nil), cols, rows.NumRows())
 	return e, nil
+}
+
+// madeColumn decodes an output of n rows that the model has made. One with two dimensions is a history.
+func madeColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw []byte, n int) (arrow.Array, error) {
+	nulls := o.Parameters[servingpb.ParamNulls].GetStringParam()
+	if len(o.Shape) != 2 {
+		return tensor.Decode(o.Datatype, raw, nulls, n)
+	}
+	if o.Shape[1] < 0 || o.Shape[1] > int64(len(raw)) {
+		return nil, fmt.Errorf("shape %v for %d bytes: %w", o.Shape, len(raw), tidemill.ErrCorrupt)
+	}
+	elements, err := tensor.Decode(o.Datatype, raw, nulls, n*int(o.Shape[1]))
+	if err != nil {
+		return nil, err
+	}
+	defer elements.Release()
+	return tensor.Unpad(elements, n)
 }
 
 // Prepared is a request that is encoded, so that sending it costs a client little.

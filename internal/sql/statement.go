@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -47,27 +48,30 @@ type part struct {
 
 // item is an element of the SELECT list.
 type item struct {
-	name  name
-	at    int     // where it begins
-	part          // nil node: over
-	fn    string  // COUNT, SUM or AVG
-	of    name    // its column, or *
-	arg   part    // in place of of: an expression
-	over  *window // where fn is
-	known bool    // nulls are passed over
-	all   bool    // *
-	asks  name    // the model of PREDICT
-	late  *Later  // a label from another topic
+	name   name
+	at     int     // where it begins
+	part           // nil node: over
+	fn     string  // COUNT, SUM or AVG
+	of     name    // its column, or *
+	arg    part    // in place of of: an expression
+	over   *window // where fn is
+	known  bool    // nulls are passed over
+	n      name    // of a history: its length
+	newest name    // of a history: the column that orders its values
+	all    bool    // *
+	asks   name    // the model of PREDICT
+	late   *Later  // a label from another topic
 }
 
 // window is what a memory looks back at.
 type window struct {
-	open   int // it has no bound: one more than where it stands
-	at     int
-	by     []name
-	order  name
-	within time.Duration
-	key    string // by as YAML, once an item has needed it
+	open    int // it has no bound: one more than where it stands
+	at      int
+	by      []name
+	order   name
+	within  time.Duration
+	exclude int    // where EXCLUDE CURRENT ROW stands; 0 if the window includes the row
+	key     string // by as YAML, once an item has needed it
 }
 
 // example is a whole window.
@@ -496,6 +500,9 @@ func (r *reader) aggregate(s *statement) item {
 		it.known = r.Accept("IGNORE", "NULLS")
 		r.Accept("RESPECT", "NULLS")
 	}
+	if measures[it.fn] == tidemill.MeasureRecent {
+		r.history(&it)
+	}
 	r.Expect(")", "write COUNT(*) OVER h, or SUM(amount) OVER h")
 	if r.Is("FILTER") {
 		r.Fail(r.Peek().At, "write "+it.fn+"(CASE WHEN amount > 1 THEN amount END), or filter the whole job by WHERE", "there is no FILTER")
@@ -505,6 +512,29 @@ func (r *reader) aggregate(s *statement) item {
 	}
 	r.over(s, fn, &it)
 	return it
+}
+
+// historyForm is the remedy for a history that is written otherwise.
+const historyForm = "write MAX_BY(item, ts, 20) OVER h for the last 20 items"
+
+// history reads the arguments of MAX_BY that follow the value.
+func (r *reader) history(it *item) {
+	r.Expect(",", historyForm)
+	p := r.part()
+	if p.node.Op != expr.OpColumn {
+		r.Fail(p.from, historyForm, "a history is ordered by the column with the event's time")
+	}
+	if !r.Accept(",") {
+		r.Fail(r.Peek().At, historyForm+", or LAG(item) OVER h for one", "%s needs the number of values", it.fn)
+	}
+	n := r.Next()
+	if n.Kind != expr.Number || strings.Trim(n.Text, "0123456789") != "" {
+		r.Fail(n.At, historyForm, "%s is no number of values", n)
+	}
+	it.newest, it.n = name{p.node.Name, p.from}, name{cmp.Or(strings.TrimLeft(n.Text, "0"), "0"), n.At}
+	if r.Is(")") && strings.EqualFold(r.PeekAt(1).Text, "FILTER") {
+		r.Fail(r.PeekAt(1).At, "write MAX_BY(CASE WHEN clicked = 1 THEN item END, ts, 20)", "there is no FILTER")
+	}
 }
 
 // since is what stands for the time since a key's last row, EXTRACT(EPOCH FROM ts - LAG(ts) OVER h).
@@ -620,8 +650,10 @@ func (r *reader) frame(w *window, at int) {
 			r.Fail(t.At, "write AND CURRENT ROW", "rows to come are not known when a row comes")
 		}
 	}
-	if r.Is("EXCLUDE") {
-		r.Fail(r.Peek().At, "leave it out: a row counts itself", "there is no EXCLUDE")
+	if t = r.Peek(); r.Accept("EXCLUDE", "CURRENT", "ROW") {
+		w.exclude = t.At
+	} else if r.Is("EXCLUDE") {
+		r.Fail(t.At, "leave it out; only the window of a history has EXCLUDE CURRENT ROW", "there is no EXCLUDE %s", strings.ToUpper(r.PeekAt(1).Text))
 	}
 	r.Expect(")", "write "+form+")")
 }
@@ -781,6 +813,14 @@ func (r *reader) resolve(s *statement) {
 		}
 		if it.over.open > 0 && it.fn != "LAG" && it.fn != since {
 			r.Fail(it.over.open-1, "add RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW", "this window has no bound")
+		}
+		switch history := measures[it.fn] == tidemill.MeasureRecent; {
+		case !history && it.over.exclude > 0:
+			r.Fail(it.over.exclude, "leave it out: a row counts itself", "EXCLUDE is only for the window of MAX_BY")
+		case history && it.over.exclude == 0:
+			r.Fail(it.over.at, "add EXCLUDE CURRENT ROW at the end of the window", "a history holds the values before the row, and this window includes the row")
+		case history && it.newest.text != it.over.order.text:
+			r.Fail(it.newest.at, "write "+expr.Quote(it.over.order.text), "a history is ordered by the time of its window")
 		}
 		if order.text != "" && it.over.order.text != order.text {
 			r.Fail(it.over.order.at, "order all by "+order.text, "windows of two times")

@@ -146,8 +146,12 @@ func (r *reader) tree(s *statement) *node {
 	label := root.add("label", "", s.items[0].name.at)
 	columns := &node{key: "columns", origin: origin{at: s.items[0].name.at}}
 	features := &node{key: "features", origin: columns.origin}
+	histories := map[string]bool{}
 	for i := range s.items {
 		r.column(s, &s.items[i], columns, features, label)
+		if s.items[i].n.text != "" {
+			histories[spec.Quote(s.items[i].name.text)] = true
+		}
 	}
 	for _, it := range s.items {
 		if it.over != nil {
@@ -182,6 +186,11 @@ func (r *reader) tree(s *statement) *node {
 	if root.find("architecture") == nil {
 		root.add("architecture", "", s.model.at).add("kind", tidemill.Auto, s.model.at)
 	}
+	for _, f := range features.parts { // a history is a list, which only multi_hot reads
+		if c := f.find("column"); c != nil && histories[c.value] && f.find("multi_hot") == nil {
+			f.add("multi_hot", "{}", f.origin.at)
+		}
+	}
 	r.unused(root, features, listed)
 	if len(features.parts) == 0 {
 		r.Fail(s.items[0].name.at, "name the columns that the model is to learn from", "the model has nothing to learn from")
@@ -211,6 +220,9 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 			r.expression(c, "expr", &it.part)
 		} else {
 			r.measured(c, measures[it.fn], it)
+			if it.n.text != "" {
+				c.add("n", it.n.text, it.n.at)
+			}
 			w := it.over
 			if len(w.by) > 0 {
 				if len(w.by) > windowed.MaxBy {
@@ -299,6 +311,7 @@ var measures = map[string]string{
 	"COUNT": tidemill.MeasureCount, "SUM": tidemill.MeasureSum, "AVG": tidemill.MeasureMean, "MIN": tidemill.MeasureMin, "MAX": tidemill.MeasureMax,
 	"FIRST_VALUE": tidemill.MeasureFirst, "FIRST": tidemill.MeasureFirst, "LAST_VALUE": tidemill.MeasureLast, "LAST": tidemill.MeasureLast,
 	"LAG": tidemill.MeasureLag, "APPROX_COUNT_DISTINCT": tidemill.MeasureDistinct, since: tidemill.MeasureSince,
+	"MAX_BY": tidemill.MeasureRecent, "ARG_MAX": tidemill.MeasureRecent,
 }
 
 func oneLine(r rune) rune {

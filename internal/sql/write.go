@@ -68,7 +68,7 @@ func normal(s *tidemill.Spec) string {
 	for i := range c.Columns {
 		m := &c.Columns[i]
 		m.Expr = canonical(m.Expr, s.Stream.Topic)
-		for _, of := range []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since} {
+		for _, of := range []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent} {
 			if n := windowed.Expression(*of, s.Stream.Topic, nil); n != nil {
 				*of = "(" + n.String() + ")"
 			}
@@ -183,6 +183,9 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 	if by != nil {
 		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
 	}
+	if m.Recent != "" {
+		over += " EXCLUDE CURRENT ROW"
+	}
 	at, known := w.numbers[over]
 	if !known {
 		at, w.windows = len(w.windows), append(w.windows, over)
@@ -206,7 +209,13 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 	if x.Kind == tidemill.MeasureSince {
 		item = fmt.Sprintf("EXTRACT(EPOCH FROM %[1]s - LAG(%[1]s) OVER w%[2]d)", expr.Quote(w.order), at+1)
 	}
+	if x.Kind == tidemill.MeasureRecent {
+		item = fmt.Sprintf("MAX_BY(%s, %s, %d) OVER w%d", what, expr.Quote(w.order), m.N, at+1)
+	}
 	w.list = append(w.list, item+name)
+	if m.MaxBytes > 0 {
+		w.options = append(w.options, setting{[]string{"columns", m.Name, "max_bytes"}, fmt.Sprint(m.MaxBytes)})
+	}
 	if m.Tile > 0 {
 		w.options = append(w.options, setting{[]string{"columns", m.Name, "tile"}, expr.QuoteText(m.Tile.String())})
 	}

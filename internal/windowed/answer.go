@@ -48,7 +48,7 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 			p.group(a, w, k, pages[p.groups[k].table])
 		}
 	})
-	a.Counts = Counts{}
+	a.Counts = Counts{Long: a.long()}
 	for i := range hands {
 		a.Counts.Add(a.answering[i].Counts)
 	}
@@ -67,7 +67,7 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 // group makes the columns of a group.
 func (p *Plan) group(a *Asked, w *answering, k int, pages []float32) {
 	g, n := &p.groups[k], len(a.times)
-	if g.label {
+	if g.readsFirst() {
 		p.answerLabels(a, w, k, pages)
 		return
 	}

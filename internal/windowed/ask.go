@@ -54,8 +54,8 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		a.sets[k].reset(len(a.times))
 		for i, ms := range a.times {
 			var own int64
-			if g.label {
-				own = p.labels.span(g, ms).own
+			if g.readsFirst() {
+				own = p.labelSpan(g, ms).own
 			} else {
 				own = a.span(k, g, ms).last
 			}
@@ -66,7 +66,7 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		a.own[t] = len(a.IDs[t])
 	}
 	for k := range p.groups {
-		if a.begin[k] = len(a.before); p.groups[k].label {
+		if a.begin[k] = len(a.before); p.groups[k].readsFirst() {
 			p.askLabels(a, k, mix)
 		} else {
 			p.askBefore(a, k, mix)

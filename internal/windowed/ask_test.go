@@ -85,7 +85,7 @@ func TestOneFunction(t *testing.T) {
 func oneFunction(t *testing.T, rules int) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
-	spec := job(append(columns, kept...)...)
+	spec := job(slices.Concat(columns, kept, histories)...)
 	spec.Rules = rules
 	p := compile(t, spec)
 	logs := [][]payment{random(r, 600), random(r, 900)}

@@ -1,7 +1,6 @@
 package windowed
 
 import (
-	"fmt"
 	"math"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -22,11 +21,14 @@ type Counts struct {
 	Late int64
 	// Beyond counts numbers that are not finite, or too large for a tile's sum: they were left out.
 	Beyond int64
+	// Long counts texts that are longer than their column's max_bytes. They were taken as null.
+	Long int64
 }
 
 // Add adds others to c.
 func (c *Counts) Add(others Counts) {
 	c.Forgotten, c.Late, c.Beyond = c.Forgotten+others.Forgotten, c.Late+others.Late, c.Beyond+others.Beyond
+	c.Long += others.Long
 }
 
 // making is what is read of a batch's rows, and the columns that are made of it.
@@ -42,6 +44,16 @@ type making struct {
 	totals []total // by window of a group
 	kepts  []kept
 	spans  []span // by group, of the last row
+	// looking is set if the rows are added to no page.
+	looking bool
+}
+
+// long returns the number of texts in the last batch that are too long for their histories.
+func (m *making) long() (n int64) {
+	for i := range m.groups {
+		n += m.groups[i].history.long
+	}
+	return n
 }
 
 // span is which pages a row looks at: from the first to the last, which has the row's own tile.
@@ -69,6 +81,9 @@ type reading struct {
 	labels []float64   // of a group over the label
 	copies *made       // the counts of the rows' ids; nil for their own group, and without dedup
 
+	history values
+	text    []byte // holds the texts of history
+
 	wholeSums bool // as making.WholeSums
 }
 
@@ -78,6 +93,7 @@ type made struct {
 	whole []int64
 	real  []float64
 	valid []bool
+	list  listed // of a history
 }
 
 // Batch returns rows with the columns that remember, and remembers the rows. They follow in their partition's log on those that
@@ -95,6 +111,9 @@ func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) 
 	if err := p.note(m, rows); err != nil {
 		return nil, err
 	}
+	if err := p.checkSize(&m.making); err != nil {
+		return nil, err
+	}
 	all := make([]arrow.Array, len(p.columns))
 	for i := range all {
 		all[i] = p.array(&m.making, i, rows.NumRows())
@@ -107,6 +126,7 @@ func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
 	if err := p.read(&m.making, rows); err != nil {
 		return err
 	}
+	m.Long += m.long()
 	var pages [mostPages][]float32
 	for i, ms := range m.times {
 		if m.clock.note(ms); m.clock.rows%expireIDsEvery == 0 && p.dedups() {
@@ -114,7 +134,7 @@ func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
 		}
 		for k := range p.groups {
 			g := &p.groups[k]
-			if g.label {
+			if g.readsFirst() {
 				p.noteLabel(m, k, i)
 				continue
 			}
@@ -184,6 +204,12 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 		if r.keys, err = r.reader.keys(g.by, g.seed, rows); err != nil {
 			return err
 		}
+		if g.history != nil {
+			if err := p.prepareHistory(m, i, rows, labels); err != nil {
+				return err
+			}
+			continue
+		}
 		if g.label {
 			r.setLabels(g, labels)
 			continue
@@ -204,7 +230,9 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 	for i := range m.made {
 		c := &m.made[i]
 		c.typ = p.schema.Field(p.base + i).Type
-		if c.valid = resize(c.valid, n); c.typ.ID() == arrow.INT64 {
+		if c.valid = resize(c.valid, n); p.groups[p.columns[i].group].history != nil {
+			c.list.reset(n)
+		} else if c.typ.ID() == arrow.INT64 {
 			c.whole = resize(c.whole, n)
 		} else {
 			c.real = resize(c.real, n)
@@ -422,6 +450,9 @@ func (to *made) decimals() {
 
 // join puts the columns that were made behind those of rows.
 func (p *Plan) join(m *making, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+	if err := p.checkSize(m); err != nil {
+		return nil, err
+	}
 	n, schema := rows.NumRows(), p.schema
 	all := make([]arrow.Array, 0, p.schema.NumFields())
 	as := func(i int, t arrow.DataType) { // a topic's column takes decimals by now, or one that is made of it
@@ -485,7 +516,9 @@ func (p *Plan) array(m *making, column int, n int64) arrow.Array {
 		buffers[1] = memory.NewBufferBytes(arrow.Float64Traits.CastToBytes(c.real[:n]))
 		c.real = nil
 	default:
-		panic(fmt.Sprintf("remember: a column of type %s", t))
+		data := c.list.data(t, buffers[0], nulls)
+		defer data.Release()
+		return array.MakeFromData(data)
 	}
 	data := array.NewData(t, int(n), buffers, nil, nulls, 0)
 	defer data.Release()

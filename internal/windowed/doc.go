@@ -15,5 +15,6 @@
 // ever shifted or reset. Its words are 32-bit floats; rows are added in the order of the log.
 //
 // Windows over the label hold only labels that have arrived (labels.go), and may be in rows instead of time (ring.go).
+// Histories, and lag, first and last of text, keep values with their times in place of tiles (history.go).
 // A job with dedup counts only the first row of each id (dedup.go).
 package windowed

@@ -24,16 +24,17 @@ const (
 	keepLag   // the last one before the row
 	keepSince // the same of times
 	keepDistinct
+	keepRecent // the last n before the row (history.go)
 )
 
 // keeps are the kinds by their keys in a job file.
 var keeps = map[string]keep{
 	tidemill.MeasureMin: keepMin, tidemill.MeasureMax: keepMax, tidemill.MeasureFirst: keepFirst, tidemill.MeasureLast: keepLast,
-	tidemill.MeasureLag: keepLag, tidemill.MeasureSince: keepSince, tidemill.MeasureDistinct: keepDistinct,
+	tidemill.MeasureLag: keepLag, tidemill.MeasureSince: keepSince, tidemill.MeasureDistinct: keepDistinct, tidemill.MeasureRecent: keepRecent,
 }
 
 // before reports whether a row does not see itself.
-func (k keep) before() bool { return k == keepLag || k == keepSince }
+func (k keep) before() bool { return k == keepLag || k == keepSince || k == keepRecent }
 
 // words is how many a tile takes beside its count: 64 bits in three, each a whole number of 22 bits that a 32-bit float holds, or a set.
 func (m *measure) words() int {

@@ -18,10 +18,29 @@ import (
 //
 // A window in event time uses tiles, and ends with the newest tile that is entirely as old as the delay. All windows in rows share one
 // page, a ring of the last labels (ring.go).
+//
+// A row also reads a history before it is added, so all histories take the steps in this file, whether or not they read the label.
 
 // OverLabel reports whether a column of s is a window over the label.
 func OverLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
+	if m.Recent != "" {
+		return readsLabel(s, m.Recent)
+	}
 	return s.Label.Column != "" && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of == s.Label.Column })
+}
+
+// readsLabel reports whether a column or an expression reads the label, or a column that the label is computed from.
+func readsLabel(s *tidemill.Spec, of string) bool {
+	names, sources := []string{of}, []string{s.Label.Column}
+	if n := Expression(of, s.Stream.Topic, nil); n != nil {
+		names = append(names, n.Columns()...)
+	}
+	for i := range s.Columns {
+		if m := &s.Columns[i]; m.Name == s.Label.Column && m.Expr != "" {
+			sources = append(sources, expr.Names(m.Expr)...)
+		}
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(sources, name) })
 }
 
 // labels is the part of a plan that reads the label.
@@ -75,31 +94,39 @@ func (r *reading) setLabels(g *group, values []float64) {
 	}
 }
 
-// labelSpan locates a row in a group over the label. It is zero for a ring.
+// labelSpan locates a row in a group over the label, or in a history. It is zero for a ring.
 type labelSpan struct {
-	own, slot   int64 // the page that the row is added to, and its tile there
+	own, slot   int64 // the page that the row is added to, and its tile there; in a history, its time since the page's start
 	first, last int64 // the pages that it reads
 	tile        int64 // the newest tile that it reads
 }
 
-func (l *labels) span(g *group, ms int64) (x labelSpan) {
+func (p *Plan) labelSpan(g *group, ms int64) (x labelSpan) {
+	if g.history != nil {
+		return g.history.span(g, ms)
+	}
 	if g.ring > 0 {
 		return x
 	}
 	tile := floor(ms, g.tile)
 	x.own = floor(tile, pageTiles)
-	if x.slot = tile - x.own*pageTiles; l.age > 0 {
-		tile = floor(ms-l.age+1, g.tile) - 1
+	if x.slot = tile - x.own*pageTiles; p.labels.age > 0 {
+		tile = floor(ms-p.labels.age+1, g.tile) - 1
 	}
 	x.tile, x.first, x.last = g.span(tile * g.tile)
 	return x
 }
 
-// readLabels makes the columns of a group for row i. pages are those from x.first to x.last, nil where a page is missing. A ring is read
+// readLabels makes the columns of group k for row i. pages are those from x.first to x.last, nil where a page is missing. A ring is read
 // without its newest skip labels. It writes no part of m but those columns, so several groups can be read at the same time.
-func (p *Plan) readLabels(m *making, g *group, i int, x labelSpan, pages [][]float32, skip int) {
-	if p.labels.delay.Forever {
+func (p *Plan) readLabels(m *making, k, i int, x labelSpan, pages [][]float32, skip int) {
+	g := &p.groups[k]
+	if g.label && p.labels.delay.Forever {
 		clear(pages)
+	}
+	if g.history != nil {
+		p.readHistory(m, k, i, x, pages)
+		return
 	}
 	for _, c := range g.columns {
 		col, to := &p.columns[c], &m.made[c]
@@ -117,6 +144,10 @@ func (p *Plan) readLabels(m *making, g *group, i int, x labelSpan, pages [][]flo
 
 // addLabel adds row i to its own page, and returns how many of its numbers the page has no room for.
 func (g *group) addLabel(page []float32, x labelSpan, r *reading, i int) int64 {
+	if g.history != nil && !r.repeats(i) {
+		g.history.add(page, x.slot, &r.history, i)
+		return 0
+	}
 	if g.ring > 0 && !r.repeats(i) {
 		addToRing(page, g.ring, r.labels[i])
 		return 0
@@ -124,15 +155,23 @@ func (g *group) addLabel(page []float32, x labelSpan, r *reading, i int) int64 {
 	return g.add(page, int(x.slot), r, i)
 }
 
-// noteLabel is the step of note for row i and group k, which is over the label.
+// delayRows returns label.delay if it is in rows and the plan reads labels, or else 0.
+func (p *Plan) delayRows() int {
+	if p.labels == nil {
+		return 0
+	}
+	return int(p.labels.delay.Rows)
+}
+
+// noteLabel is the step of note for row i and group k, which is over the label or a history.
 func (p *Plan) noteLabel(m *Pages, k, i int) {
 	g := &p.groups[k]
-	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labels.span(g, m.times[i])
+	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelSpan(g, m.times[i])
 	var pages [mostPages][]float32
 	for n := x.first; n <= x.last; n++ {
 		pages[n-x.first] = t.find(pageID(key, n))
 	}
-	p.readLabels(&m.making, g, i, x, pages[:x.last-x.first+1], int(p.labels.delay.Rows))
+	p.readLabels(&m.making, k, i, x, pages[:x.last-x.first+1], p.delayRows())
 	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
 		m.Beyond += g.addLabel(own, x, &m.groups[k], i)
 	} else {
@@ -140,10 +179,13 @@ func (p *Plan) noteLabel(m *Pages, k, i int) {
 	}
 }
 
-// lookLabel is the step of Look for row i and group k, which is over the label. It reads the first partition that has the row's key.
+// lookLabel is the step of Look for row i and group k, which is over the label or a history. It reads the first partition that has the row's key.
 func (p *Plan) lookLabel(l *Looker, of []*Pages, k, i int) {
+	if p.repeatHistory(&l.making, k, i) {
+		return
+	}
 	g := &p.groups[k]
-	x, skip := p.labels.span(g, l.times[i]), int(p.labels.delay.Rows)
+	x, skip := p.labelSpan(g, l.times[i]), p.delayRows()
 	if l.Request { // the last row is a whole delay ahead of the newest label, and each row before it one less
 		skip = max(0, min(len(l.times), skip+1)-1-i)
 	}
@@ -158,27 +200,27 @@ func (p *Plan) lookLabel(l *Looker, of []*Pages, k, i int) {
 			break
 		}
 	}
-	p.readLabels(&l.making, g, i, x, pages[:x.last-x.first+1], skip)
+	p.readLabels(&l.making, k, i, x, pages[:x.last-x.first+1], skip)
 }
 
-// askLabels is askBefore for a group over the label. It lists all pages that each row reads.
+// askLabels is askBefore for a group over the label or a history. It lists all pages that each row reads.
 func (p *Plan) askLabels(a *Asked, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {
-		x := p.labels.span(g, ms)
+		x := p.labelSpan(g, ms)
 		for n := x.first; n <= x.last; n++ {
 			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(a.groups[k].keys[i], n)^mix))
 		}
 	}
 }
 
-// answerLabels makes the columns of a group over the label from the pages that were asked for.
+// answerLabels makes the columns of a group over the label or a history from the pages that were asked for.
 func (p *Plan) answerLabels(a *Asked, w *answering, k int, all []float32) {
 	g := &p.groups[k]
 	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
 	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
 	for i, ms := range a.times {
-		x := p.labels.span(g, ms)
+		x := p.labelSpan(g, ms)
 		var pages [mostPages][]float32
 		n := int(x.last - x.first + 1)
 		for j, place := range places[:n] {
@@ -187,7 +229,7 @@ func (p *Plan) answerLabels(a *Asked, w *answering, k int, all []float32) {
 			}
 		}
 		places = places[n:]
-		p.readLabels(&a.making, g, i, x, pages[:n], int(p.labels.delay.Rows))
+		p.readLabels(&a.making, k, i, x, pages[:n], p.delayRows())
 		own := at(a.last[k*len(a.times)+i])
 		if own[dim-1] == NoRoom {
 			w.Forgotten += int64(len(g.columns))
@@ -200,12 +242,19 @@ func (p *Plan) answerLabels(a *Asked, w *answering, k int, all []float32) {
 	}
 }
 
-// LabelColumns returns the topic's columns that the plan reads labels from. Requests do not have them.
+// LabelColumns returns the topic's columns that the plan reads for its windows over the label, apart from their keys. Requests need not have them.
 func (p *Plan) LabelColumns() []string {
 	if p.labels == nil {
 		return nil
 	}
-	return p.labels.sources
+	names := slices.Clone(p.labels.sources)
+	for i := range p.groups {
+		if g := &p.groups[i]; g.label && g.history != nil {
+			names = append(names, g.history.of.columns()...)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // Split returns a plan for the windows over the label and one for the others. Each is nil if there are no such windows. Their pages are

@@ -31,7 +31,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 			l.times[i] = now
 		}
 	}
-	l.WholeSums = len(of) > 0 && of[0].WholeSums
+	l.WholeSums, l.looking = len(of) > 0 && of[0].WholeSums, true
 	if err := p.prepare(&l.making, rows); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 				l.made[0].valid[i] = false
 				continue
 			}
-			if g.label {
+			if g.readsFirst() {
 				p.lookLabel(l, of, k, i)
 				continue
 			}
@@ -84,6 +84,9 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 			p.fill(&l.making, g, i)
 		}
 	}
+	if err := p.checkSize(&l.making); err != nil {
+		return nil, err
+	}
 	fields, all := slices.Clone(rows.Schema().Fields()), slices.Clone(rows.Columns())
 	for i := range p.columns {
 		if rows.Schema().HasField(p.columns[i].name) {
@@ -107,11 +110,10 @@ func (p *Plan) Needs() []arrow.Field {
 			continue
 		}
 		for _, m := range p.groups[i].measures {
-			if m.of != nil {
-				names = append(names, m.of.Columns()...)
-			} else if m.column != AllRows {
-				names = append(names, m.column)
-			}
+			names = append(names, m.columns()...)
+		}
+		if h := p.groups[i].history; h != nil {
+			names = append(names, h.of.columns()...)
 		}
 	}
 	slices.Sort(names)
@@ -120,6 +122,17 @@ func (p *Plan) Needs() []arrow.Field {
 		out = append(out, p.schema.Field(p.schema.FieldIndices(name)[0]))
 	}
 	return out
+}
+
+// columns returns the topic's columns that the measure reads.
+func (m *measure) columns() []string {
+	switch {
+	case m.of != nil:
+		return m.of.Columns()
+	case m.column == AllRows:
+		return nil
+	}
+	return []string{m.column}
 }
 
 // TimeFields returns the topic's columns that the rows' times are made of.

@@ -69,10 +69,14 @@ type group struct {
 	table    int // of the plan
 	columns  []int
 	windows  []window
-	ids      bool // it counts the ids of a job with dedup
-	label    bool // its windows are over the label
-	ring     int  // the slots of its ring, if its windows are in rows; it then has no tiles
+	ids      bool     // it counts the ids of a job with dedup
+	label    bool     // its windows are over the label
+	ring     int      // the slots of its ring, if its windows are in rows; it then has no tiles
+	history  *history // nil unless its pages hold values with their times
 }
+
+// readsFirst reports whether a row reads the group's pages before it is added to one. labels.go has the steps for such groups.
+func (g *group) readsFirst() bool { return g.label || g.history != nil }
 
 // measure is what a page holds of one column's values: in each tile how many there were and, where somebody asks, their sum.
 type measure struct {
@@ -116,20 +120,20 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 			}
 		}
 	}
-	for i := range p.groups {
-		p.lay(&p.groups[i])
-	}
 	for i := range p.columns {
 		c := &p.columns[i]
 		g := &p.groups[c.group]
 		g.columns = append(g.columns, i)
-		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 {
+		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 || g.history != nil {
 			continue
 		}
 		if c.window = found.of(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
 			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles})
 		}
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
+	}
+	for i := range p.groups {
+		p.lay(&p.groups[i])
 	}
 	p.share()
 	return p, nil
@@ -165,8 +169,12 @@ func (p *Plan) share() {
 			name = idTable
 		case g.ring > 0:
 			name, lasts = fmt.Sprintf("%sring.%d", labelTable, g.ring), ringLasts
+		case g.label && g.history != nil:
+			name = fmt.Sprintf("%shistory.%d", labelTable, g.words)
 		case g.label:
 			name = fmt.Sprintf("%s%d", labelTable, g.words)
+		case g.history != nil:
+			name = fmt.Sprintf("history.%d", g.words)
 		}
 		g.table = slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == name })
 		if g.table < 0 {
@@ -200,6 +208,9 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 		if p.labels, err = newLabels(p.spec, schema); err != nil {
 			return err
 		}
+	}
+	if historyType(p.spec, m, x, schema) != nil {
+		return p.addHistory(m, schema, label)
 	}
 	if m.Rows > 0 {
 		if c.group = found.of(len(p.groups), "ring"); c.group == len(p.groups) {
@@ -253,6 +264,10 @@ func (p *Plan) lay(g *group) {
 	if g.ring > 0 {
 		g.words = ringHead + 3*g.ring
 	}
+	if h := g.history; h != nil {
+		g.words = historyHead + h.slots*h.width
+		what = append(what, h.meaning(p.columns[g.columns[0]].name, p.schema.Field(p.base+g.columns[0]).Type)...)
+	}
 	for i := range g.measures {
 		m := &g.measures[i]
 		m.at, m.ordered = g.words, m.keep.before() && !g.label && p.spec.Rules >= tidemill.RulesLanes
@@ -286,6 +301,9 @@ func (p *Plan) Made() []string {
 
 // reach returns how far a group looks back in event time, in milliseconds.
 func (p *Plan) reach(g *group) int64 {
+	if h := g.history; h != nil {
+		return h.within + h.age
+	}
 	if g.label && g.ring == 0 && p.labels.age > 0 {
 		return (g.tiles+1)*g.tile + p.labels.age
 	}

@@ -104,10 +104,14 @@ func (c *checker) column(i int) {
 func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 	said := m.Measures()
 	if len(said) != 1 {
-		c.add(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, min, max, first, last, lag, distinct and since`, "column %q has to be a count, a sum or a mean, and is %d of them", m.Name, len(said))
+		c.add(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, min, max, first, last, lag, recent, distinct and since`, "column %q has to be a count, a sum or a mean, and is %d of them", m.Name, len(said))
 		return
 	}
 	x := said[0]
+	if c.limits(path, m, x); x.Kind == tidemill.MeasureRecent {
+		c.recent(path, m)
+		return
+	}
 	if OverLabel(c.s, m) {
 		c.overLabel(path, m, x.Kind)
 		return
@@ -128,8 +132,48 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 	}
 	if x.Of == AllRows {
 		c.add(path+"."+x.Kind, "name a column, or use count", "a %s is of a column's numbers", x.Kind)
-	} else if t := c.measured(path+"."+x.Kind, x.Of); t != nil && !feature.Summed(t) {
+	} else if t := c.measured(path+"."+x.Kind, x.Of); t != nil && !feature.Summed(t) && historyType(c.s, m, x, c.schema) == nil {
 		c.add(path+"."+x.Kind, "name a column of numbers", "column %q is %s and has no %s", x.Of, feature.Holds(t), x.Kind)
+	}
+}
+
+// limits checks n and max_bytes.
+func (c *checker) limits(path string, m *tidemill.MemorySpec, x tidemill.Measure) {
+	switch recent := x.Kind == tidemill.MeasureRecent; {
+	case !recent && m.N != 0:
+		c.add(path+".n", "leave it out, or write recent in place of "+x.Kind, "n is the length of a history, and column %q is none", m.Name)
+	case recent && m.N == 0:
+		c.add(path, "add n: 20, or as many values as it is to hold", "history %q has no length", m.Name)
+	case m.N < 0 || m.N > MaxRecent:
+		c.add(path+".n", fmt.Sprintf("write 1 to %d", MaxRecent), "a history of %d values", m.N)
+	}
+	switch {
+	case m.MaxBytes == 0:
+	case m.MaxBytes < 0 || m.MaxBytes > MaxBytes:
+		c.add(path+".max_bytes", fmt.Sprintf("write 1 to %d", MaxBytes), "a text of %d bytes", m.MaxBytes)
+	case m.N <= MaxRecent && m.N*m.MaxBytes > maxHistoryBytes:
+		c.add(path+".max_bytes", "lower n or max_bytes", "a history of %d texts of %d bytes is larger than %d bytes", m.N, m.MaxBytes, maxHistoryBytes)
+	case c.schema != nil && (historyType(c.s, m, x, c.schema) == nil || !isText(typeOf(x.Of, c.s.Stream.Topic, c.schema))):
+		c.add(path+".max_bytes", "leave it out", "max_bytes is for recent, lag, first and last of text, and column %q is none of them", m.Name)
+	}
+}
+
+// recent checks a history.
+func (c *checker) recent(path string, m *tidemill.MemorySpec) {
+	at := path + ".recent"
+	if m.Recent == AllRows {
+		c.add(at, "name a column, such as recent: item", "a history holds the values of a column")
+		return
+	}
+	if t := c.value(at, m.Recent); t != nil && !feature.Summed(t) && !isText(t) {
+		c.add(at, "name a column of numbers or text", "column %q is %s and has no history", m.Recent, feature.Holds(t))
+	}
+	switch {
+	case !OverLabel(c.s, m):
+	case c.s.Rules < tidemill.RulesLanes:
+		c.add(at, "write rules: 3, or leave it out", "history %q reads the label, which needs rules: %d", m.Name, tidemill.RulesLanes)
+	case c.s.Label.Delay.Rows > 0:
+		c.add(at, "state label.delay as a duration", "history %q reads the label in event time, and label.delay is in rows", m.Name)
 	}
 }
 
@@ -163,8 +207,14 @@ func (c *checker) measured(path, of string) arrow.DataType {
 		c.add(path, "name the label alone, which gives the labels of earlier rows", "column %q is the label, which is not known when predicting", c.s.Label.Column)
 		return nil
 	}
-	if c.schema == nil {
-		return nil
+	return c.value(path, of)
+}
+
+// value returns the type of a column or an expression, which may read the label. It is nil if the type is not known.
+func (c *checker) value(path, of string) arrow.DataType {
+	n := Expression(of, c.s.Stream.Topic, c.schema)
+	if n == nil || c.schema == nil {
+		return c.field(path, of)
 	}
 	p, bad := program(n, path, of, c.schema)
 	if bad != nil {
@@ -177,6 +227,10 @@ func (c *checker) measured(path, of string) arrow.DataType {
 // window checks how far the column looks back.
 func (c *checker) window(path string, m *tidemill.MemorySpec) {
 	switch {
+	case m.Recent != "" && m.Rows != 0:
+		c.add(path+".rows", "write n for the number of values, and within for their age", "a history has no window in rows")
+	case m.Recent != "" && m.Tile != 0:
+		c.add(path+".tile", "leave it out", "a history has no tiles: its window is exact")
 	case m.Rows < 0:
 		c.add(path+".rows", "write 1 or more", "a window of %d rows", m.Rows)
 	case m.Rows > 0 && (!OverLabel(c.s, m) || len(m.By) > 0):
@@ -188,6 +242,9 @@ func (c *checker) window(path string, m *tidemill.MemorySpec) {
 		c.add(path, "add within: 1h, or as long as it is to look back", "column %q has no window", m.Name)
 	case m.Within < 0:
 		c.add(path+".within", "write a duration such as 1h or 7d", "a window of %v", m.Within)
+	case m.Recent != "" && m.Within%time.Millisecond != 0:
+		c.add(path+".within", "write whole milliseconds", "a window of %v", m.Within)
+	case m.Recent != "":
 	case m.Tile == 0:
 		if tile, near := Tile(m.Within); tile == 0 {
 			c.add(path+".within", fmt.Sprintf("write %s, or give a tile: that divides it", Span(near)), "a window of %s has no tile of its own", Span(m.Within))
@@ -205,6 +262,11 @@ func (c *checker) of(path, name string) arrow.DataType {
 		c.add(path, "leave it out: a row would learn its own answer", "column %q is the label, which is not known when predicting", name)
 		return nil
 	}
+	return c.field(path, name)
+}
+
+// field returns the type of one of the topic's columns, or nil.
+func (c *checker) field(path, name string) arrow.DataType {
 	if c.schema == nil {
 		return nil
 	}
@@ -242,6 +304,10 @@ func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 		}
 		t := arrow.PrimitiveTypes.Int64
 		for _, x := range m.Measures() {
+			if kept := historyType(s, m, x, schema); kept != nil {
+				t = kept
+				continue
+			}
 			switch x.Kind {
 			case tidemill.MeasureCount, tidemill.MeasureDistinct:
 			case tidemill.MeasureMean, tidemill.MeasureSince:

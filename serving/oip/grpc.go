@@ -231,6 +231,8 @@ func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 	switch col := col.(type) {
 	case *array.Int64:
 		out.Int64Contents = slices.Clone(col.Int64Values())
+	case *array.Uint64:
+		out.Uint64Contents = slices.Clone(col.Uint64Values())
 	case *array.Float64:
 		out.Fp64Contents = slices.Clone(col.Float64Values())
 	case *array.Boolean:
@@ -238,7 +240,7 @@ func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 			out.BoolContents = append(out.BoolContents, col.Value(i))
 		}
 	case *array.String:
-		for i := range rows {
+		for i := range col.Len() {
 			out.BytesContents = append(out.BytesContents, []byte(col.Value(i)))
 		}
 	}

@@ -221,6 +221,16 @@ def column(a: inference_pb2.ModelInferResponse, i: int, rows: int) -> Any:
     if i >= len(a.outputs):
         raise CorruptError(f"the answer has {len(a.outputs)} outputs")
     out, raw = a.outputs[i], a.raw_output_contents[i]
+    if len(out.shape) != 2:
+        return elements(out, raw, rows)
+    padded = elements(out, raw, rows * out.shape[1])  # a history: each row is filled with nulls to the greatest length
+    lengths = np.asarray(padded.is_valid(), dtype=bool).reshape(rows, out.shape[1]).sum(axis=1)
+    offsets = pa.array(np.append(0, lengths.cumsum()), pa.int32())
+    return pa.ListArray.from_arrays(offsets, padded.drop_null(), mask=pa.array(lengths == 0))
+
+
+def elements(out: inference_pb2.ModelInferResponse.InferOutputTensor, raw: bytes, rows: int) -> Any:
+    """Returns the elements of an output, of which there are `rows`."""
     nulls = out.parameters["nulls"].string_param if "nulls" in out.parameters else ""
     missing = np.zeros(rows, dtype=bool)
     missing[[int(at) for at in nulls.split(",") if at]] = True
@@ -228,7 +238,7 @@ def column(a: inference_pb2.ModelInferResponse, i: int, rows: int) -> Any:
         texts, at = [], 0
         for _ in range(rows):
             size = int.from_bytes(raw[at : at + 4], "little")
-            texts.append(raw[at + 4 : at + 4 + size].decode())
+            texts.append(raw[at + 4 : at + 4 + size].decode(errors="replace"))
             at += 4 + size
         return pa.array(texts, pa.string(), mask=missing)
     kind = "?" if out.datatype == "BOOL" else Tensor.NUMBERS.get(out.datatype)

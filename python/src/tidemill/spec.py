@@ -106,6 +106,11 @@ class Memory:
     """the columns that it reads, in order, where the file does not name them"""
     rows: int | None = None
     """replaces `within` in a window over the label: the number of rows whose labels it holds"""
+    recent: str | None = None
+    """a history: the key's last `n` values of a column or an expression before the row, newest first"""
+    n: int | None = None
+    max_bytes: int | None = None
+    """the longest text that `recent`, `lag`, `first` or `last` keeps; 64 by default"""
 
 
 @_orders.released(

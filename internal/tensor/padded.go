@@ -1,0 +1,68 @@
+package tensor
+
+import (
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/bitutil"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+)
+
+// Pad returns the elements of lists row by row, each row filled with nulls to the greatest length. The caller releases them.
+func Pad(lists array.ListLike) (elements arrow.Array, width int64, err error) {
+	bounds := func(i int) (from, to int64) {
+		if lists.IsNull(i) {
+			return 0, 0
+		}
+		return lists.ValueOffsets(i)
+	}
+	for i := range lists.Len() {
+		from, to := bounds(i)
+		width = max(width, to-from)
+	}
+	values := lists.ListValues()
+	nulls := array.MakeArrayOfNull(memory.DefaultAllocator, values.DataType(), int(width))
+	defer nulls.Release()
+	parts := []arrow.Array{array.NewSlice(values, 0, 0)}
+	for i := range lists.Len() {
+		from, to := bounds(i)
+		parts = append(parts, array.NewSlice(values, from, to), array.NewSlice(nulls, to-from, width))
+	}
+	elements, err = concatenate(parts)
+	return elements, width, err
+}
+
+// Unpad returns n lists of the elements that Pad returned. A row without elements is null. The caller releases the result.
+func Unpad(elements arrow.Array, n int) (arrow.Array, error) {
+	var (
+		parts   = []arrow.Array{array.NewSlice(elements, 0, 0)}
+		offsets = make([]int32, n+1)
+		valid   = make([]byte, bitutil.BytesForBits(int64(n)))
+	)
+	width := elements.Len() / max(1, n)
+	for i := range n {
+		length := 0
+		for length < width && elements.IsValid(i*width+length) {
+			length++
+		}
+		parts, offsets[i+1] = append(parts, array.NewSlice(elements, int64(i*width), int64(i*width+length))), offsets[i]+int32(length)
+		bitutil.SetBitTo(valid, i, length > 0)
+	}
+	values, err := concatenate(parts)
+	if err != nil {
+		return nil, err
+	}
+	defer values.Release()
+	buffers := []*memory.Buffer{memory.NewBufferBytes(valid), memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets))}
+	data := array.NewData(arrow.ListOf(values.DataType()), n, buffers, []arrow.ArrayData{values.Data()}, array.UnknownNullCount, 0)
+	defer data.Release()
+	return array.MakeFromData(data), nil
+}
+
+// concatenate joins arrays and releases them.
+func concatenate(parts []arrow.Array) (arrow.Array, error) {
+	all, err := array.Concatenate(parts, memory.DefaultAllocator)
+	for _, part := range parts {
+		part.Release()
+	}
+	return all, err
+}

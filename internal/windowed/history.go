@@ -1,0 +1,261 @@
+package windowed
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// A history is a group with one column: recent, or lag, first or last of text. Its pages span a whole window, so a row reads two of them,
+// or three. A page has no tiles. It holds values with their times, newest first:
+//
+//	the number of slots in use | 1 if an older value was dropped | the slots
+//
+// A slot has the milliseconds since the page's start in two words, and then the value (values.go).
+
+const (
+	// MaxRecent bounds n. A worker pulls and pushes a key's whole page with each batch.
+	MaxRecent = 512
+	// DefaultBytes is the length of the longest text that a history holds, unless the column sets max_bytes. MaxBytes bounds that key.
+	DefaultBytes, MaxBytes = 64, 1024
+	// maxHistoryBytes bounds n times max_bytes.
+	maxHistoryBytes = MaxRecent * DefaultBytes
+
+	historyHead = 2
+	timeWords   = 2
+	// lateSlots is the number of slots beyond n. A late row has a complete history if at most so many later values came before it.
+	lateSlots = 8
+	// waitingSlots is the number of slots, beyond n, for values that are younger than label.delay.
+	waitingSlots = 64
+)
+
+// history describes the pages of such a group. Times are in milliseconds.
+type history struct {
+	of     measure // the values; its keep is keepRecent, keepLag, keepFirst or keepLast
+	n      int     // the most values that a row gets
+	bytes  int     // the length of the longest text; 0 for numbers
+	slots  int
+	width  int // words of a slot
+	within int64
+	tile   int64 // the window begins at a multiple of it
+	age    int64 // of the newest value that a row may read
+}
+
+// isText reports whether values of type t are text or bytes. t may be nil.
+func isText(t arrow.DataType) bool { return t != nil && feature.Text(t) }
+
+// historyType returns the type of a column that is kept in a history, or nil for any other column.
+func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, schema *arrow.Schema) arrow.DataType {
+	switch keeps[x.Kind] {
+	case keepRecent:
+		return arrow.ListOf(valueType(typeOf(x.Of, s.Stream.Topic, schema)))
+	case keepLag, keepFirst, keepLast:
+		if of := typeOf(x.Of, s.Stream.Topic, schema); isText(of) && !OverLabel(s, m) {
+			return valueType(of)
+		}
+	}
+	return nil
+}
+
+// addHistory adds the group of a column that is kept in a history.
+func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bool) error {
+	x, topic := m.Measures()[0], p.spec.Stream.Topic
+	h := &history{of: measure{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
+	if n := Expression(x.Of, topic, schema); n != nil {
+		var err error
+		if h.of.of, err = expr.Compile(n, schema); err != nil {
+			return err
+		}
+		h.of.column = "(" + n.String() + ")"
+	}
+	t := typeOf(x.Of, topic, schema)
+	if h.of.whole = feature.Whole(t); isText(t) {
+		h.bytes = cmp.Or(m.MaxBytes, DefaultBytes)
+		h.width = timeWords + textWords(h.bytes)
+	}
+	if label {
+		h.age = p.labels.age
+	}
+	switch {
+	case h.of.keep != keepRecent: // its window is that of the same function of numbers
+		tile, _ := Tile(m.Within)
+		h.tile = cmp.Or(m.Tile, tile).Milliseconds()
+	case h.age > 0:
+		h.n, h.slots = m.N, 2*m.N+waitingSlots
+	default:
+		h.n, h.slots = m.N, m.N+lateSlots
+	}
+	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // of the column, in one of the group's
+	if h.of.keep == keepFirst {
+		h.slots = int(pageTiles * tiles)
+	}
+	p.columns = append(p.columns, column{name: m.Name, kind: kindKept, group: len(p.groups)})
+	p.groups = append(p.groups, group{by: m.By, tile: tiles * h.tile, label: label, history: h})
+	return nil
+}
+
+// meaning describes all that decides the content of the pages, for their ids. The column's name keeps two equal columns apart.
+func (h *history) meaning(name string, t arrow.DataType) string {
+	return fmt.Sprintf(" history %q %v %q %d %v %d %d %d %d %d", name, t, h.of.column, h.of.keep, h.of.nulls, h.n, h.slots, h.bytes, h.tile, h.age)
+}
+
+// window returns the times of the oldest and the newest value that a row reads.
+func (h *history) window(ms int64) (from, to int64) {
+	tile := floor(ms-h.age, h.tile)
+	if h.of.keep == keepFirst { // a tile has one value, that of its first row in the log
+		return tile*h.tile - h.within, (tile+1)*h.tile - 1
+	}
+	return tile*h.tile - h.within, ms - h.age
+}
+
+// span locates a row in the history's group.
+func (h *history) span(g *group, ms int64) labelSpan {
+	period := pageTiles * g.tile
+	from, to := h.window(ms)
+	own := floor(ms, period)
+	return labelSpan{own: own, slot: ms - own*period, first: floor(from, period), last: floor(to, period)}
+}
+
+// slot returns slot k of a page.
+func (h *history) slot(page []float32, k int) []float32 {
+	return page[historyHead+k*h.width:][:h.width]
+}
+
+// timeOf returns the time of a slot, counted from its page's start.
+func timeOf(slot []float32) int64 { return int64(slot[0]) + int64(slot[1])*high }
+
+// later returns how many values of a page are later than a time.
+func (h *history) later(page []float32, ms int64) (k int) {
+	for k < int(page[0]) && timeOf(h.slot(page, k)) > ms {
+		k++
+	}
+	return k
+}
+
+// add adds the value of row i to a page. ms is the row's time, counted from the page's start.
+func (h *history) add(page []float32, ms int64, v *values, i int) {
+	if v.null[i] && !h.of.nulls {
+		return
+	}
+	used, at := int(page[0]), h.later(page, ms)
+	if h.of.keep == keepFirst {
+		if k := h.later(page, (ms/h.tile+1)*h.tile-1); k < used && timeOf(h.slot(page, k))/h.tile == ms/h.tile {
+			return
+		}
+	}
+	gone := used // the slot that is overwritten
+	if used < h.slots {
+		page[0]++
+	} else if gone = h.victim(page, ms); gone == used-1 {
+		page[1] = 1
+	}
+	if gone < at {
+		return
+	}
+	copy(page[historyHead+(at+1)*h.width:], page[historyHead+at*h.width:historyHead+gone*h.width])
+	slot := h.slot(page, at)
+	slot[0], slot[1] = float32(ms%high), float32(ms/high)
+	v.put(slot[timeWords:], i)
+}
+
+// victim returns the slot of a full page that makes room for a value of time ms. That is the oldest one, unless rows still need it because
+// too many of the others are younger than label.delay. One of those goes then. The newest n stay, and so do the oldest, which rows will read next.
+func (h *history) victim(page []float32, ms int64) int {
+	if h.age > 0 && h.later(page, ms-h.age) >= h.slots-h.n {
+		return h.n - 1
+	}
+	return h.slots - 1
+}
+
+// read makes the value of row i, which has not been added. pages are those from the number first on, nil where a page is missing.
+func (h *history) read(g *group, to *listed, pages [][]float32, first, ms int64, v *values, i int) bool {
+	own := (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
+	if own && h.of.keep == keepLast {
+		return to.addOwn(v, i)
+	}
+	from, newest := h.window(ms)
+	var found []float32
+	n := 0
+scan:
+	for p := len(pages) - 1; p >= 0; p-- {
+		page, start := pages[p], (first+int64(p))*pageTiles*g.tile
+		if page == nil {
+			continue
+		}
+		for k := h.later(page, newest-start); k < int(page[0]); k++ {
+			slot := h.slot(page, k)
+			if timeOf(slot) < from-start {
+				break scan
+			}
+			if found = slot[timeWords:]; h.of.keep == keepRecent {
+				to.add(found, h.bytes > 0)
+			}
+			if n++; n == h.n && h.of.keep != keepFirst {
+				break scan
+			}
+		}
+		if page[1] != 0 { // the values of earlier pages are not the next ones
+			break
+		}
+	}
+	switch {
+	case h.of.keep == keepRecent:
+		return n > 0
+	case found == nil:
+		return own && to.addOwn(v, i)
+	case found[0] == nullText:
+		return false
+	}
+	to.add(found, true)
+	return true
+}
+
+// prepareHistory reads the values that rows add to history group k. labels are those of the rows, if the plan reads any.
+func (p *Plan) prepareHistory(m *making, k int, rows arrow.RecordBatch, labels []float64) error {
+	g, r := &p.groups[k], &m.groups[k]
+	if !g.label {
+		labels = nil
+	}
+	if m.looking && g.history.of.keep.before() || g.label && !slices.ContainsFunc(labels, func(y float64) bool { return y == y }) {
+		r.history.setNull(len(m.times)) // such rows need not have the values' columns
+		return nil
+	}
+	return r.readHistory(g.history, rows, m.times, labels)
+}
+
+// readHistory makes the column of history group k for row i. Rows must come in order.
+func (p *Plan) readHistory(m *making, k, i int, x labelSpan, pages [][]float32) {
+	g := &p.groups[k]
+	to := &m.made[g.columns[0]]
+	to.valid[i] = g.history.read(g, &to.list, pages, x.first, m.times[i], &m.groups[k].history, i)
+	to.list.endRow()
+}
+
+// repeatHistory gives row i of a request the history of the row before, if both have the same key and time, and reports whether it did.
+func (p *Plan) repeatHistory(m *making, k, i int) bool {
+	g, keys := &p.groups[k], m.groups[k].keys
+	if i == 0 || g.history == nil || !g.history.of.keep.before() || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
+		return false
+	}
+	to := &m.made[g.columns[0]]
+	to.valid[i] = to.valid[i-1]
+	to.list.repeatRow()
+	return true
+}
+
+// checkSize returns an error if the histories of a batch are too large for Arrow's 32-bit offsets.
+func (p *Plan) checkSize(m *making) error {
+	for i := range m.made {
+		if l := &m.made[i].list; max(len(l.text), len(l.bits)) > math.MaxInt32 {
+			return tidemill.Invalid("column %q has more than 2 GiB in one batch of rows", "use a smaller n, or smaller batches", p.columns[i].name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,228 @@
+package windowed
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+)
+
+// This file moves the values of a history from Arrow to a page and back. A number takes three words, as putKept writes them. A text takes
+// one word for its length, and one for every three bytes.
+
+// nullText is the length of a null.
+const nullText = -1
+
+// textWords returns the number of words that a text of so many bytes takes.
+func textWords(bytes int) int { return 1 + (bytes+2)/3 }
+
+// valueType returns the type that values of type t have in a history. t may be nil.
+func valueType(t arrow.DataType) arrow.DataType {
+	switch {
+	case t == nil:
+	case isText(t) && feature.UTF8(t):
+		return arrow.BinaryTypes.String
+	case isText(t):
+		return arrow.BinaryTypes.Binary
+	case t.ID() == arrow.UINT64:
+		return t
+	case feature.Summed(t) && !feature.Whole(t):
+		return arrow.PrimitiveTypes.Float64
+	}
+	return arrow.PrimitiveTypes.Int64
+}
+
+// values are the values that the rows of a batch add to a history.
+type values struct {
+	raws
+	texts [][]byte // nil for numbers
+	long  int64    // the number of texts that are too long. They count as null
+}
+
+// setNull makes the values of n rows null.
+func (v *values) setNull(n int) {
+	v.null, v.long = resize(v.null, n), 0
+	for i := range v.null {
+		v.null[i] = true
+	}
+}
+
+// readHistory reads the values of history h. labels is nil unless h is over the label; rows without a label then have no value.
+func (r *reading) readHistory(h *history, rows arrow.RecordBatch, times []int64, labels []float64) error {
+	v := &r.history
+	r.reader.computing = resize(r.reader.computing, 1)
+	col, err := r.reader.column(0, &h.of, rows)
+	if err != nil {
+		return err
+	}
+	defer col.Release()
+	if v.long = 0; h.bytes > 0 {
+		v.texts, v.null = resize(v.texts, len(times)), resize(v.null, len(times))
+		err = feature.Texts(v.texts, v.null, col)
+	} else if err = v.read(&h.of, &r.reader.Reader, col, times); col.DataType().ID() == arrow.UINT64 {
+		copy(v.bits, col.(*array.Uint64).Uint64Values())
+	}
+	if err != nil {
+		return err
+	}
+	for i, y := range labels {
+		v.null[i] = v.null[i] || y != y
+	}
+	// The texts are copied, because a worker may release the rows before their pages arrive.
+	r.text = r.text[:0]
+	for i, text := range v.texts {
+		if !v.null[i] && len(text) > h.bytes {
+			v.null[i] = true
+			v.long++
+		}
+		if v.texts[i] = nil; !v.null[i] {
+			r.text = append(r.text, text...)
+			v.texts[i] = r.text[len(r.text)-len(text):]
+		}
+	}
+	return nil
+}
+
+// KeepsText reports whether a column of the plan keeps text, whose length is limited.
+func (p *Plan) KeepsText() bool {
+	return slices.ContainsFunc(p.groups, func(g group) bool { return g.history != nil && g.history.bytes > 0 })
+}
+
+// CheckTexts returns an error if one of the job's rows has a text that is too long for the column that keeps it.
+func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
+	excluded, err := expr.Sound(p.spec, rows.Schema()).NewMaker().Excluded(rows)
+	if err != nil {
+		return err
+	}
+	for k := range p.groups {
+		h := p.groups[k].history
+		if h == nil || h.bytes == 0 {
+			continue
+		}
+		r := reader{computing: make([]*expr.Evaluator, 1)}
+		col, err := r.column(0, &h.of, rows)
+		if err != nil {
+			return err
+		}
+		texts := make([][]byte, col.Len())
+		err = feature.Texts(texts, make([]bool, len(texts)), col)
+		if col.Release(); err != nil {
+			return err
+		}
+		for _, i := range excluded {
+			texts[i] = nil
+		}
+		longest := 0
+		for _, text := range texts {
+			longest = max(longest, len(text))
+		}
+		if longest > h.bytes {
+			return tidemill.Invalid("column %q keeps texts of up to %d bytes, and %s has one of %d",
+				fmt.Sprintf("raise the column's max_bytes, to at most %d, or shorten the texts with SUBSTRING", MaxBytes),
+				p.columns[p.groups[k].columns[0]].name, h.bytes, h.of.column, longest)
+		}
+	}
+	return nil
+}
+
+// put writes the value of row i into the words of a slot.
+func (v *values) put(w []float32, i int) {
+	if v.texts == nil {
+		putKept(w, v.bits[i], false)
+		return
+	}
+	clear(w)
+	if v.null[i] {
+		w[0] = nullText
+		return
+	}
+	w[0] = float32(len(v.texts[i]))
+	for k, b := range v.texts[i] {
+		w[1+k/3] += float32(uint32(b) << (8 * (k % 3)))
+	}
+}
+
+// listed is the column of a history while it is made. Each row has a list of values; that of lag, first and last has at most one.
+type listed struct {
+	rows []int32  // the offsets of the rows' values
+	bits []uint64 // numbers
+	ends []int32  // the offsets of texts
+	text []byte
+}
+
+// reset starts a column of n rows in new memory, because the last column's memory belongs to its array. It expects as many values.
+func (l *listed) reset(n int) {
+	room := func(had int) int { return min(had+had/8, had/max(1, len(l.rows)-1)*n+n) }
+	*l = listed{
+		rows: make([]int32, 1, n+1), bits: make([]uint64, 0, room(len(l.bits))),
+		ends: make([]int32, 1, 1+room(len(l.ends))), text: make([]byte, 0, room(len(l.text))),
+	}
+}
+
+// add appends the value in the words of a slot to the current row.
+func (l *listed) add(w []float32, text bool) {
+	if !text {
+		bits, _ := keptOf(w)
+		l.bits = append(l.bits, bits)
+		return
+	}
+	n := int(w[0])
+	end := len(l.text) + n
+	for _, word := range w[1:textWords(n)] {
+		x := int32(word)
+		l.text = append(l.text, byte(x), byte(x>>8), byte(x>>16))
+	}
+	l.text, l.ends = l.text[:end], append(l.ends, int32(end))
+}
+
+// addOwn appends the text of row i unless it is null, and reports whether it did.
+func (l *listed) addOwn(v *values, i int) bool {
+	if !v.null[i] {
+		l.text = append(l.text, v.texts[i]...)
+		l.ends = append(l.ends, int32(len(l.text)))
+	}
+	return !v.null[i]
+}
+
+func (l *listed) endRow() { l.rows = append(l.rows, int32(len(l.bits)+len(l.ends)-1)) }
+
+// repeatRow appends a copy of the last row.
+func (l *listed) repeatRow() {
+	from, to := l.rows[len(l.rows)-2], l.rows[len(l.rows)-1]
+	if len(l.bits) > 0 {
+		l.bits = append(l.bits, l.bits[from:to]...)
+	} else {
+		shift := l.ends[to] - l.ends[from]
+		l.text = append(l.text, l.text[l.ends[from]:]...)
+		for _, end := range l.ends[from+1 : to+1] {
+			l.ends = append(l.ends, end+shift)
+		}
+	}
+	l.endRow()
+}
+
+// data returns the column as type t, given its validity bitmap and its number of nulls.
+func (l *listed) data(t arrow.DataType, valid *memory.Buffer, nulls int) *array.Data {
+	offsets := func(all []int32) *memory.Buffer { return memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(all)) }
+	n := len(l.rows) - 1
+	list, ok := t.(*arrow.ListType)
+	if !ok {
+		for i, k := range l.rows {
+			l.rows[i] = l.ends[k]
+		}
+		return array.NewData(t, n, []*memory.Buffer{valid, offsets(l.rows), memory.NewBufferBytes(l.text)}, nil, nulls, 0)
+	}
+	buffers := []*memory.Buffer{nil, memory.NewBufferBytes(arrow.Uint64Traits.CastToBytes(l.bits))}
+	if isText(list.Elem()) {
+		buffers = []*memory.Buffer{nil, offsets(l.ends), memory.NewBufferBytes(l.text)}
+	}
+	elements := array.NewData(list.Elem(), int(l.rows[n]), buffers, nil, 0, 0)
+	defer elements.Release()
+	return array.NewData(t, n, []*memory.Buffer{valid, offsets(l.rows)}, []arrow.ArrayData{elements}, nulls, 0)
+}
