@@ -29,6 +29,10 @@ func TestProcesses(t *testing.T) {
 		testrun.Slow(t, "processes are killed and started again")
 		testKilled(t, bin)
 	})
+	t.Run("histories", func(t *testing.T) {
+		testrun.Slow(t, "a node is killed and started again")
+		testHistories(t, bin)
+	})
 	t.Run("producer killed", func(t *testing.T) { testProducerKilled(t, bin) })
 	for _, c := range cuts {
 		t.Run("cut off "+c.name, func(t *testing.T) {
