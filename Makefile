@@ -18,7 +18,7 @@ FUZZTIME ?= 60s
 
 .DEFAULT_GOAL := help
 
-.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full full-disk full-shap test-tensorflow race fuzz clients-full lint release wheels clean
+.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full full-disk full-ptx full-shap test-tensorflow race fuzz clients-full lint release wheels clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-15s %s\n", $$1, $$2}'
@@ -65,7 +65,11 @@ full: ## on a quiet machine: the long run of all tests, all mutants, more client
 	TIDEMILL_TEST_LONG=1 bash .ci/run guide page python
 	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/sim/roles -schedules 1000
 	go run ./internal/sim/mutants
-	$(MAKE) clients-full full-shap full-disk
+	$(MAKE) clients-full full-ptx full-shap full-disk
+
+full-ptx: ## all cases of the GPU engine's tests on its PTX, a mutant of every kernel, and the tests as on a T4; needs g++
+	TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_PTX=1 go test -count=1 -timeout 1h ./internal/engine/cuda
+	STANDIN_GPUS=75 TIDEMILL_TEST_PTX=1 go test -count=1 -skip Swapped ./internal/engine/cuda
 
 full-shap: ## contributions beside those of the package shap, which pip fetches: 300 MB
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -o "$$dir/tidemill" ./cmd/tidemill \

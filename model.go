@@ -17,7 +17,7 @@ type Spec struct {
 	Model  string `json:"model" yaml:"model"`
 	Engine string `json:"engine,omitempty" yaml:"engine"` // native (default) or tensorflow
 	// Device says what gradients may be computed on: cpu (default), cuda, cuda:N for one GPU of each worker's machine, or auto: GPUs where
-	// there are some.
+	// there are some, unless CPUReason is set.
 	Device string     `json:"device,omitempty" yaml:"device"`
 	Stream StreamSpec `json:"stream" yaml:"stream"`
 	Label  LabelSpec  `json:"label" yaml:"label"`
@@ -49,6 +49,8 @@ type Spec struct {
 	Ignore []string `json:"ignore,omitempty" yaml:"ignore"`
 	// Choice says how the features came about where the file names none; set at submit.
 	Choice *Choice `json:"choice,omitempty" yaml:"-"`
+	// CPUReason says why device: auto keeps the job on CPUs although GPUs support its model; "" lets it use them. Set at submit, since RulesLanes.
+	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
 	// Rules says how a model learns where no other key does: RulesNow where a file leaves it out. The record of a job keeps
 	// its number, and with it its meaning.
 	Rules int `json:"rules,omitempty" yaml:"rules"`
@@ -348,7 +350,7 @@ const (
 const (
 	Float32  = "float32"
 	BFloat16 = "bfloat16"
-	// TF32 has factors of 11 significant bits on GPUs; processors compute in float32.
+	// TF32 has factors of 11 significant bits on GPUs of compute capability 8.0 or later; other devices compute in float32.
 	TF32 = "tf32"
 )
 

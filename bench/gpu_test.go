@@ -12,7 +12,7 @@ import (
 )
 
 // A job over clicks is trained on a GPU from the stream to its snapshots, twice to the same bits, and learns what it learns on
-// the processor.
+// the processor. With device: auto, so small a model stays on the processor.
 func TestTrainOnAGPU(t *testing.T) {
 	cudatest.Use(t)
 	cfg := TrainConfig{Dir: t.TempDir(), Rows: 1500, Seed: 3, Partitions: 2, Slots: 2}
@@ -31,7 +31,13 @@ func TestTrainOnAGPU(t *testing.T) {
 		}
 		return r
 	}
-	first, again, plain := train(tidemill.DeviceCUDA), train(tidemill.DeviceAuto), train(tidemill.DeviceCPU)
+	first, plain, auto := train(tidemill.DeviceCUDA), train(tidemill.DeviceCPU), train(tidemill.DeviceAuto)
+	if auto.Digest != plain.Digest || !strings.HasPrefix(auto.Gradients, "on processors: with ") {
+		t.Errorf("device auto ended with digest %s, and cpu with %s; gradients were computed %q", auto.Digest, plain.Digest, auto.Gradients)
+	}
+	cudatest.Use(t)
+	t.Setenv("STANDIN_GPUS", "90,90") // the bits do not depend on the number of GPUs
+	again := train(tidemill.DeviceCUDA)
 	for _, r := range []*TrainResult{first, again} {
 		if !strings.HasPrefix(r.Gradients, "on GPUs, cuda/") {
 			t.Errorf("gradients were computed %q", r.Gradients)
@@ -53,7 +59,8 @@ func TestTrainOnAGPU(t *testing.T) {
 func TestGPUFails(t *testing.T) {
 	for staleness, fault := range map[int]string{0: "cuLaunchKernel:150:719", 1: "cuLaunchKernel:150:exit", -1: "cuMemcpyDtoHAsync_v2:30:700"} {
 		cudatest.Use(t, fault)
-		job, err := ClicksJob(ClicksJobConfig{Device: tidemill.DeviceAuto, Model: tidemill.DeepFM, Batch: 125, Hidden: []int{16, 8}, Staleness: staleness})
+		// The batches may grow large enough for device: auto to choose the GPU.
+		job, err := ClicksJob(ClicksJobConfig{Device: tidemill.DeviceAuto, Model: tidemill.DeepFM, Batch: 4096, FromOneRow: true, Hidden: []int{16, 8}, Staleness: staleness})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,6 +17,9 @@ COPY --from=build /out/tidemill /usr/local/bin/tidemill
 # A volume that is made for this folder belongs to the image's user as the folder does.
 COPY --from=build --chown=65532:65532 /out/data /data
 ENV TIDEMILL_DATA_DIR=/data NVIDIA_DRIVER_CAPABILITIES=compute,utility
+# GKE mounts NVIDIA's driver in /usr/local/nvidia. The container toolkit mounts it where the host has it: in /usr/lib64 for the Red Hat
+# family, and for Debian's in a folder that the loader always searches.
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64:/usr/local/nvidia/lib:/usr/lib64
 VOLUME /data
 # gRPC, HTTP, gossip, RPC, stream
 EXPOSE 8500 8501 7946/tcp 7946/udp 7947 4222

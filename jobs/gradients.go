@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -19,7 +20,7 @@ func (svc *Service) gradients(ctx context.Context, a *tidemill.Assignment) strin
 	case a.Spec.Device == tidemill.DeviceCPU:
 		return "on processors"
 	case !gpus:
-		return "on processors: architecture " + a.Spec.Architecture.Kind + " is solved there"
+		return "on processors: " + cmp.Or(engine.UnsupportedOnGPU(&a.Spec), a.Spec.CPUReason)
 	}
 	pinned := strings.HasPrefix(a.Profile, tidemill.OnGPUs)
 	over := tidemill.JobOver(a.State)

@@ -102,6 +102,7 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.planCarrying,
 		j.readBack,
 		j.setPace,
+		j.chooseDevice,
 		j.writeRecord,
 		j.checkName,
 	)
@@ -150,8 +151,9 @@ type newJob struct {
 
 	topic source.Topic // openTopic opens it unless it is set
 	info  source.Info
-	graph []byte   // its graph file, if it has one
-	files [][]byte // the models that its columns compute with
+	graph []byte       // its graph file, if it has one
+	shape engine.Shape // of its features
+	files [][]byte     // the models that its columns compute with
 
 	origin  *snapshot.Manifest // of the snapshot that it starts from; nil: it starts from nothing
 	label   string             // the savepoint that keeps that; "": none does
@@ -211,9 +213,11 @@ func (j *newJob) check(ctx context.Context) (err error) {
 	if err := j.svc.tryGraph(ctx, doc, schema, j.graph); err != nil {
 		return err
 	}
-	if _, err := model.CompileIn(ctx, j.svc.cfg.Bucket, doc.Spec, schema, engine.Options{}); err != nil {
+	m, err := model.CompileIn(ctx, j.svc.cfg.Bucket, doc.Spec, schema, engine.Options{})
+	if err != nil {
 		return err
 	}
+	j.shape = m.Plan.Shape()
 	if err := deadletter.CheckColumns(schema); err != nil {
 		return &tidemill.InputError{Place: doc.Place("stream.topic"), What: err.Error()}
 	}

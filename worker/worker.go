@@ -25,6 +25,7 @@ import (
 type Config struct {
 	Member string        // this process's id in assignments
 	Slots  int           // batches computed at the same time; at least 1
+	GPUs   int           // of this machine; each takes several batches at a time, beside Slots. 0 counts as 1
 	Source source.Stream // the caller closes it
 	// PS and Trainer connect to others; the caller owns the connections and closes them.
 	PS      func(ctx context.Context, m tidemill.Member) (wire.PS, error)
@@ -67,7 +68,7 @@ type Worker struct {
 	cores *engine.Cores // of all slots together
 }
 
-// gpuSlots is how many batches are under way to, on and from GPUs at the same time: while one is computed the next one is
+// gpuSlots is how many batches are under way to, on and from each GPU at the same time: while one is computed the next one is
 // copied there, and the gradients of the one before are copied back.
 const gpuSlots = 4
 
@@ -77,7 +78,7 @@ func New(cfg Config) *Worker {
 	if cfg.Alive == nil {
 		cfg.Alive = func() bool { return true }
 	}
-	return &Worker{cfg: cfg, slots: make(chan struct{}, cfg.Slots), gpus: make(chan struct{}, gpuSlots), cores: engine.NewCores(runtime.GOMAXPROCS(0))}
+	return &Worker{cfg: cfg, slots: make(chan struct{}, cfg.Slots), gpus: make(chan struct{}, gpuSlots*max(1, cfg.GPUs)), cores: engine.NewCores(runtime.GOMAXPROCS(0))}
 }
 
 // Run follows assignments until ctx ends or the channel is closed. When it returns no loop

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/tidemill/tidemill"
 )
@@ -70,17 +69,4 @@ func For(kind string) string {
 		}
 	}
 	return ""
-}
-
-// Devices are the values of a spec's key device; cuda:N too.
-var Devices = []string{tidemill.DeviceAuto, tidemill.DeviceCPU, tidemill.DeviceCUDA}
-
-// GPUs reports whether gradients of s may be computed on GPUs, and whether they must.
-func GPUs(s *tidemill.Spec) (may, must bool) {
-	a, ok := AbilityOf(s.Engine)
-	if !ok || !slices.Contains(a.Accelerated, s.Architecture.Kind) {
-		return false, false
-	}
-	must = s.Device == tidemill.DeviceCUDA || strings.HasPrefix(s.Device, tidemill.DeviceCUDA+":")
-	return must || s.Device == tidemill.DeviceAuto, must
 }

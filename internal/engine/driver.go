@@ -27,6 +27,8 @@ type Driver struct {
 	Profiles []string
 	// Devices describes what it computes on, where that is not the processor.
 	Devices []string
+	// Probe, if not nil, runs a small computation on each device. It returns a *tidemill.InputError for each fault that it finds.
+	Probe func() []error
 	// Compile makes a model of a spec for features of a shape; it may be nil where Err is not. What the engine
 	// does not have is refused with tidemill.ErrInvalid.
 	Compile func(s *tidemill.Spec, shape Shape, o Options) (Model, error)

@@ -36,6 +36,9 @@ func EngineProfiles() []string {
 	return all
 }
 
+// CountGPUs returns how many GPUs this machine has.
+func CountGPUs() int { return len(cuda.Driver().Devices) }
+
 // FindGPUs looks for GPUs anew where there were none or they failed, and reports whether there are some.
 func FindGPUs() bool { return cuda.Again() }
 

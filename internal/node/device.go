@@ -36,6 +36,14 @@ func (n *Node) profiles() []string {
 	return slices.DeleteFunc(slices.Clone(n.cfg.Profiles), onGPU)
 }
 
+// gpus returns how many GPUs the worker has. It opens no driver if the node offers none.
+func (n *Node) gpus() int {
+	if !slices.ContainsFunc(n.cfg.Profiles, onGPU) {
+		return 0
+	}
+	return model.CountGPUs()
+}
+
 func onGPU(profile string) bool {
 	return strings.HasPrefix(profile, tidemill.OnGPUs) && profile != tidemill.Holding
 }

@@ -199,7 +199,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 	}
 	if n.cfg.has(RoleWorker) {
 		w := worker.New(worker.Config{
-			Member: m.ID, Slots: n.cfg.Slots, Source: n.source, PS: n.psOf, Trainer: n.trainerOf, Alive: alive,
+			Member: m.ID, Slots: n.cfg.Slots, GPUs: n.gpus(), Source: n.source, PS: n.psOf, Trainer: n.trainerOf, Alive: alive,
 			Graph:  func(ctx context.Context, sum string) ([]byte, error) { return snapshot.ReadGraph(ctx, n.bucket, sum) },
 			Logger: n.log, Events: n.metrics.workerEvents(n.workerEvents()), Record: n.cfg.RecordWorker, Sequenced: sequenced,
 		})

@@ -33,13 +33,14 @@ func (c *checker) engine() {
 		c.add("device", remedy, "unknown device %q", s.Device)
 		return
 	}
-	if !known || s.Device == "" || s.Device == tidemill.DeviceCPU || slices.Contains(a.Accelerated, s.Architecture.Kind) {
+	why := engine.UnsupportedOnGPU(s)
+	if !known || s.Device == "" || s.Device == tidemill.DeviceCPU || why == "" {
 		return
 	}
 	switch {
 	case len(a.Accelerated) == 0:
 		c.add("device", "leave it out, and start the workers with --device cuda", "the engine %s computes on what its process was started with", a.Name)
 	case s.Device != tidemill.DeviceAuto && s.Architecture.Kind != "":
-		c.add("device", "leave it out, or write device: auto", "architecture %s learns on processors alone", s.Architecture.Kind)
+		c.add("device", "leave it out, or write device: auto", "the job cannot train on a GPU: %s", why)
 	}
 }

@@ -59,7 +59,7 @@ const maxTried = 100
 // normal identifies what a job means: how expressions are written, and in which order columns and features stand, says nothing.
 func normal(s *tidemill.Spec) string {
 	c := *s
-	c.Choice, c.Ignore, c.Stream.Events = nil, nil, ""
+	c.Choice, c.Ignore, c.Stream.Events, c.CPUReason = nil, nil, "", ""
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}

@@ -9,18 +9,29 @@ import (
 )
 
 // engines says which engines this program has, and whether they load. One that is not there is no
-// fault: a job that asks for it is refused with the same words.
+// fault: a job that asks for it is refused with the same words. A GPU that is present but cannot run a kernel is a warning.
 func (e *exam) engines() {
 	for _, d := range model.Engines() {
 		check := "engine " + d.Name
 		var in *tidemill.InputError
+		var faults []error
+		if d.Probe != nil {
+			faults = d.Probe()
+		}
+		for _, err := range faults {
+			if errors.As(err, &in) {
+				e.note(check, Warn, "%s", in.Remedy, in.What)
+			}
+		}
 		switch {
+		case len(faults) > 0 && len(faults) >= len(d.Devices): // no device works, and the warnings say why
 		case errors.As(d.Err, &in):
 			e.note(check, OK, "not here: %s", "", in.What+"; "+in.Remedy)
 		case d.Err != nil:
 			e.note(check, OK, "not here: %v", "", d.Err)
 		case len(d.Devices) > 0:
-			e.note(check, OK, "%s; driver for CUDA %s, numerics %s", "", strings.Join(d.Devices, ", "), d.Version, strings.Join(d.Profiles, ", "))
+			e.note(check, OK, "%s; a test kernel ran on %d of %d; driver for CUDA %s, numerics %s", "",
+				strings.Join(d.Devices, "; "), len(d.Devices)-len(faults), len(d.Devices), d.Version, strings.Join(d.Profiles, ", "))
 		case d.Version != "":
 			e.note(check, OK, "version %s, numerics %s", "", d.Version, strings.Join(d.Profiles, ", "))
 		default:

@@ -56,6 +56,25 @@ func newLayers(n int) layers {
 	return layers{make([]room, n+1), make([]room, n+1), make([]room, n), make([]room, n), make([]room, n)}
 }
 
+// open takes a thread and a stream on a GPU.
+func (d *desk) open(number int) error {
+	g, err := local.gpu(number)
+	if err != nil {
+		return err
+	}
+	l, err := g.lane()
+	if err != nil {
+		return err
+	}
+	l.Stream(&d.stream)
+	if err := l.Do(); err != nil {
+		g.give(l)
+		return err
+	}
+	d.gpu, d.lane = g, l
+	return nil
+}
+
 // need has a room hold so many floats after grow.
 func (d *desk) need(r *room, floats int) {
 	if bytes := 4 * int64(max(1, floats)); bytes > r.size {

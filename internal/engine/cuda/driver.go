@@ -19,7 +19,7 @@ const Name = "cuda"
 // Driver is what this machine has of GPUs. The driver's library is opened by the first call; where there is none to use, Err
 // says why.
 func Driver() engine.Driver {
-	out := engine.Driver{Name: Name, Compile: Compile}
+	out := engine.Driver{Name: Name, Compile: Compile, Probe: probe}
 	d, err := local.open()
 	if err != nil {
 		out.Err = tidemill.Invalid("%v", remedy(err), err)
@@ -27,16 +27,22 @@ func Driver() engine.Driver {
 	}
 	out.Version = fmt.Sprintf("%d.%d", d.Version/1000, d.Version%1000/10)
 	for i, g := range d.Devices {
-		out.Devices = append(out.Devices, fmt.Sprintf("%s:%d %s, %d GB", Name, i, g.Name, g.Memory/1e9))
-		if p := profile(i); g.Major >= oldestMajor && !slices.Contains(out.Profiles, p) {
+		out.Devices = append(out.Devices, describe(d, i))
+		if p := profile(i); tooOld(g) == nil && !slices.Contains(out.Profiles, p) {
 			out.Profiles = append(out.Profiles, p)
 		}
 	}
 	if len(out.Profiles) == 0 {
-		out.Err = tidemill.Invalid("%s has compute capability %d.%d, and %d.0 is needed", "use a GPU of 2020 or later", d.Devices[0].Name, d.Devices[0].Major, d.Devices[0].Minor, oldestMajor)
-		return out
+		err := tooOld(d.Devices[0])
+		out.Err = tidemill.Invalid("%v", remedy(err), err)
 	}
 	return out
+}
+
+// describe names a GPU for people.
+func describe(d *driver.Driver, number int) string {
+	g := d.Devices[number]
+	return fmt.Sprintf("%s:%d %s, %.1f GB", Name, number, g.Name, float64(g.Memory)/1e9)
 }
 
 // Again looks for GPUs anew where there were none or they were lost, and reports whether there are some.
@@ -56,28 +62,33 @@ func profile(device int) string {
 	return strings.Join([]string{Name, runtime.GOARCH, runtime.Version(), fmt.Sprintf("sm_%d%d", g.Major, g.Minor), fmt.Sprint(d.Version), kernels.Version()}, "/")
 }
 
-// choose returns the device that a spec's key and a profile ask for. An error that wraps tidemill.ErrInvalid is the spec's.
-func choose(key, want string) (int, error) {
+// candidates returns the numbers of the GPUs that fit a spec's key device and a profile ("": any), at least one. An error that wraps
+// tidemill.ErrInvalid is the spec's.
+func candidates(key, want string) ([]int, error) {
 	d, err := local.open()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if _, number, ok := strings.Cut(key, ":"); ok {
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 0 || n >= len(d.Devices) {
-			return 0, tidemill.Invalid("device %s, and a worker's machine has %d", "write device: cuda, or leave such workers out", key, len(d.Devices))
+			return nil, tidemill.Invalid("device %s, and a worker's machine has %d", "write device: cuda, or leave such workers out", key, len(d.Devices))
 		}
 		if want != "" && profile(n) != want {
-			return 0, tidemill.Invalid("device %s computes as %s, and the job as %s", "write device: cuda, or use workers with one kind of GPU", key, profile(n), want)
+			return nil, tidemill.Invalid("device %s computes as %s, and the job as %s", "write device: cuda, or use workers with one kind of GPU", key, profile(n), want)
 		}
-		return n, nil
+		return []int{n}, nil
 	}
-	for i := range d.Devices {
-		if p := profile(i); d.Devices[i].Major >= oldestMajor && (want == "" || p == want) {
-			return i, nil
+	var numbers []int
+	for i, g := range d.Devices {
+		if tooOld(g) == nil && (want == "" || profile(i) == want) {
+			numbers = append(numbers, i)
 		}
 	}
-	return 0, fmt.Errorf("%w: none computes as %s", driver.ErrMissing, want)
+	if len(numbers) == 0 {
+		return nil, fmt.Errorf("%w: none computes as %s", driver.ErrMissing, want)
+	}
+	return numbers, nil
 }
 
 // Compile plans the architecture of s. The device is looked for when a Stepper is made, and what is wrong with it is the
@@ -87,11 +98,14 @@ func Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Mod
 	if err != nil {
 		return nil, err
 	}
+	if why := engine.UnsupportedOnGPU(s); why != "" {
+		return nil, tidemill.Invalid("%s", "write device: cpu", why)
+	}
 	m := &model{plan: p, device: s.Device, profile: o.Profile, multiply: multiplyFloat32}
 	if m.profile == "" {
 		m.profile = Name + "/any"
-		if n, err := choose(s.Device, ""); err == nil {
-			m.profile = profile(n)
+		if numbers, err := candidates(s.Device, ""); err == nil {
+			m.profile = profile(numbers[0])
 		}
 	}
 	m.want = o.Profile

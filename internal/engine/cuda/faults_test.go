@@ -75,10 +75,10 @@ func TestNoDevice(t *testing.T) {
 		kind   error
 		says   string
 	}{
-		"none":      {set: [2]string{"STANDIN_DEVICES", "0"}, kind: driver.ErrMissing, says: "install NVIDIA's driver"},
+		"none":      {set: [2]string{"STANDIN_GPUS", ""}, kind: driver.ErrMissing, says: "install NVIDIA's driver"},
 		"old":       {set: [2]string{"STANDIN_VERSION", "10020"}, kind: driver.ErrOld, says: "it is for CUDA 10.2, and 11.0 is needed"},
-		"old GPU":   {set: [2]string{"STANDIN_MAJOR", "7"}, says: "compute capability 7.0"},
-		"mismatch":  {faults: []string{"cuInit:1:803"}, kind: driver.ErrOld, says: "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH"},
+		"old GPU":   {set: [2]string{"STANDIN_GPUS", "70"}, says: "compute capability 7.0"},
+		"mismatch":  {faults: []string{"cuInit:1:803"}, kind: driver.ErrSetup, says: "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH"},
 		"no answer": {faults: []string{"cuInit:1:exit"}, kind: driver.ErrLost, says: "the driver's process ended"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -129,6 +129,8 @@ func TestFaults(t *testing.T) {
 		"kernel failed":        {"cuLaunchKernel:12:719", driver.ErrLost, false},
 		"lost while computing": {"cuStreamSynchronize:2:700", driver.ErrLost, false},
 		"process gone":         {"cuLaunchKernel:7:exit", driver.ErrLost, false},
+		"link failed":          {"cuStreamSynchronize:2:220", driver.ErrLost, false},
+		"no compiler":          {"cuModuleLoadData:1:221", driver.ErrSetup, false},
 		"old kernels":          {"cuModuleLoadData:1:222", driver.ErrOld, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -189,12 +191,21 @@ func TestAgreesWithNative(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plain, err := native.Compile(s, shape, kernel.Best(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		agrees(t, c.kind+" "+c.precision, m, plain, made(m, shape, 3, 700), c.tolerance)
+		agrees(t, c.kind+" "+c.precision, m, reference(t, m, *s, shape), made(m, shape, 3, 700), c.tolerance)
 	}
+}
+
+// reference returns the native engine's model in the precision that the GPU of m computes in.
+func reference(t *testing.T, m engine.Model, s tidemill.Spec, shape engine.Shape) engine.Model {
+	t.Helper()
+	if strings.Contains(m.Profile(), "/sm_75/") {
+		s.Architecture.Precision = tidemill.Float32
+	}
+	plain, err := native.Compile(&s, shape, kernel.Best(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return plain
 }
 
 // agrees compares a step of two models.
@@ -250,17 +261,13 @@ func TestLargeModelsAgreeWithNative(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plain, err := native.Compile(s, shape, kernel.Best(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
 		b := made(m, shape, 5, 131)
 		for _, v := range append(b.p.Rows, b.p.Dense...) {
 			for i := range v {
 				v[i] *= 0.3 // sums over so many stay of the size that layers are trained at
 			}
 		}
-		agrees(t, name, m, plain, b, c.tolerance)
+		agrees(t, name, m, reference(t, m, *s, shape), b, c.tolerance)
 	}
 }
 
@@ -269,6 +276,7 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 	cudatest.Use(t)
 	batches := testrun.Size(500, 10_000)
 	s, shape := spec(tidemill.FM, "")
+	s.Device = "cuda:0" // whose memory is watched
 	run := func(batches int) (sum uint64, free int64) {
 		m, err := compile(s, shape)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
@@ -47,9 +48,11 @@ var names = [count]string{
 
 // gpu is a device with the kernels on it.
 type gpu struct {
+	driver    *driver.Driver
 	number    int
 	device    driver.Device
-	functions [count]driver.Function
+	functions [count]driver.Function // set once loaded is true
+	loaded    bool                   // guarded by machine.mu
 
 	mu   sync.Mutex
 	idle []*driver.Lane
@@ -62,6 +65,8 @@ type machine struct {
 	driver *driver.Driver
 	err    error // why there is none
 	gpus   map[int]*gpu
+
+	steppers atomic.Uint32 // number of steppers made so far, which decides the next one's GPU
 }
 
 var local machine
@@ -119,38 +124,61 @@ func (m *machine) gpu(number int) (*gpu, error) {
 	if err != nil {
 		return nil, err
 	}
-	if g := m.gpus[number]; g != nil {
-		return g, nil
+	g := m.gpus[number]
+	if g == nil {
+		if number >= len(d.Devices) {
+			return nil, fmt.Errorf("%w: there is no device %d, there are %d", driver.ErrMissing, number, len(d.Devices))
+		}
+		g = &gpu{driver: d, number: number, device: d.Devices[number]}
+		m.gpus[number] = g
 	}
-	ptx, err := kernels.PTX()
-	if err != nil {
-		return nil, err
+	if !g.loaded {
+		if err := g.load(); err != nil {
+			return nil, err
+		}
 	}
-	l, err := d.NewLane(number)
-	if err != nil {
-		return nil, err
-	}
-	g := &gpu{number: number, device: d.Devices[number]}
-	if g.device.Major < oldestMajor {
-		return nil, fmt.Errorf("%w: %s has compute capability %d.%d, and %d.0 is needed", driver.ErrOld, g.device.Name, g.device.Major, g.device.Minor, oldestMajor)
-	}
-	functions, err := l.Load(ptx, names[:])
-	if err != nil {
-		return nil, fmt.Errorf("the kernels do not load: %w", err)
-	}
-	for k, name := range names {
-		g.functions[k] = functions[name]
-	}
-	g.idle = append(g.idle, l)
-	m.gpus[number] = g
 	return g, nil
 }
 
-// oldestMajor is the compute capability that the kernels are compiled for, that of GPUs since 2020.
-const oldestMajor = 8
+// tooOld returns an error if the kernels do not run on a device.
+func tooOld(d driver.Device) error {
+	if d.Capability() >= kernels.Oldest {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has compute capability %d.%d, and %d.%d is needed", driver.ErrOld, d.Name, d.Major, d.Minor, kernels.Oldest/10, kernels.Oldest%10)
+}
+
+// load has the driver compile the kernels. A GPU without the tensor-core kernels computes their products in float32.
+func (g *gpu) load() error {
+	if err := tooOld(g.device); err != nil {
+		return err
+	}
+	ptx, err := kernels.For(g.device.Capability())
+	if err != nil {
+		return err
+	}
+	wanted := names
+	if g.device.Capability() < kernels.TensorCores {
+		wanted[multiplyTF32], wanted[multiplyBFloat16] = names[multiplyFloat32], names[multiplyFloat32]
+	}
+	l, err := g.lane()
+	if err != nil {
+		return err
+	}
+	defer g.give(l)
+	functions, err := l.Load(ptx, wanted[:])
+	if err != nil {
+		return fmt.Errorf("the kernels do not load: %w", err)
+	}
+	for k, name := range wanted {
+		g.functions[k] = functions[name]
+	}
+	g.loaded = true
+	return nil
+}
 
 // lane returns a thread for a stepper.
-func (g *gpu) lane(d *driver.Driver) (*driver.Lane, error) {
+func (g *gpu) lane() (*driver.Lane, error) {
 	g.mu.Lock()
 	if n := len(g.idle); n > 0 {
 		l := g.idle[n-1]
@@ -159,7 +187,7 @@ func (g *gpu) lane(d *driver.Driver) (*driver.Lane, error) {
 		return l, nil
 	}
 	g.mu.Unlock()
-	return d.NewLane(g.number)
+	return g.driver.NewLane(g.number)
 }
 
 func (g *gpu) give(l *driver.Lane) {
@@ -170,19 +198,22 @@ func (g *gpu) give(l *driver.Lane) {
 
 // remedy says what can be done about an error of the driver.
 func remedy(err error) string {
+	var code *driver.Error
 	switch {
+	case errors.As(err, &code) && code.Remedy() != "":
+		return code.Remedy()
 	case errors.Is(err, driver.ErrMissing):
 		return "install NVIDIA's driver and give this process the device, or name the library with " + LibraryEnvironment + "; jobs are trained on the processor meanwhile"
 	case errors.Is(err, driver.ErrOld):
-		return "install a driver for CUDA 11 or later, for a GPU of compute capability 8.0 or later"
+		return "use a GPU of compute capability 7.5 or later, with a driver for CUDA 11 or later"
 	case errors.Is(err, driver.ErrBusy):
-		return "end what uses it, or set its compute mode to default with nvidia-smi -c 0"
+		return "stop the other process, or set the GPU's compute mode to default with nvidia-smi -c 0"
 	case errors.Is(err, driver.ErrMemory):
-		return "end what else uses its memory, or use smaller batches or layers"
+		return "stop other processes that use the GPU, or use smaller batches or layers"
 	case errors.Is(err, driver.ErrLost):
 		return "look at nvidia-smi and the kernel's log for Xid messages; it is tried again by itself"
 	}
-	return "start this program again"
+	return "run make cuda-check on this machine, and report a bug with its result file"
 }
 
 // FreeMemory returns how many bytes of a device nobody has, 0 where it cannot be asked.
@@ -191,11 +222,7 @@ func FreeMemory(device int) int64 {
 	if err != nil {
 		return 0
 	}
-	d, err := local.open()
-	if err != nil {
-		return 0
-	}
-	l, err := g.lane(d)
+	l, err := g.lane()
 	if err != nil {
 		return 0
 	}

@@ -2,6 +2,7 @@ package cuda
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -65,35 +66,28 @@ func newStepper(m *model) *stepper {
 		n := len(p.Cross.Layers)
 		s.crossX, s.crossT, s.crossU = make([]room, n), make([]room, n), make([]room, n)
 	}
-	s.err = s.open()
+	s.err = broken(s.place())
 	runtime.AddCleanup(s, func(d *desk) { d.free() }, s.desk)
 	return s
 }
 
-// open takes a thread and a stream at the driver.
-func (s *stepper) open() error {
-	number, err := choose(s.m.device, s.m.want)
+// place opens the stepper on one of the GPUs that its model may use. Steppers take these in turn, which spreads the lanes of a job
+// evenly. A GPU that cannot be opened, such as one that another process has reserved, is skipped.
+func (s *stepper) place() error {
+	numbers, err := candidates(s.m.device, s.m.want)
 	if err != nil {
-		return broken(err)
+		return err
 	}
-	g, err := local.gpu(number)
-	if err != nil {
-		return broken(err)
+	var first error
+	turn := int((local.steppers.Add(1) - 1) % uint32(len(numbers)))
+	for i := range numbers {
+		if err = s.open(numbers[(turn+i)%len(numbers)]); err == nil {
+			local.steppers.Add(uint32(i)) // the next stepper starts behind this one's GPU
+			return nil
+		}
+		first = cmp.Or(first, err)
 	}
-	d, err := local.open()
-	if err != nil {
-		return broken(err)
-	}
-	l, err := g.lane(d)
-	if err != nil {
-		return broken(err)
-	}
-	l.Stream(&s.stream)
-	if err := l.Do(); err != nil {
-		return broken(err)
-	}
-	s.gpu, s.lane = g, l
-	return nil
+	return first
 }
 
 // broken makes an error of the driver one that others than the device can help with.

@@ -91,6 +91,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 		res.Parts = append(res.Parts, p)
 	}
+	do("kernels", func() error { return errors.Join(d.Probe()...) })
 	dir, err := os.MkdirTemp("", "tidemill-cuda-check-")
 	if err != nil {
 		return err

@@ -24,6 +24,9 @@ type Device struct {
 	Processors   int // streaming multiprocessors
 }
 
+// Capability returns the compute capability as one number, 75 for 7.5.
+func (d Device) Capability() int { return 10*d.Major + d.Minor }
+
 // Driver is a process with the library in it.
 type Driver struct {
 	// Version is 13000 for CUDA 13.0.
@@ -40,7 +43,7 @@ type Driver struct {
 }
 
 // Open starts a process with a driver library, "" for the system's. Where that has no GPU to offer it returns ErrMissing,
-// ErrOld or ErrBusy.
+// ErrOld, ErrSetup or ErrBusy.
 func Open(library string) (*Driver, error) {
 	if library == "" {
 		library = Library
@@ -157,7 +160,7 @@ func (d *Driver) why() string {
 // device asks for what is known of one.
 func (l *Lane) device(i int) (Device, error) {
 	const processors, major, minor = 16, 75, 76 // CU_DEVICE_ATTRIBUTE_…
-	handle, memory := l.slot(), l.slot()
+	handle := l.slot()
 	l.call(cuDeviceGet, handle.at, uint64(i))
 	if err := l.Do(); err != nil {
 		return Device{}, err
@@ -165,6 +168,7 @@ func (l *Lane) device(i int) (Device, error) {
 	of := uint64(uint32(handle.value()))
 	l.clearText()
 	l.call(cuDeviceGetName, l.textAt(), textRoom-1, of)
+	memory := l.slot()
 	l.call(cuDeviceTotalMem, memory.at, of)
 	var values [3]slot
 	for k, attribute := range []uint64{processors, major, minor} {
@@ -210,11 +214,13 @@ func (d *Driver) context(device int) (uint64, error) {
 	}
 	// Waiting threads sleep: the processor has batches to make.
 	const blocking = 4 // CU_CTX_SCHED_BLOCKING_SYNC
-	handle, context := l.slot(), l.slot()
+	var context slot
+	handle := l.slot()
 	l.call(cuDeviceGet, handle.at, uint64(device))
 	code, err := l.do()
 	if err == nil && code == nil {
 		of := uint64(uint32(handle.value()))
+		context = l.slot()
 		l.call(cuDevicePrimaryCtxSetFlags, of, blocking)
 		l.call(cuDevicePrimaryCtxRetain, context.at, of)
 		code, err = l.do()

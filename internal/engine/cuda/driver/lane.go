@@ -88,7 +88,7 @@ func (l *Lane) Close() {
 	// The thread still looks at the head when it wakes: the memory is not used again.
 }
 
-// slot is a word that a function writes its result to.
+// slot is a word that a function writes its result to. It serves the next Do only: later calls get the same words again.
 type slot struct {
 	at   uint64
 	word *uint64
@@ -161,7 +161,7 @@ func (l *Lane) judge(e *Error, err error) error {
 	if e == nil {
 		return nil
 	}
-	e.kind = kindOf(e.Code)
+	e.kind = codes[e.Code].kind
 	e.Name = "an unknown error"
 	slot := l.slot()
 	if code, err := l.run(l.d.addresses[cuGetErrorName], uint64(e.Code), slot.at); err == nil && int32(code) == 0 && slot.value() != 0 {

@@ -10,6 +10,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"regexp"
 	"sync"
 )
 
@@ -21,7 +22,7 @@ var packed []byte
 //go:embed kernels.cu device.h
 var Source embed.FS
 
-// PTX returns the kernels as drivers take them.
+// PTX returns all kernels, compiled for the compute capability TensorCores.
 var PTX = sync.OnceValues(func() ([]byte, error) {
 	r, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
@@ -29,6 +30,37 @@ var PTX = sync.OnceValues(func() ([]byte, error) {
 	}
 	return io.ReadAll(r)
 })
+
+// Compute capabilities, written as 75 for 7.5.
+const (
+	// Oldest is the lowest that the kernels run on, that of the T4.
+	Oldest = 75
+	// TensorCores is the lowest that has the instructions for tf32 and bfloat16 products.
+	TensorCores = 80
+)
+
+// For returns the PTX to load on a GPU of a compute capability. Below TensorCores it lacks the kernels that use tensor cores, and the
+// hints for more blocks per multiprocessor than such a GPU can hold. All other instructions are the same.
+func For(capability int) ([]byte, error) {
+	ptx, err := PTX()
+	if err != nil || capability >= TensorCores {
+		return ptx, err
+	}
+	ptx = bytes.Replace(ptx, fmt.Appendf(nil, ".target sm_%d", TensorCores), fmt.Appendf(nil, ".target sm_%d", Oldest), 1)
+	var out []byte
+	for _, part := range Split(ptx) {
+		if !bytes.Contains(part, []byte("mma.sync")) {
+			out = append(out, part...)
+		}
+	}
+	return regexp.MustCompile(`\.minnctapersm \d+\n`).ReplaceAll(out, nil), nil
+}
+
+// Split cuts a module after each kernel. The first part includes the module's header.
+func Split(ptx []byte) [][]byte {
+	parts := bytes.SplitAfter(ptx, []byte("\n}\n"))
+	return parts[:len(parts)-1]
+}
 
 // Version names the kernels: others may compute other bits.
 var Version = sync.OnceValue(func() string {

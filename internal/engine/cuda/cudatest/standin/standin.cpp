@@ -1,4 +1,4 @@
-// A library that stands in for libcuda.so.1 and runs the kernels' source on the processor. It is stricter than a GPU:
+// A library that stands in for libcuda.so.1 and runs the kernels, from their source or their PTX, on the processor. It is stricter than a GPU:
 //
 //   - Threads of a block run in a shuffled order between barriers, blocks and streams too. What only happens to be in order
 //     on a device is not here.
@@ -9,7 +9,8 @@
 //     freed, ends the process with the kernel's line.
 //
 // STANDIN_FAULT=cuMemAlloc_v2:3:2,cuLaunchKernel:10:719 has the third call of one function return 2, and the tenth of another
-// 719; the code exit ends the process there. STANDIN_VERSION, STANDIN_DEVICES and STANDIN_MEMORY say what it pretends to be.
+// 719. The code exit ends the process there, and skip has the call succeed without effect. STANDIN_VERSION and STANDIN_MEMORY
+// say what it pretends to be, and STANDIN_GPUS lists the compute capability of each GPU, such as 90,75.
 
 #include <dlfcn.h>
 #include <sys/mman.h>
@@ -35,6 +36,7 @@ namespace standin {
 thread *now;
 dim3 block, blocks, size;
 unsigned char *shared;
+unsigned shared_bytes;
 
 static void fail(const char *what, const char *of = "") {
 	fprintf(stderr, "stand-in: %s%s\n", what, of);
@@ -230,6 +232,7 @@ struct op {
 };
 struct stream {
 	std::deque<op> ops;
+	uintptr_t context;
 };
 static std::vector<stream *> streams;
 static std::mutex lock;
@@ -269,7 +272,7 @@ static int drain(stream *s) {
 struct fault {
 	std::string name;
 	long call;
-	int code; // -1: the process ends
+	int code; // -1: the process ends; -2: the call does nothing
 };
 
 static std::vector<fault> faults() {
@@ -283,7 +286,7 @@ static std::vector<fault> faults() {
 		if (a == std::string::npos || a == b)
 			fail("STANDIN_FAULT is no list of name:call:code: ", s.c_str());
 		std::string code = one.substr(b + 1);
-		all.push_back({one.substr(0, a), atol(one.substr(a + 1).c_str()), code == "exit" ? -1 : atoi(code.c_str())});
+		all.push_back({one.substr(0, a), atol(one.substr(a + 1).c_str()), code == "exit" ? -1 : code == "skip" ? -2 : atoi(code.c_str())});
 		at = end == std::string::npos ? s.size() : end + 1;
 	}
 	return all;
@@ -299,9 +302,9 @@ static int called(const char *name) {
 	long n = ++calls[name];
 	for (fault &f : all)
 		if (f.name == name && f.call == n) {
-			if (f.code < 0)
+			if (f.code == -1)
 				_exit(71);
-			if (f.code >= 700 || f.code == 214)
+			if (f.code >= 700 || f.code == 214 || f.code == 220)
 				broken = f.code;
 			return f.code;
 		}
@@ -313,6 +316,28 @@ static long number(const char *name, long otherwise) {
 	return text ? atol(text) : otherwise;
 }
 
+static std::vector<int> gpus() {
+	std::vector<int> all;
+	char *text = getenv("STANDIN_GPUS");
+	if (!text)
+		return {90};
+	while (int capability = strtol(text + (*text == ','), &text, 10))
+		all.push_back(capability);
+	return all;
+}
+
+// A context is the number of its GPU plus 1. Streams and kernels work only in the context in which they were made.
+static thread_local uintptr_t context;
+
+struct module {
+	std::string ptx;
+	uintptr_t context;
+};
+struct kernel {
+	void *code;
+	uintptr_t context;
+};
+
 } // namespace standin
 
 using namespace standin;
@@ -320,29 +345,29 @@ using namespace standin;
 #define CALL                                        \
 	std::lock_guard<std::mutex> held(standin::lock); \
 	if (int code = called(__func__))                 \
-		return code;
+		return code < 0 ? 0 : code;
 
 EXPORT int cuInit(unsigned) {
-	CALL return number("STANDIN_DEVICES", 1) > 0 ? 0 : 100;
+	CALL return gpus().empty() ? 100 : 0;
 }
 EXPORT int cuDriverGetVersion(int *v) {
 	CALL *v = number("STANDIN_VERSION", 13000);
 	return 0;
 }
 EXPORT int cuDeviceGetCount(int *n) {
-	CALL *n = number("STANDIN_DEVICES", 1);
+	CALL *n = gpus().size();
 	return 0;
 }
 EXPORT int cuDeviceGet(int *d, int i) {
 	CALL *d = i;
-	return i < number("STANDIN_DEVICES", 1) ? 0 : 101;
+	return i < (int)gpus().size() ? 0 : 101;
 }
 EXPORT int cuDeviceGetName(char *name, int room, int) {
 	CALL snprintf(name, room, "Stand-in");
 	return 0;
 }
-EXPORT int cuDeviceGetAttribute(int *v, int attribute, int) {
-	CALL *v = attribute == 16 ? 2 : attribute == 75 ? number("STANDIN_MAJOR", 9) : 0;
+EXPORT int cuDeviceGetAttribute(int *v, int attribute, int d) {
+	CALL *v = attribute == 16 ? 2 : attribute == 75 ? gpus()[d] / 10 : attribute == 76 ? gpus()[d] % 10 : 0;
 	return 0;
 }
 EXPORT int cuDeviceTotalMem_v2(size_t *n, int) {
@@ -354,7 +379,7 @@ EXPORT int cuDevicePrimaryCtxRetain(void **c, int d) {
 	CALL *c = (void *)(uintptr_t)(d + 1);
 	return 0;
 }
-EXPORT int cuCtxSetCurrent(void *c) { CALL return c ? 0 : 201; }
+EXPORT int cuCtxSetCurrent(void *c) { CALL return (context = (uintptr_t)c) ? 0 : 201; }
 EXPORT int cuMemGetInfo_v2(size_t *free, size_t *total) {
 	CALL *total = number("STANDIN_MEMORY", 1l << 32);
 	*free = *total - taken;
@@ -426,7 +451,7 @@ EXPORT int cuMemsetD32Async(uintptr_t at, unsigned v, size_t n, stream *s) {
 	});
 }
 EXPORT int cuStreamCreate(stream **s, unsigned) {
-	CALL streams.push_back(*s = new stream);
+	CALL streams.push_back(*s = new stream{{}, context});
 	return 0;
 }
 EXPORT int cuStreamDestroy_v2(stream *s) {
@@ -462,25 +487,35 @@ EXPORT int cuEventElapsedTime(float *ms, event *from, event *to) {
 	CALL *ms = 1e3 * (to->at - from->at);
 	return 0;
 }
-EXPORT int cuModuleLoadData(void **m, const char *image) {
-	CALL *m = (void *)1;
-	return strstr(image, ".target") ? 0 : 200;
+EXPORT int cuModuleLoadData(module **m, const char *image) {
+	CALL const char *target = strstr(image, ".target sm_");
+	if (!target)
+		return 200;
+	int needs = atoi(target + 11);
+	if (needs > gpus()[context - 1] || (needs < 80 && (strstr(image, ".tf32") || strstr(image, ".bf16"))))
+		return 218;
+	*m = new module{image, context};
+	return 0;
 }
-EXPORT int cuModuleGetFunction(void **f, void *, const char *name) {
+EXPORT int cuModuleGetFunction(kernel **f, module *m, const char *name) {
 	CALL Dl_info self;
 	dladdr((void *)cuModuleGetFunction, &self);
 	void *library = dlopen(self.dli_fname, RTLD_NOW | RTLD_NOLOAD);
-	*f = dlsym(library, name);
+	*f = new kernel{dlsym(library, name), m->context};
 	dlclose(library);
-	return *f ? 0 : 500;
+	return (*f)->code && m->ptx.find(std::string(".entry ") + name + "(") != std::string::npos ? 0 : 500;
 }
-EXPORT int cuLaunchKernel(void *f, unsigned gx, unsigned gy, unsigned gz, unsigned threads, unsigned, unsigned, unsigned bytes, stream *s, void **list, void **) {
+EXPORT int cuLaunchKernel(kernel *of_module, unsigned gx, unsigned gy, unsigned gz, unsigned threads, unsigned, unsigned, unsigned bytes, stream *s, void **list, void **) {
 	CALL if (threads == 0 || threads > most || gy > 65535 || gz > 65535 || bytes > 48 << 10) return 1;
+	if (of_module->context != context || s->context != context)
+		return 400;
+	void *f = of_module->code;
 	parameter p = *(parameter *)list[0];
 	Dl_info of;
 	const char *name = dladdr(f, &of) && of.dli_sname ? of.dli_sname : "a kernel";
 	return enqueue(s, [=] {
 		shared = (unsigned char *)malloc(bytes + 1);
+		shared_bytes = bytes;
 		size = {threads, 1, 1};
 		blocks = {gx, gy, gz};
 		body = (void (*)(parameter))f;
@@ -500,7 +535,7 @@ EXPORT int cuLaunchKernel(void *f, unsigned gx, unsigned gy, unsigned gz, unsign
 EXPORT int cuGetErrorName(int code, const char **name) {
 	static const std::map<int, const char *> all = {
 		{1, "CUDA_ERROR_INVALID_VALUE"}, {2, "CUDA_ERROR_OUT_OF_MEMORY"}, {46, "CUDA_ERROR_DEVICE_UNAVAILABLE"}, {100, "CUDA_ERROR_NO_DEVICE"},
-		{222, "CUDA_ERROR_UNSUPPORTED_PTX_VERSION"}, {500, "CUDA_ERROR_NOT_FOUND"}, {700, "CUDA_ERROR_ILLEGAL_ADDRESS"}, {719, "CUDA_ERROR_LAUNCH_FAILED"}, {803, "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH"},
+		{221, "CUDA_ERROR_JIT_COMPILER_NOT_FOUND"}, {222, "CUDA_ERROR_UNSUPPORTED_PTX_VERSION"}, {500, "CUDA_ERROR_NOT_FOUND"}, {700, "CUDA_ERROR_ILLEGAL_ADDRESS"}, {719, "CUDA_ERROR_LAUNCH_FAILED"}, {803, "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH"},
 	};
 	auto found = all.find(code);
 	*name = found == all.end() ? nullptr : found->second;

@@ -29,6 +29,7 @@ struct warp {
 extern thread *now;
 extern dim3 block, blocks, size;
 extern unsigned char *shared;
+extern unsigned shared_bytes;
 void meet_block();
 void meet_warp();
 

@@ -1,0 +1,61 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+)
+
+// Devices are the values of a spec's key device; cuda:N too.
+var Devices = []string{tidemill.DeviceAuto, tidemill.DeviceCPU, tidemill.DeviceCUDA}
+
+// UnsupportedOnGPU returns why the CUDA engine cannot compute the gradients of s, or "" if it can. Whatever that engine lacks is listed
+// here and nowhere else. Such a job is refused with device: cuda, and trains on CPUs with device: auto.
+func UnsupportedOnGPU(s *tidemill.Spec) string {
+	a, _ := AbilityOf(s.Engine)
+	switch {
+	case len(a.Accelerated) == 0:
+		return "engine " + s.Engine + " does not use the key device"
+	case !slices.Contains(a.Accelerated, s.Architecture.Kind):
+		return "architecture " + s.Architecture.Kind + " has no GPU kernels"
+	}
+	return ""
+}
+
+// GPUs reports whether gradients of s may be computed on GPUs, and whether they must.
+func GPUs(s *tidemill.Spec) (may, must bool) {
+	if UnsupportedOnGPU(s) != "" {
+		return false, false
+	}
+	must = s.Device == tidemill.DeviceCUDA || strings.HasPrefix(s.Device, tidemill.DeviceCUDA+":")
+	return must || s.Device == tidemill.DeviceAuto && s.CPUReason == "", must
+}
+
+// The smallest work for which a GPU is estimated to be at least twice as fast as one core. docs/design/engines.md derives both numbers.
+const (
+	// gpuLeastProducts is in dense weights times rows of a batch. It outweighs a batch's launches and waits.
+	gpuLeastProducts = 16_000_000
+	// gpuLeastRows outweighs copying each weight to the GPU, and its gradient back, once for each batch.
+	gpuLeastRows = 128
+)
+
+// TooSmallForGPU returns why a model is expected to train faster on a CPU, or "" if it is not. It looks only at sizes, so the answer is
+// the same on every machine.
+func TooSmallForGPU(p *Plan, t *tidemill.TrainSpec) string {
+	if p.Deep == nil {
+		return "architecture " + p.Kind + " has no hidden layers, so a GPU would be slower"
+	}
+	rows, weights := t.Batch, 0
+	if t.Round > 0 && t.Lanes > 0 {
+		rows = min(rows, (t.Round+t.Lanes-1)/t.Lanes)
+	}
+	for _, tensor := range p.Tensors {
+		weights += tensor.Len()
+	}
+	if least := max(gpuLeastRows, (gpuLeastProducts+weights-1)/weights); rows < least {
+		return fmt.Sprintf("with %d dense weights, a GPU pays off from batches of %d rows, and this job's have %d", weights, least, rows)
+	}
+	return ""
+}

@@ -1,0 +1,34 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+)
+
+// chooseDevice decides whether a job with device: auto may use GPUs, and notes the choice. The record keeps it, so the job's bits depend
+// neither on timing nor on the thresholds of a later program. Jobs of earlier editions use GPUs whatever their size.
+func (j *newJob) chooseDevice(context.Context) error {
+	s := j.doc.Spec
+	if s.CPUReason = ""; s.Device != tidemill.DeviceAuto {
+		return nil
+	}
+	if why := engine.UnsupportedOnGPU(s); why != "" {
+		j.note("device: auto chose CPUs: " + why)
+		return nil
+	}
+	if s.Rules < tidemill.RulesLanes {
+		return nil
+	}
+	plan, err := engine.NewPlan(s, j.shape)
+	if err != nil {
+		return err
+	}
+	if s.CPUReason = engine.TooSmallForGPU(plan, &s.Train); s.CPUReason != "" {
+		j.note("device: auto chose CPUs: " + s.CPUReason + "; device: cuda overrides this")
+	} else {
+		j.note("device: auto chose GPUs, because the model and its batches are large enough; without a GPU the job trains on CPUs")
+	}
+	return nil
+}

@@ -1,0 +1,67 @@
+package jobs
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+// The choices of device: auto for 26 categorical and 13 numeric features. A change here changes the bits of new jobs.
+func TestAutoChoosesBySize(t *testing.T) {
+	const head = "model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\n"
+	const wide = "architecture: {kind: dcn, hidden: [1024, 512, 256]}\n"
+	for _, c := range []struct {
+		yaml string
+		gpu  bool
+		note string
+	}{
+		{"architecture: {kind: logistic}", false, "CPUs: architecture logistic has no hidden layers"},
+		{"architecture: {kind: logistic}\ntrain: {batch: 65536}", false, "no hidden layers"},
+		{"architecture: {kind: fm, dim: 64}\ntrain: {batch: 65536}", false, "no hidden layers"},
+		{"architecture: {kind: auto}", false, "CPUs: architecture auto has no GPU kernels"},
+		{"architecture: {kind: deepfm}", false, "with 16438 dense weights, a GPU pays off from batches of 974 rows, and this job's have 512"},
+		{"architecture: {kind: deepfm}\ntrain: {batch: 973}", false, "CPUs"},
+		{"architecture: {kind: deepfm}\ntrain: {batch: 974}", true, "GPUs"},
+		{"architecture: {kind: deepfm}\ntrain: {batch: 8192, lanes: 8, round: 4096}", false, "this job's have 512"},
+		{"architecture: {kind: deepfm, hidden: [400, 400, 400]}", true, "GPUs"},
+		{"architecture: {kind: dlrm, hidden: [512, 256]}", true, "GPUs"},
+		{wide, true, "GPUs"},
+		{wide + "train: {batch: 127}", false, "from batches of 128 rows"},
+		{"architecture: {kind: logistic}\nrules: 2", true, ""},
+	} {
+		doc, err := spec.Parse([]byte(head+"device: auto\n"+c.yaml), "job.yaml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		j := &newJob{doc: doc, shape: engine.Shape{Fields: 26, Width: 13, IsCross: make([]bool, 26)}}
+		if err := j.chooseDevice(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		note := strings.Join(j.out.Notes, "\n")
+		if gpu, must := engine.GPUs(doc.Spec); gpu != c.gpu || must || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
+			t.Errorf("%s\nGPU %t, note %q; want %t, %q", c.yaml, gpu, note, c.gpu, c.note)
+		}
+		if !c.gpu {
+			why, _ := strings.CutPrefix(new(Service).gradients(t.Context(), &tidemill.Assignment{Spec: *doc.Spec}), "on processors: ")
+			if why == "" || !strings.Contains(note, why) {
+				t.Errorf("%s\nthe status gives the reason %q, and submit %q", c.yaml, why, note)
+			}
+		}
+	}
+
+	doc, err := spec.Parse([]byte(head+"device: cuda\narchitecture: {kind: logistic}"), "job.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := doc.Spec.Hash()
+	if err := (&newJob{doc: doc}).chooseDevice(t.Context()); err != nil || doc.Spec.Hash() != before {
+		t.Errorf("a job with device: cuda was changed (error %v)", err)
+	}
+	_, err = spec.Parse([]byte(head+"device: cuda\narchitecture: {kind: auto}"), "job.yaml")
+	if err == nil || !strings.Contains(err.Error(), "architecture auto has no GPU kernels") {
+		t.Errorf("device: cuda for a model without kernels: error %v", err)
+	}
+}
