@@ -53,10 +53,20 @@ services:
     environment: {<<: *nats-environment, NATS_NAME: nats-3}
     volumes: ["nats-3:/data"]
   bucket:
-    image: ${BUCKET_IMAGE:-minio/minio:RELEASE.2025-01-20T14-49-07Z}
-    # Each folder below /data is a bucket.
-    entrypoint: [sh, -c, mkdir -p /data/models && exec minio server /data --address :9000]
+    image: ${BUCKET_IMAGE:-chrislusf/seaweedfs:4.18}
+    # A volume that MinIO wrote needs a MinIO image as BUCKET_IMAGE.
+    entrypoint:
+      - sh
+      - -c
+      - |
+        command -v minio >/dev/null || exec sh /etc/bucket.sh
+        mkdir -p /data/models && exec minio server /data --address :9000
+    configs: [{source: bucket, target: /etc/bucket.sh}]
     environment:
+      BUCKET_DIR: /data
+      BUCKET_LISTEN: 0.0.0.0:9000
+      AWS_ACCESS_KEY_ID: ${BUCKET_USER:-tidemill}
+      AWS_SECRET_ACCESS_KEY: ${BUCKET_PASSWORD}
       MINIO_ROOT_USER: ${BUCKET_USER:-tidemill}
       MINIO_ROOT_PASSWORD: ${BUCKET_PASSWORD}
       MINIO_BROWSER: "off"
@@ -78,6 +88,7 @@ services:
 
 configs:
   nats: {file: nats.conf}
+  bucket: {file: bucket.sh}
 
 secrets:
   nats-password: {environment: NATS_PASSWORD}

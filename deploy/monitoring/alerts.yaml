@@ -1,14 +1,16 @@
 # Alert rules for Prometheus. What each metric means is in docs/CLUSTER.md, "What to watch".
 # Prometheus renames the label job of these metrics to exported_job, unless the scrape has honor_labels. The rules work either way.
+# Nodes are recognised by a scrape job with "tidemill" in its name, or by the labels of the Helm chart's pods, which the usual
+# job kubernetes-pods copies. alerts_test.yaml tests both.
 groups:
   - name: tidemill
     rules:
       - alert: TidemillNoLeader
-        # For each cluster by the labels of its scrape job. A sum of nothing is empty: absent() and the hour before tell of clusters without a trainer.
+        # One sum for each scrape job and Helm release. A cluster without a trainer has no sum: absent() and the offset find it.
         expr: >-
-          sum by (cluster, namespace, job) (tidemill_trainer_leads) != 1
+          sum by (cluster, namespace, job, app_kubernetes_io_instance) (tidemill_trainer_leads) != 1
           or absent(tidemill_trainer_leads)
-          or sum by (cluster, namespace, job) (tidemill_trainer_leads offset 1h) unless sum by (cluster, namespace, job) (tidemill_trainer_leads)
+          or sum by (cluster, namespace, job, app_kubernetes_io_instance) (tidemill_trainer_leads offset 1h) unless sum by (cluster, namespace, job, app_kubernetes_io_instance) (tidemill_trainer_leads)
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Not one trainer leads the jobs{{ with $labels.job }} of {{ . }}{{ end }}: nothing is trained."}
@@ -80,7 +82,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} is paused, by a person or by bad rows: tidemill job {{ or $labels.exported_job $labels.job }} says which."}
       - alert: TidemillNodeDown
-        expr: up{job=~".*tidemill.*"} == 0
+        expr: up{job=~".*tidemill.*"} == 0 or up{app_kubernetes_io_name="tidemill"} == 0 or up{helm_sh_chart=~"tidemill-.*"} == 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "Node {{ $labels.instance }} does not answer."}
@@ -106,8 +108,15 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ if $labels.column }}Column {{ $labels.column }} of model {{ $labels.model }} is unlike before{{ else }}Model {{ $labels.model }} predicts worse than before{{ end }}: tidemill job says what has changed."}
       - alert: TidemillMembersLost
-        # Also where targets are discovered, and a lost one is no longer asked.
-        expr: max by (role) (tidemill_cluster_members) < max by (role) (max_over_time(tidemill_cluster_members[30m]))
+        # This also finds a node that service discovery has dropped. Autoscalers remove workers and serving replicas, so fewer
+        # of those count only if none is left, or if a node of the cluster was down.
+        expr: >-
+          max by (cluster, namespace, app_kubernetes_io_instance, role) (tidemill_cluster_members)
+          < max by (cluster, namespace, app_kubernetes_io_instance, role) (max_over_time(tidemill_cluster_members[30m]))
+          unless (
+            max by (cluster, namespace, app_kubernetes_io_instance, role) (tidemill_cluster_members{role=~"worker|serving"}) > 0
+            unless on (cluster, namespace, app_kubernetes_io_instance) max_over_time(ALERTS{alertname="TidemillNodeDown", alertstate="firing"}[30m])
+          )
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Fewer nodes with role {{ $labels.role }} than half an hour ago: tidemill nodes lists those that are there."}

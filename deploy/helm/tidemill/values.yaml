@@ -1,8 +1,12 @@
 image:
   repository: tidemill
   tag: ""                 # empty: the chart's appVersion
+  digest: ""              # sha256:…; pins the image, with or without a tag
   pullPolicy: IfNotPresent
   pullSecrets: []
+
+# More environment variables for all nodes, as in a pod: [{name: GOMEMLIMIT, value: 2GiB}]. An entry of "nodes" may have its own "env".
+env: []
 
 # A StatefulSet for each entry. "roles" are those of `tidemill start --role`; an entry with 0 replicas is left out.
 # "storage" is a volume for each pod; without it the data directory lasts as long as the pod. What has to last is with
@@ -49,7 +53,7 @@ nodes:
       max: 10
       cpu: 60             # percent of what is requested
 
-# Each entry of "nodes" may also have: tlsSecret, nodeSelector, tolerations, affinity, annotations, runtimeClassName. Workers with a GPU:
+# Each entry of "nodes" may also have: env, tlsSecret, nodeSelector, tolerations, affinity, annotations, runtimeClassName. Workers with a GPU:
 #   resources: {limits: {nvidia.com/gpu: 1}}
 #   runtimeClassName: nvidia   # where the cluster's default runtime is another one
 
@@ -74,7 +78,7 @@ ha:
     resources:
       requests: {cpu: 500m, memory: 1Gi}
   bucket:                 # one pod; left out if store.url names a bucket
-    image: minio/minio:RELEASE.2025-01-20T14-49-07Z
+    image: ""             # empty: chrislusf/seaweedfs:4.18, or the MinIO that is already installed
     storage: {size: 50Gi, class: ""}
     resources:
       requests: {cpu: 250m, memory: 512Mi}
@@ -100,6 +104,13 @@ service:
 
 networkPolicy:
   enabled: true
+  # Other pods that may produce rows and give commands, written as the "from" of a NetworkPolicy:
+  #   [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]
+  producers: []
 
 serviceAccount:
   annotations: {}         # for clouds that tie a bucket's rights to it
+
+# Set these two for one command only; README.md explains them.
+freshInstall: false       # let helm template render a new installation, with random secrets
+abandonData: false        # allow an upgrade that leaves the installed rows or models behind

@@ -5,5 +5,7 @@ gossip: {secret: my-gossip-key}
 nodes:
   worker: {autoscaling: {enabled: true}, nodeSelector: {pool: batch}, tolerations: [{key: batch, operator: Exists}]}
   serving: {autoscaling: {enabled: true}}
+env: [{name: GOMEMLIMIT, value: 900MiB}]
+networkPolicy: {producers: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]}
 service: {type: LoadBalancer}
 serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::1:role/tidemill"}}

@@ -17,9 +17,21 @@ app.kubernetes.io/name: {{ include "tidemill.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
+{{- define "tidemill.image" -}}
+{{- $image := .Values.image -}}
+{{- $image.repository -}}
+{{- if or $image.tag (not $image.digest) }}:{{ $image.tag | default .Chart.AppVersion }}{{ end -}}
+{{- with $image.digest }}@{{ . }}{{ end -}}
+{{- end -}}
+
+{{- /* The image's tag as a label value: no digest, at most 63 characters, a letter or digit at each end. */ -}}
+{{- define "tidemill.version" -}}
+{{- .Values.image.tag | default .Chart.AppVersion | splitList "@" | first | trunc 63 | trimAll "-_." -}}
+{{- end -}}
+
 {{- define "tidemill.labels" -}}
 {{ include "tidemill.selector" . }}
-app.kubernetes.io/version: {{ .Values.image.tag | default .Chart.AppVersion | trunc 63 | quote }}
+app.kubernetes.io/version: {{ include "tidemill.version" . | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
@@ -46,7 +58,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $out := dict -}}
 {{- range $name, $node := .Values.nodes -}}
 {{- if $node -}}
-{{- if $.Values.ha.enabled -}}
+{{- if ($.Values.ha).enabled -}}
 {{- $node = set (deepCopy $node) "roles" (without $node.roles "stream") -}}
 {{- end -}}
 {{- if and $node.roles (or (gt (int $node.replicas) 0) (dig "autoscaling" "enabled" false $node)) -}}
@@ -57,8 +69,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- toJson $out -}}
 {{- end -}}
 
-{{- /* What would only fail once pods run is refused here. */ -}}
+{{- /* Refuses values that would fail later. After helm upgrade --reuse-values, keys that the installed chart lacked are absent. */ -}}
 {{- define "tidemill.check" -}}
+{{- if and .Values.image.digest (contains "@" .Values.image.tag) -}}
+{{- fail "image.tag and image.digest both have a digest: remove the one in image.tag" -}}
+{{- end -}}
+{{- if and (.Values.ha).enabled (not (and .Values.ha.nats .Values.ha.bucket)) -}}
+{{- fail "ha.enabled needs the defaults of ha.nats and ha.bucket: upgrade with --reset-then-reuse-values instead of --reuse-values" -}}
+{{- end -}}
 {{- $streams := 0 -}}
 {{- range $name, $node := include "tidemill.nodes" . | fromJson -}}
 {{- if has "stream" $node.roles -}}
@@ -72,10 +90,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 {{- end -}}
+{{- with $node.autoscaling -}}
+{{- if and .enabled (not (and .min (le (int .min) (int .max)))) -}}
+{{- fail (printf "nodes.%s.autoscaling needs min and max, with min at most max" $name) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- /* With rows in NATS and models in a bucket, none of them is needed. */ -}}
 {{- $bucket := and .Values.store.url (not (hasPrefix "file:" .Values.store.url)) -}}
-{{- if .Values.ha.enabled -}}
+{{- if (.Values.ha).enabled -}}
 {{- if or .Values.nats.url .Values.nats.credsSecret -}}
 {{- fail "ha.enabled starts NATS servers, and nats.url or nats.credsSecret is for your own: set one or the other" -}}
 {{- end -}}
@@ -88,4 +111,6 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- else if not (or (eq (int $streams) 1) (and (eq (int $streams) 0) .Values.nats.url $bucket)) -}}
 {{- fail (printf "%d pods have role stream; exactly one does, and for a stream on several machines set ha.enabled or nats.url" (int $streams)) -}}
 {{- end -}}
+{{- include "tidemill.checkOffline" . -}}
+{{- include "tidemill.checkUpgrade" . -}}
 {{- end -}}

@@ -1,4 +1,5 @@
-{{- if .Values.ha.enabled }}
+{{- if (.Values.ha).enabled }}
+{{- include "tidemill.check" . }}
 {{- $full := include "tidemill.fullname" . }}
 {{- $secret := include "tidemill.haSecret" . }}
 {{- if not .Values.ha.secret }}
@@ -30,6 +31,11 @@ data:
 {{- range $name := ternary (list "nats") (list "nats" "bucket") (ne .Values.store.url "") }}
 {{- $of := get $.Values.ha $name }}
 {{- $nats := eq $name "nats" }}
+{{- $server := dict "image" $of.image }}
+{{- if not $nats }}
+{{- $server = include "tidemill.bucketServer" $ | fromJson }}
+{{- end }}
+{{- $seaweed := not (or $nats $server.minio) }}
 {{- /* Another name than the nodes have, whose services would select these pods too. */}}
 {{- $selector := dict "app.kubernetes.io/name" (printf "%s-%s" (include "tidemill.name" $) $name) "app.kubernetes.io/instance" $.Release.Name | toYaml }}
 ---
@@ -87,7 +93,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: {{ $name }}
-          image: {{ $of.image | quote }}
+          image: {{ $server.image | quote }}
           {{- if $nats }}
           args: [--config, /etc/nats/nats.conf]
           env:
@@ -119,7 +125,33 @@ spec:
           readinessProbe:
             httpGet: {path: "/healthz?js-server-only=true", port: monitor}
             timeoutSeconds: 5
+          {{- else if $seaweed }}
+          command:
+            - sh
+            - -c
+            - |
+              {{- $.Files.Get "files/bucket.sh" | nindent 14 }}
+          env:
+            - {name: BUCKET_DIR, value: /data}
+            - {name: BUCKET_LISTEN, value: "0.0.0.0:9000"}
+            - {name: AWS_ACCESS_KEY_ID, value: tidemill}
+            - name: AWS_SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: bucket}}
+          ports:
+            - {name: clients, containerPort: 9000}
+          startupProbe:
+            httpGet: {path: /healthz, port: clients}
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: {path: /healthz, port: clients}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /healthz, port: clients}
+            timeoutSeconds: 5
           {{- else }}
+          {{- /* Do not change MinIO's pod: it would restart, and its image may no longer be available. */}}
           # Each folder below /data/buckets is a bucket.
           command: [sh, -c, "mkdir -p /data/buckets/models && exec minio server /data/buckets --address :9000 --certs-dir /data/certs"]
           env:
@@ -154,8 +186,14 @@ spec:
             - {name: data, mountPath: /data}
             {{- if $nats }}
             - {name: config, mountPath: /etc/nats, readOnly: true}
+            {{- else if $seaweed }}
+            - {name: tmp, mountPath: /tmp}
             {{- end }}
-      {{- if $nats }}
+      {{- if $seaweed }}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+      {{- else if $nats }}
       volumes:
         - name: config
           configMap: {name: {{ $full }}-nats}
@@ -214,6 +252,12 @@ spec:
         - podSelector:
             matchLabels:
               {{- $selector | nindent 14 }}
+    {{- if and $nats $.Values.networkPolicy.producers }}
+    - from:
+        {{- toYaml $.Values.networkPolicy.producers | nindent 8 }}
+      ports:
+        - {port: 4222}
+    {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

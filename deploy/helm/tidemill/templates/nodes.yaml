@@ -1,7 +1,9 @@
 {{- include "tidemill.check" . -}}
 {{- $full := include "tidemill.fullname" . -}}
 {{- $service := printf "%s-nodes" $full -}}
-{{- $ownBucket := and .Values.ha.enabled (not .Values.store.url) -}}
+{{- $ha := (.Values.ha).enabled -}}
+{{- $ownBucket := and $ha (not .Values.store.url) -}}
+{{- $installed := include "tidemill.installed" . | fromJson -}}
 {{- range $name, $node := include "tidemill.nodes" . | fromJson }}
 {{- $tls := $node.tlsSecret | default $.Values.tls.secret }}
 {{- $scaled := dig "autoscaling" "enabled" false $node }}
@@ -18,6 +20,11 @@ spec:
   serviceName: {{ $service }}
   {{- if not $scaled }}
   replicas: {{ int $node.replicas }}
+  {{- else }}
+  {{- /* The current number is repeated, because Kubernetes resets a field that is removed to 1. */}}
+  {{- with get $installed (printf "%s-%s" $full $name) }}
+  replicas: {{ int .spec.replicas }}
+  {{- end }}
   {{- end }}
   podManagementPolicy: Parallel
   selector:
@@ -63,7 +70,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: tidemill
-          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
+          image: {{ include "tidemill.image" $ | quote }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           args:
             - start
@@ -89,7 +96,7 @@ spec:
             {{- with $.Values.nats.url }}
             - --stream={{ . }}
             {{- end }}
-            {{- if $.Values.ha.enabled }}
+            {{- if $ha }}
             - --stream={{ include "tidemill.natsServers" (list $ "" 4222) }}
             - --stream-replicas=3
             - --max-store={{ $.Values.ha.nats.maxStore | replace "B" "iB" }}
@@ -123,6 +130,21 @@ spec:
             - {name: AWS_ACCESS_KEY_ID, value: tidemill}
             - name: AWS_SECRET_ACCESS_KEY
               valueFrom: {secretKeyRef: {name: {{ include "tidemill.haSecret" $ }}, key: bucket}}
+            {{- end }}
+            {{- $reserved := concat (list "POD_NAME" "POD_IP" "TIDEMILL_GOSSIP_KEY") (ternary (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") list (not (empty $ownBucket))) }}
+            {{- $env := concat ($.Values.env | default list) ($node.env | default list) }}
+            {{- /* The last entry of a name wins, and keeps its place: $(NAME) refers only to earlier variables. */}}
+            {{- $last := dict }}
+            {{- range $i, $var := $env }}
+            {{- if has $var.name $reserved }}
+            {{- fail (printf "env or nodes.%s.env sets %s, which the chart sets itself: remove it" $name $var.name) }}
+            {{- end }}
+            {{- $_ := set $last $var.name $i }}
+            {{- end }}
+            {{- range $i, $var := $env }}
+            {{- if eq $i (get $last $var.name) }}
+            - {{ toJson $var }}
+            {{- end }}
             {{- end }}
           {{- with $.Values.store.secret }}
           envFrom:
@@ -166,7 +188,7 @@ spec:
             {{- if $tls }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
-            {{- if or $.Values.nats.credsSecret $.Values.ha.enabled }}
+            {{- if or $.Values.nats.credsSecret $ha }}
             - {name: nats, mountPath: /nats, readOnly: true}
             {{- end }}
             {{- if $.Values.kafka.secret }}
@@ -187,7 +209,7 @@ spec:
         - name: nats
           secret: {secretName: {{ . }}, defaultMode: 0440}
         {{- end }}
-        {{- if $.Values.ha.enabled }}
+        {{- if $ha }}
         - name: nats
           secret: {secretName: {{ include "tidemill.haSecret" $ }}, defaultMode: 0440, items: [{key: nats, path: password}]}
         {{- end }}

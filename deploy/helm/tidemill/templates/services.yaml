@@ -95,4 +95,12 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "tidemill.selector" . | nindent 14 }}
+    {{- with .Values.networkPolicy.producers }}
+    # Producers ask a node for the stream's address, and then write to the stream.
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - {port: 7947}
+        - {port: 4222}
+    {{- end }}
 {{- end }}
