@@ -18,10 +18,10 @@ FUZZTIME ?= 60s
 
 .DEFAULT_GOAL := help
 
-.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full full-disk full-shap test-tensorflow race fuzz clients-full lint release wheels clean
+.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full full-disk full-shap full-kubernetes full-s3 test-tensorflow race fuzz clients-full lint release wheels clean
 
 help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-15s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-15s %s\n", $$1, $$2}'
 
 build: ## ./tidemill for this machine
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tidemill
@@ -65,7 +65,13 @@ full: ## on a quiet machine: the long run of all tests, all mutants, more client
 	TIDEMILL_TEST_LONG=1 bash .ci/run guide page python
 	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/sim/roles -schedules 1000
 	go run ./internal/sim/mutants
-	$(MAKE) clients-full full-shap full-disk
+	$(MAKE) clients-full full-shap full-kubernetes full-s3 full-disk
+
+full-kubernetes: ## the Helm chart on a real API server, with its containers as local processes; needs Linux and micromamba
+	bash deploy/check/full.sh kubernetes
+
+full-s3: ## the store's conformance suite, a backup and a restore on SeaweedFS; needs Linux and micromamba
+	bash deploy/check/full.sh s3
 
 full-shap: ## contributions beside those of the package shap, which pip fetches: 300 MB
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -o "$$dir/tidemill" ./cmd/tidemill \

@@ -5,6 +5,7 @@ package check
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,8 +49,9 @@ func values(t *testing.T) map[string]map[string]any {
 	return out
 }
 
-func render(v map[string]any) (map[string]string, error) {
-	chart, err := loader.Load(chartDir)
+// render renders a chart against the objects of a cluster. A nil cluster is helm template.
+func render(path string, v map[string]any, c *fakeCluster) (map[string]string, error) {
+	chart, err := loader.Load(path)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +59,10 @@ func render(v map[string]any) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return engine.Render(chart, all)
+	if c == nil {
+		return engine.Render(chart, all)
+	}
+	return engine.RenderWithClientProvider(chart, all, c)
 }
 
 func TestLint(t *testing.T) {
@@ -124,6 +129,15 @@ func (r *release) add(doc []byte) error {
 	return yaml.UnmarshalStrict(doc, into)
 }
 
+func (r *release) set(t *testing.T, name string) *appsv1.StatefulSet {
+	t.Helper()
+	i := slices.IndexFunc(r.sets, func(s *appsv1.StatefulSet) bool { return s.Name == name })
+	if i < 0 {
+		t.Fatalf("there is no StatefulSet %s", name)
+	}
+	return r.sets[i]
+}
+
 func push[T any](list *[]*T) *T {
 	v := new(T)
 	*list = append(*list, v)
@@ -132,7 +146,13 @@ func push[T any](list *[]*T) *T {
 
 func decode(t *testing.T, v map[string]any) *release {
 	t.Helper()
-	files, err := render(v)
+	return install(t, chartDir, v, &fakeCluster{})
+}
+
+// install renders a chart against a cluster and decodes the result.
+func install(t *testing.T, path string, v map[string]any, c *fakeCluster) *release {
+	t.Helper()
+	files, err := render(path, v, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,6 +311,87 @@ func flags(t *testing.T) map[string]bool {
 	return out
 }
 
+func parse(t *testing.T, text string) map[string]any {
+	t.Helper()
+	v, err := chartutil.ReadValues([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v
+}
+
+var digest = "sha256:" + strings.Repeat("a", 64)
+
+func TestImage(t *testing.T) {
+	long := strings.Repeat("v", 62) + "-rc1"
+	for image, want := range map[string]string{
+		`{}`:                                  "tidemill:devel",
+		`{digest: "` + digest + `"}`:          "tidemill@" + digest,
+		`{tag: v1, digest: "` + digest + `"}`: "tidemill:v1@" + digest,
+		`{tag: "v1@` + digest + `"}`:          "tidemill:v1@" + digest,
+		`{tag: ` + long + `}`:                 "tidemill:" + long,
+	} {
+		pod := decode(t, parse(t, "image: "+image)).sets[0].Spec.Template
+		if got := pod.Spec.Containers[0].Image; got != want {
+			t.Errorf("%s: image %s, want %s", image, got, want)
+		}
+		for name, value := range pod.Labels {
+			if errs := validation.IsValidLabelValue(value); len(errs) > 0 {
+				t.Errorf("%s: label %s: %v", image, name, errs)
+			}
+		}
+	}
+}
+
+// A node's variable replaces the common one of the same name.
+func TestEnv(t *testing.T) {
+	r := decode(t, parse(t, `{env: [{name: A, value: all}, {name: B, valueFrom: {secretKeyRef: {name: s, key: k}}}], nodes: {ps: {env: [{name: A, value: "1"}]}}}`))
+	for name, want := range map[string]string{"tidemill-ps": "B= A=1", "tidemill-worker": "A=all B="} {
+		var got []string
+		for _, e := range r.set(t, name).Spec.Template.Spec.Containers[0].Env[3:] {
+			got = append(got, e.Name+"="+e.Value)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s has %v, want %s", name, got, want)
+		}
+	}
+}
+
+// Producers reach the nodes' RPC port and the stream, but not gossip, the routes of NATS or the bucket.
+func TestProducersAreAdmitted(t *testing.T) {
+	r := decode(t, parse(t, `{ha: {enabled: true}, networkPolicy: {producers: [{podSelector: {matchLabels: {app: shop}}}]}}`))
+	got := map[string][]int{}
+	for _, p := range r.policies {
+		for _, rule := range p.Spec.Ingress {
+			if len(rule.From) == 1 && rule.From[0].PodSelector.MatchLabels["app"] == "shop" {
+				for _, port := range rule.Ports {
+					got[p.Name] = append(got[p.Name], port.Port.IntValue())
+				}
+			}
+		}
+	}
+	if want := map[string][]int{"tidemill": {7947, 4222}, "tidemill-nats": {4222}}; !maps.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("producers reach %v, want %v", got, want)
+	}
+}
+
+// The alert rules select and group by labels that the chart's pods have. Prometheus writes "_" for other characters of a name.
+func TestAlertsUseThePodsLabels(t *testing.T) {
+	have := map[string]string{}
+	for name, value := range decode(t, map[string]any{}).sets[0].Spec.Template.Labels {
+		have[regexp.MustCompile(`\W`).ReplaceAllString(name, "_")] = value
+	}
+	used := regexp.MustCompile(`((?:app_kubernetes_io|helm_sh)_\w+)(?:=~?"([^"]*)")?`).FindAllStringSubmatch(read(t, "../monitoring/alerts.yaml"), -1)
+	if len(used) == 0 {
+		t.Fatal("the rules use no label of the chart")
+	}
+	for _, m := range used {
+		if value, ok := have[m[1]]; !ok || m[2] != "" && !regexp.MustCompile("^(?:"+m[2]+")$").MatchString(value) {
+			t.Errorf("the rules use %s, and a pod has %v", m[0], have)
+		}
+	}
+}
+
 // What would fail only once pods run is refused before, with the setting's name.
 func TestRefused(t *testing.T) {
 	for want, text := range map[string]string{
@@ -303,14 +404,16 @@ func TestRefused(t *testing.T) {
 		"nodes.worker: additional":  `{nodes: {worker: {replica: 3}}}`,
 		"nats.url":                  `{nats: {url: "HOST:4222"}}`,
 		"nodes.serving.roles.0":     `{nodes: {serving: {roles: [server]}}}`,
+		"image.digest":              `{image: {digest: abc}}`,
+		"both have a digest":        `{image: {tag: "v1@` + digest + `", digest: "` + digest + `"}}`,
+		"env.0.value":               `{env: [{name: A, value: 1}]}`,
+		"sets POD_IP":               `{nodes: {ps: {env: [{name: POD_IP, value: x}]}}}`,
+		"needs min and max":         `{nodes: {ps: {autoscaling: {enabled: true}}}}`,
+		"networkPolicy.producers.0": `{networkPolicy: {producers: [{app: shop}]}}`,
 		"image.pullPolicy":          `{image: {pullPolicy: Sometimes}}`,
 		"0 pods have role stream; ": `{nodes: {stream: null}, nats: {url: "nats://n:4222"}}`,
 	} {
-		var v map[string]any
-		if err := yaml.Unmarshal([]byte(text), &v); err != nil {
-			t.Fatal(err)
-		}
-		_, err := render(v)
+		_, err := render(chartDir, parse(t, text), &fakeCluster{})
 		if err == nil || !strings.Contains(strings.NewReplacer("/", ".", "'", "").Replace(err.Error()), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}

@@ -127,6 +127,9 @@ func TestHAChart(t *testing.T) {
 			}
 			checkNeighbour(t, r, s)
 			if c.Name != "nats" {
+				if c.Command[2] != read(t, "../ha/bucket.sh") {
+					t.Error("the bucket does not run deploy/ha/bucket.sh; copy it to the chart's folder files")
+				}
 				continue
 			}
 			env := map[string]string{}
@@ -194,9 +197,33 @@ func TestHACompose(t *testing.T) {
 			t.Errorf("%s starts with %v", name, s.Command)
 		}
 	}
+	image := decode(t, values(t)["ha"]).set(t, "tidemill-bucket").Spec.Template.Spec.Containers[0].Image
+	if got := file.Services["bucket"].Image; got != "${BUCKET_IMAGE:-"+image+"}" {
+		t.Errorf("the bucket's image is %s, and the chart's is %s", got, image)
+	}
+	for name := range envFile(t, "bucket.env") {
+		if file.Services["bucket"].Environment[name] == "" {
+			t.Errorf("the bucket lacks %s", name)
+		}
+	}
 	for name, s := range file.Services {
 		if _, ok := file.Volumes[name]; !ok || !slices.Equal(s.Volumes, []string{name + ":/data"}) {
 			t.Errorf("%s has no volume of its own", name)
+		}
+	}
+}
+
+// SeaweedFS does not start on a volume of the MinIO that the chart or the compose file used to run.
+func TestBucketRefusesMinIOsVolume(t *testing.T) {
+	for _, marker := range []string{".minio.sys", "buckets/.minio.sys"} {
+		dir := t.TempDir()
+		if err := os.MkdirAll(filepath.Join(dir, marker), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(t.Context(), "sh", "../ha/bucket.sh")
+		cmd.Env = []string{"BUCKET_DIR=" + dir, "BUCKET_LISTEN=127.0.0.1:0", "AWS_ACCESS_KEY_ID=k", "AWS_SECRET_ACCESS_KEY=s"}
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "To keep MinIO") {
+			t.Errorf("%s: %v\n%s", marker, err, out)
 		}
 	}
 }
@@ -212,7 +239,7 @@ func TestHAUnits(t *testing.T) {
 		t.Errorf("the unit does not let the server write to %s", dir)
 	}
 	verify, _ := exec.LookPath("systemd-analyze")
-	for name, env := range map[string]string{"tidemill-nats.service": "nats.env", "tidemill-bucket.service": "bucket.env", "tidemill.service": "tidemill.env"} {
+	for name, env := range map[string]string{"tidemill-nats.service": "nats.env", "tidemill-s3.service": "bucket.env", "tidemill.service": "tidemill.env"} {
 		text := read(t, "../systemd/"+name)
 		if !strings.Contains(text, "/etc/tidemill/"+env+"\n") {
 			t.Errorf("%s does not read %s", name, env)

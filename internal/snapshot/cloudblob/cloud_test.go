@@ -29,6 +29,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
@@ -66,6 +68,14 @@ func bucketOf(t *testing.T, scheme, server string, proxy func(http.Handler) http
 		t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
+	if scheme == "s3" { // a real server checks the signature
+		const payload = "UNSIGNED-PAYLOAD"
+		req.Header.Set("X-Amz-Content-Sha256", payload)
+		key := aws.Credentials{AccessKeyID: os.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY")}
+		if err := v4.NewSigner().SignHTTP(t.Context(), key, req, payload, "s3", "us-east-1", time.Now()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)

@@ -96,7 +96,7 @@ spec:
             matchLabels:
               {{- include "tidemill.selector" . | nindent 14 }}
     {{- with .Values.networkPolicy.producers }}
-    # Producers ask a node for the stream's address, and then write to the stream.
+    # Commands use the RPC port. Rows go to the stream, or to the RPC port if the certificate has rights.
     - from:
         {{- toYaml . | nindent 8 }}
       ports:
