@@ -95,4 +95,12 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "tidemill.selector" . | nindent 14 }}
+    {{- with .Values.networkPolicy.producers }}
+    # Commands use the RPC port. Rows go to the stream, or to the RPC port if the certificate has rights.
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - {port: 7947}
+        - {port: 4222}
+    {{- end }}
 {{- end }}
