@@ -38,6 +38,8 @@ type PeersConfig struct {
 	Models []string // some of PeerModels; default all
 	// Batches of DeepFM; default DefaultPeerBatch.
 	Batches []int
+	// Ratings is the CSV file of MovieLens ratings that the model history needs, as examples/ratings describes it.
+	Ratings string
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
 	// Sources are some of prepared (a filled topic for Tidemill, the peers' own formats for them) and parquet (one file of raw values
@@ -70,7 +72,7 @@ const (
 
 // PeerModels are what can be compared.
 func PeerModels() []string {
-	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, predictModel, "gemm"}
+	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, historyModel, predictModel, "gemm"}
 }
 
 // PeerNames are the peers.
@@ -240,6 +242,9 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	if cfg.predicts() {
 		locks = append(locks, "onnx")
 	}
+	if cfg.ranks() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
+		locks = append(locks, "torch")
+	}
 	env, err := setUp(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, func(s string) { say("%s", s) })
 	if err != nil {
 		return nil, nil, err
@@ -268,6 +273,13 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 			own:  func() (*pass, error) { return cfg.tidemill(ctx, &c, rows) },
 			peer: func(p *rival) (*pass, error) { return env.run(ctx, p, rows) },
 		})
+		if err != nil {
+			return nil, nil, err
+		}
+		add(results)
+	}
+	if cfg.ranks() {
+		results, err := cfg.histories(ctx, r, env, say)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -341,7 +353,7 @@ func (cfg *PeersConfig) complete() error {
 	if cfg.Rows < 1000 || cfg.Pairs < 1 {
 		return tidemill.Invalid("%d pairs over %d rows", "give at least 1, and 1000", cfg.Pairs, cfg.Rows)
 	}
-	if len(cfg.contests()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.predicts() {
+	if len(cfg.contests()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.predicts() && !cfg.ranks() {
 		return tidemill.Invalid("no peer of those that are named does %s", "name others", strings.Join(cfg.Models, " or "))
 	}
 	return nil
@@ -472,15 +484,24 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest, rows string) (
 	if c.parquet {
 		args = append(args, "--data", filepath.Join(rows, parquetName))
 	}
+	t, err := cfg.train(ctx, cfg.Rows, args)
+	if err != nil {
+		return nil, err
+	}
+	return &pass{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
+}
+
+// train runs this program with the arguments of a bench train that prints JSON, and checks the number of rows.
+func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*TrainResult, error) {
 	out, err := process.Run(ctx, cfg.Binary, args...)
 	if err != nil {
 		return nil, err
 	}
 	var t TrainResult
-	if err := json.Unmarshal([]byte(lastLine(string(out))), &t); err != nil || t.Rows != cfg.Rows {
+	if err := json.Unmarshal([]byte(lastLine(string(out))), &t); err != nil || t.Rows != rows {
 		return nil, fmt.Errorf("it said %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
 	}
-	return &pass{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
+	return &t, nil
 }
 
 // command returns the command of a peer's script, with more arguments if any are given.

@@ -60,6 +60,18 @@ func TestAutoChoosesBySize(t *testing.T) {
 	if err := (&newJob{doc: doc}).chooseDevice(t.Context()); err != nil || doc.Spec.Hash() != before {
 		t.Errorf("a job with device: cuda was changed (error %v)", err)
 	}
+	attends := strings.Replace(head, "{column: x}", "{column: x, hash: {}}, {column: h, multi_hot: {attend: x}}", 1) + wide
+	if _, err = spec.Parse([]byte(attends+"device: cuda"), "job.yaml"); err == nil || !strings.Contains(err.Error(), "attention") {
+		t.Errorf("device: cuda with attention: error %v", err)
+	}
+	if doc, err = spec.Parse([]byte(attends+"device: auto"), "job.yaml"); err != nil {
+		t.Fatal(err)
+	}
+	j := &newJob{doc: doc}
+	err = j.chooseDevice(t.Context())
+	if gpu, _ := engine.GPUs(doc.Spec); err != nil || gpu || !strings.Contains(strings.Join(j.out.Notes, ""), "CPUs: attention") {
+		t.Errorf("device: auto with attention: GPU %t, notes %q, error %v", gpu, j.out.Notes, err)
+	}
 	_, err = spec.Parse([]byte(head+"device: cuda\narchitecture: {kind: auto}"), "job.yaml")
 	if err == nil || !strings.Contains(err.Error(), "architecture auto has no GPU kernels") {
 		t.Errorf("device: cuda for a model without kernels: error %v", err)

@@ -58,6 +58,11 @@ func rankingKey(s *tidemill.Spec) string {
 	if i := feature.Attends(s); i >= 0 {
 		return fmt.Sprintf("features[%d].multi_hot.attend", i)
 	}
+	for i := range s.Columns {
+		if s.Columns[i].Recent != "" {
+			return fmt.Sprintf("columns[%d].recent", i)
+		}
+	}
 	for i, f := range s.Features {
 		switch {
 		case f.IDs != "":

@@ -110,7 +110,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			if m.Expr == "" && !schema.HasField(m.Name) {
 				f := tidemill.FeatureSpec{Name: m.Name, Column: m.Name}
 				if m.Recent != "" {
-					f.MultiHot = &tidemill.MultiHot{}
+					f.MultiHot = &tidemill.MultiHot{Max: m.N}
 				}
 				s.Features = append(s.Features, f)
 			}

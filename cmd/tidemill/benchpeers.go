@@ -31,6 +31,10 @@ With the source "prepared", Tidemill reads a topic that is already filled, and T
 get hashed arrays in memory. With "parquet", all three start from one Parquet file of raw values. The
 time then includes reading and hashing it, and for Tidemill appending it to a durable topic.
 
+The model "history" trains a DeepFM with attention over each user's last 20 films, and compares it with
+the same model in PyTorch and with the same job without the history. It needs --ratings: the MovieLens
+file that examples/ratings describes, which cannot be redistributed.
+
 The output has the speed ratios of the pairs of runs (minimum, median, maximum) and each side's
 quality, memory and CPU time, printed as each comparison ends; with --json it is a list of objects.
 A peer that cannot be installed, or fails, is listed with the reason.
@@ -40,6 +44,7 @@ Use --only to leave it out.`,
 		Example: `  tidemill bench peers
   tidemill bench peers --models logistic --only vw --pairs 9 --json
   tidemill bench peers --models logistic,deepfm --sources parquet
+  tidemill bench peers --models history --ratings ml-100k-events.csv
   tidemill bench peers --models deepfm --batch 512,2048,8192 --html peers.html
   tidemill bench peers --models deepfm-tensorflow --batch 2048 # the engine tensorflow beside TensorFlow alone`,
 		Args: args(0, 0),
@@ -92,6 +97,7 @@ Use --only to leave it out.`,
 	fl.Int64Var(&cfg.Rows, "rows", bench.DefaultPeerRows, "rows per pass")
 	fl.IntVar(&cfg.Pairs, "pairs", bench.DefaultPeerPairs, "pairs of runs per comparison")
 	fl.IntSliceVar(&cfg.Batches, "batch", []int{bench.DefaultPeerBatch}, "batch sizes for DeepFM")
+	fl.StringVar(&cfg.Ratings, "ratings", "", "CSV file of MovieLens ratings in time order, for the model history")
 	fl.BoolVar(&cfg.BFloat16, "bfloat16", false, "also compare DeepFM with Tidemill's layers in bfloat16")
 	fl.StringSliceVar(&cfg.Sources, "sources", nil, "where the rows come from: prepared, parquet (default both)")
 	fl.StringSliceVar(&cfg.Only, "only", bench.PeerNames(), "peers to run")

@@ -123,6 +123,7 @@ func (c *container) sandbox(options, args []string) *exec.Cmd {
 	all := append([]string{
 		"netns", "exec", c.ip, "bwrap", "--unshare-user", "--uid", "65532", "--gid", "65532", "--unshare-uts", "--hostname", c.name,
 		"--dev", "/dev", "--bind", "/proc", "/proc", "--clearenv", "--setenv", "PATH", "/image:/usr/bin:/bin", "--chdir", "/",
+		"--setenv", "HOME", "/", // as container runtimes do for a user that the image does not know
 	}, options...)
 	for _, dir := range []string{"/usr", "/bin", "/lib", "/lib64"} {
 		all = append(all, "--ro-bind-try", dir, dir)

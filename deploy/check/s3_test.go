@@ -123,7 +123,7 @@ func TestS3(t *testing.T) {
 
 	t.Run("conformance", func(t *testing.T) {
 		cmd := exec.Command("cloudblob.test", "-test.v", "-test.run", "^(TestStore|TestFaults|TestRightsAreLost)$/^s3$", "-rapid.checks=20", "-rapid.nofailfile")
-		cmd.Env = append(os.Environ(), "TIDEMILL_TEST_S3="+endpoint)
+		cmd.Env = append(os.Environ(), "TIDEMILL_TEST_S3="+endpoint, "TIDEMILL_TEST_S3_TREE=1")
 		if out, err := output(cmd); err != nil || !strings.Contains(out, "--- PASS: TestStore/s3") {
 			t.Errorf("the suite did not pass: %v", err)
 		}
@@ -165,6 +165,9 @@ func TestS3(t *testing.T) {
 		if got := predict(t, start(second), "clicks"); got != want {
 			t.Errorf("the restored model predicts %s, and the original %s", got, want)
 		}
+		in(second).train(t, "again")
+		// SeaweedFS still lists the folders of a deleted job for a while.
+		in(second).must(t, "", "job", "again", "delete", "--yes")
 		in(second).train(t, "again")
 	})
 }

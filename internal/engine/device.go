@@ -20,6 +20,8 @@ func UnsupportedOnGPU(s *tidemill.Spec) string {
 		return "engine " + s.Engine + " does not use the key device"
 	case !slices.Contains(a.Accelerated, s.Architecture.Kind):
 		return "architecture " + s.Architecture.Kind + " has no GPU kernels"
+	case slices.ContainsFunc(s.Features, func(f tidemill.FeatureSpec) bool { return f.MultiHot != nil && f.MultiHot.Attend != "" }):
+		return "attention (multi_hot.attend) has no GPU kernels"
 	}
 	return ""
 }

@@ -1023,6 +1023,18 @@ func dots256(c *float32, a *float32, b *float32, m int, n int)
 //go:noescape
 func squares256(c *float32, a *float32, m int, n int)
 
+// dotRows512 adds the dot product of each row with q to dst.
+// The stride is in bytes; mask is of the columns beyond the last whole vector.
+//
+//go:noescape
+func dotRows512(dst *float32, q *float32, rows *float32, index *int32, n int, stride int, dim int, mask uint32)
+
+// dotRows256 adds the dot product of each row with q to dst.
+// The stride is in bytes; mask is of the columns beyond the last whole vector.
+//
+//go:noescape
+func dotRows256(dst *float32, q *float32, rows *float32, index *int32, n int, stride int, dim int, mask *int32)
+
 // gatherRows512 writes 0 + x·row for each row.
 // Strides in bytes; mask is of the columns beyond the last whole vector.
 //

@@ -25327,6 +25327,118 @@ join:
 	VZEROUPPER
 	RET
 
+// func dotRows512(dst *float32, q *float32, rows *float32, index *int32, n int, stride int, dim int, mask uint32)
+// Requires: AVX, AVX512F
+TEXT ·dotRows512(SB), NOSPLIT, $0-60
+	MOVQ  dst+0(FP), AX
+	MOVQ  q+8(FP), CX
+	MOVQ  rows+16(FP), DX
+	MOVQ  index+24(FP), BX
+	MOVQ  n+32(FP), SI
+	MOVQ  stride+40(FP), DI
+	MOVQ  dim+48(FP), R8
+	MOVQ  R8, R9
+	ANDQ  $0x0000000f, R9
+	SUBQ  R9, R8
+	MOVL  mask+56(FP), R10
+	KMOVW R10, K1
+
+row:
+	MOVLQSX (BX), R10
+	IMULQ   DI, R10
+	ADDQ    DX, R10
+	XORQ    R11, R11
+	VPXORD  Z0, Z0, Z0
+	JMP     test
+
+columns:
+	VMOVUPS     (R10)(R11*4), Z1
+	VMOVUPS     (CX)(R11*4), Z2
+	VFMADD231PS Z1, Z2, Z0
+	ADDQ        $0x00000010, R11
+
+test:
+	CMPQ        R11, R8
+	JL          columns
+	TESTQ       R9, R9
+	JZ          join
+	VMOVUPS.Z   (R10)(R11*4), K1, Z1
+	VMOVUPS.Z   (CX)(R11*4), K1, Z2
+	VFMADD231PS Z1, Z2, Z0
+
+join:
+	VEXTRACTF64X4 $0x01, Z0, Y1
+	VADDPS        Y1, Y0, Y0
+	VEXTRACTF128  $0x01, Y0, X1
+	VADDPS        X1, X0, X0
+	VMOVHLPS      X0, X0, X1
+	VADDPS        X1, X0, X0
+	VMOVSHDUP     X0, X1
+	VADDSS        X1, X0, X0
+	VADDSS        (AX), X0, X0
+	VMOVSS        X0, (AX)
+	ADDQ          $0x00000004, AX
+	ADDQ          $0x00000004, BX
+	DECQ          SI
+	JNZ           row
+	VZEROUPPER
+	RET
+
+// func dotRows256(dst *float32, q *float32, rows *float32, index *int32, n int, stride int, dim int, mask *int32)
+// Requires: AVX, FMA3
+TEXT ·dotRows256(SB), NOSPLIT, $0-64
+	MOVQ    dst+0(FP), AX
+	MOVQ    q+8(FP), CX
+	MOVQ    rows+16(FP), DX
+	MOVQ    index+24(FP), BX
+	MOVQ    n+32(FP), SI
+	MOVQ    stride+40(FP), DI
+	MOVQ    dim+48(FP), R8
+	MOVQ    R8, R9
+	ANDQ    $0x00000007, R9
+	SUBQ    R9, R8
+	MOVQ    mask+56(FP), R10
+	VMOVDQU (R10), Y0
+
+row:
+	MOVLQSX (BX), R10
+	IMULQ   DI, R10
+	ADDQ    DX, R10
+	XORQ    R11, R11
+	VXORPS  Y1, Y1, Y1
+	JMP     test
+
+columns:
+	VMOVUPS     (R10)(R11*4), Y2
+	VMOVUPS     (CX)(R11*4), Y3
+	VFMADD231PS Y2, Y3, Y1
+	ADDQ        $0x00000008, R11
+
+test:
+	CMPQ        R11, R8
+	JL          columns
+	TESTQ       R9, R9
+	JZ          join
+	VMASKMOVPS  (R10)(R11*4), Y0, Y2
+	VMASKMOVPS  (CX)(R11*4), Y0, Y3
+	VFMADD231PS Y2, Y3, Y1
+
+join:
+	VEXTRACTF128 $0x01, Y1, X2
+	VADDPS       X2, X1, X1
+	VMOVHLPS     X1, X1, X2
+	VADDPS       X2, X1, X1
+	VMOVSHDUP    X1, X2
+	VADDSS       X2, X1, X1
+	VADDSS       (AX), X1, X1
+	VMOVSS       X1, (AX)
+	ADDQ         $0x00000004, AX
+	ADDQ         $0x00000004, BX
+	DECQ         SI
+	JNZ          row
+	VZEROUPPER
+	RET
+
 // func gatherRows512(dst *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask uint32)
 // Requires: AVX, AVX512F
 TEXT ·gatherRows512(SB), NOSPLIT, $0-60

@@ -21,6 +21,7 @@ func gatherRowsAt(Level, []float32, *Rows)                                      
 func sumFactorsAt(Level, []float32, []float32, []float32, *Rows)                   { panic(absent) }
 func sumGroupsAt(Level, []float32, []float32, []int32, int)                        { panic(absent) }
 func addSharedAt(Level, []float32, int, int, []Shared)                             { panic(absent) }
+func dotRowsAt(Level, []float32, []float32, *Rows)                                 { panic(absent) }
 func scatterRowsAt(Level, *Rows, []float32, int)                                   { panic(absent) }
 func scatterFactorsAt(Level, []float32, *Rows, []float32, float32, []float32, int) { panic(absent) }
 

@@ -73,6 +73,23 @@ func (l Level) SumFactors(sum, squares, dst []float32, r Rows) {
 	}
 }
 
+// DotRows adds the dot product of row j with q to dst[j]. r.X is not used.
+func (l Level) DotRows(dst, q []float32, r Rows) {
+	r.X = dst
+	r.check("DotRows")
+	checkLen("DotRows", len(q), r.Dim)
+	if len(r.Index) == 0 || r.Dim == 0 {
+		return
+	}
+	if l != Generic {
+		dotRowsAt(l, dst, q, &r)
+		return
+	}
+	for j := range r.Index {
+		dst[j] += l.Dot(q, r.row(j))
+	}
+}
+
 // ScatterRows adds to rows of grads, which lie as those of r: grad[i] += X[j]·d[j·stride+i].
 // r.V is not used.
 func (l Level) ScatterRows(grads []float32, r Rows, d []float32, stride int) {

@@ -32,6 +32,15 @@ func sumFactorsAt(l Level, sum, squares, dst []float32, r *Rows) {
 	}
 }
 
+func dotRowsAt(l Level, dst, q []float32, r *Rows) {
+	bits, lanes := tails(r.Dim)
+	if l == AVX512 {
+		dotRows512(&dst[0], &q[0], &r.V[0], &r.Index[0], len(r.Index), 4*r.Stride, r.Dim, bits)
+		return
+	}
+	dotRows256(&dst[0], &q[0], &r.V[0], &r.Index[0], len(r.Index), 4*r.Stride, r.Dim, lanes)
+}
+
 func scatterRowsAt(l Level, r *Rows, d []float32, stride int) {
 	bits, lanes := tails(r.Dim)
 	if l == AVX512 {

@@ -57,6 +57,14 @@ func TestRowsAreTheirParts(t *testing.T) {
 				level.Squares(norms, dst)
 				sameBits(t, level, "squares of rows", norms, wantNorms)
 
+				level.DotRows(norms, sum, rows)
+				for j, got := range norms {
+					want := wantNorms[j] + Generic.Dot(sum, rows.row(j))
+					if math.Abs(float64(got-want)) > 1e-4*(1+math.Abs(float64(want))) {
+						t.Fatalf("%v: dot product of row %d of %d values is %v, want %v", level, j, dim, got, want)
+					}
+				}
+
 				for _, form := range []string{"rows", "factors", "both"} {
 					want := append([]float32(nil), grads...)
 					for j := range n {

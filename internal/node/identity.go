@@ -331,6 +331,9 @@ func (n *Node) belong(i identity) error {
 			return err
 		}
 	}
+	if i.Begins { // another node's name may still win, and that node would take this one for a member of another cluster
+		return nil
+	}
 	return n.describe(func(m *cluster.Member) { m.Cluster = i.ID })
 }
 

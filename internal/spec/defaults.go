@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -25,7 +26,14 @@ func complete(s *tidemill.Spec) {
 	}
 	orText(&s.Label.Type, tidemill.Binary)
 	for i := range s.Features {
-		feature.Defaults(&s.Features[i])
+		f := &s.Features[i]
+		for _, c := range s.Columns {
+			if c.Name == f.Column && c.Recent != "" && f.Length == 0 { // the feature reads the whole history
+				f.MultiHot = cmp.Or(f.MultiHot, &tidemill.MultiHot{})
+				or(&f.MultiHot.Max, c.N)
+			}
+		}
+		feature.Defaults(f)
 	}
 	architecture(s)
 	if s.Architecture.Kind == tidemill.Auto {

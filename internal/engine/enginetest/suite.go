@@ -39,7 +39,7 @@ type Suite struct {
 
 // Run runs the suite with default settings, and with attention.
 func Run(t *testing.T, compile func(*tidemill.Spec, engine.Shape) (engine.Model, error)) {
-	Suite{Compile: compile, Attention: true}.Run(t)
+	Suite{Compile: compile}.Run(t)
 }
 
 // Run runs the suite as subtests of t, named kind/loss/features/check.

@@ -16,19 +16,26 @@ type attentive struct {
 	of    []int // by field: the index in Shape.Attended of the history or strength that it is, or -1
 	first []int // by attended field: where its positions begin in their tensor
 
+	// The outer batch.
+	from  *engine.Inputs
+	outer []engine.Lookup
+	p     *engine.Params
+
 	// The inner batch.
 	in     engine.Inputs
 	look   []engine.Lookup
 	params engine.Params
 	tables []innerTable
+	got    *engine.Result
 
 	// Results of the forward pass that the gradients need. A is the number of attended fields.
 	weights   []float32 // by id of the outer batch: softmax(s)ⱼ
 	dots      []float32 // by id of the outer batch: <q,hⱼ>
 	strengths []float32 // [N × A]
 
-	dscores []float32 // gradient by the scores of one history
-	squares []float32 // the result of SumFactors that attention does not use
+	dscores []float32 // by id of the outer batch: the gradient by sⱼ
+
+	poolTask, scoreTask func(ln *lane, task int) // for examplesPerTask examples
 
 	res engine.Result
 }
@@ -56,6 +63,10 @@ func newAttentive(inner *stepper) *attentive {
 		s.first = append(s.first, positions)
 		positions += a.Max
 	}
+	task := func(f func(*lane, history)) func(*lane, int) {
+		return func(ln *lane, k int) { s.histories(ln, k*examplesPerTask, min(s.from.N, (k+1)*examplesPerTask), f) }
+	}
+	s.poolTask, s.scoreTask = task(s.pool), task(s.scoreGrad)
 	return s
 }
 
@@ -74,9 +85,9 @@ func (s *attentive) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.
 // Step implements engine.Stepper.
 func (s *attentive) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
 	s.forward(in, look, p)
-	r := s.inner.Step(&s.in, s.look, &s.params)
-	s.backward(in, look, p, r)
-	return s.result(r)
+	s.got = s.inner.Step(&s.in, s.look, &s.params)
+	s.backward()
+	return s.result(s.got)
 }
 
 // Err implements engine.Stepper: nothing here fails.
@@ -91,17 +102,37 @@ func (s *attentive) result(r *engine.Result) *engine.Result {
 // forward makes the inner batch.
 func (s *attentive) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.plan.MustFit("native", in, look, p)
+	s.from, s.outer, s.p = in, look, p
 	s.layInputs(in)
 	for t := range s.tables {
 		s.layTable(t, in, &look[t], p.Rows[t])
 	}
 	s.params.Dense = p.Dense
-	fields := s.plan.Shape.Attended
 	s.weights, s.dots = engine.Sized(s.weights, len(in.IDs)), engine.Sized(s.dots, len(in.IDs))
-	s.strengths = engine.Sized(s.strengths, in.N*len(fields))
-	for i := range in.N {
-		for k := range fields {
-			s.pool(s.historyOf(in, i, k), in, look, p)
+	s.strengths = engine.Sized(s.strengths, in.N*len(s.first))
+	s.inParallel(s.poolTask)
+}
+
+const (
+	examplesPerTask = 32
+	// parallelIDs is the fewest ids in a batch for which it pays to wake another processor.
+	parallelIDs = 4096
+)
+
+// inParallel runs a task for all examples.
+func (s *attentive) inParallel(task func(*lane, int)) {
+	s.inner.crew.cores.Enter()
+	defer s.inner.crew.cores.Leave()
+	s.inner.crew.run((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
+}
+
+// histories calls f for each history of the examples from lo to hi-1 that has ids.
+func (s *attentive) histories(ln *lane, lo, hi int, f func(*lane, history)) {
+	for i := lo; i < hi; i++ {
+		for k := range s.first {
+			if h := s.historyOf(s.from, i, k); h.lo < h.hi {
+				f(ln, h)
+			}
 		}
 	}
 }
@@ -199,21 +230,37 @@ func (s *attentive) embedding(rows []float32, row int32) []float32 {
 	return rows[int(row)*s.plan.Tables[a.Table].Dim+a.Skip:][:a.Dim]
 }
 
-// pool computes the weights of a history's ids, and from these its two inner rows in each table.
-func (s *attentive) pool(h history, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
-	if h.lo == h.hi {
-		return
-	}
+// keys returns the embeddings of a history's ids, with the factors x.
+func (s *attentive) keys(h history, x []float32) kernel.Rows {
 	a := s.plan.Attention
-	rows, index := p.Rows[a.Table], look[a.Table].Index
-	q, target := s.embedding(rows, index[h.target]), in.IDs[h.target]
+	return kernel.Rows{V: s.p.Rows[a.Table][a.Skip:], Index: s.outer[a.Table].Index[h.lo:h.hi], X: x, Stride: s.plan.Tables[a.Table].Dim, Dim: a.Dim}
+}
+
+// pooled returns the rows of a history's ids in table t, with their weights.
+func (s *attentive) pooled(h history, t int) kernel.Rows {
+	dim := s.plan.Tables[t].Dim
+	return kernel.Rows{V: s.p.Rows[t], Index: s.outer[t].Index[h.lo:h.hi], X: s.weights[h.lo:h.hi], Stride: dim, Dim: dim}
+}
+
+// sum adds the rows of r to dst.
+func (s *attentive) sum(ln *lane, dst []float32, r kernel.Rows) {
+	ln.unused = engine.Sized(ln.unused, r.Dim)
+	clear(ln.unused)
+	s.level.SumFactors(dst, ln.unused, nil, r)
+}
+
+// pool computes the weights of a history's ids, and from these its two inner rows in each table.
+func (s *attentive) pool(ln *lane, h history) {
+	a, p := s.plan.Attention, s.p
+	ids, target := s.from.IDs[h.lo:h.hi], s.from.IDs[h.target]
 	gamma, beta, positions := p.Dense[a.Weights][2*h.k], p.Dense[a.Weights][2*h.k+1], p.Dense[a.Positions][s.first[h.k]:]
 	weights, dots := s.weights[h.lo:h.hi], s.dots[h.lo:h.hi]
+	clear(dots)
+	s.level.DotRows(dots, s.embedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.keys(h, nil))
 	var top float32
-	for j, row := range index[h.lo:h.hi] {
-		dots[j] = s.level.Dot(q, s.embedding(rows, row))
+	for j, id := range ids {
 		score := float32(gamma*dots[j]) + positions[j]
-		if in.IDs[int(h.lo)+j] == target {
+		if id == target {
 			score += beta
 		}
 		if weights[j] = score; j == 0 || score > top {
@@ -230,75 +277,65 @@ func (s *attentive) pool(h history, in *engine.Inputs, look []engine.Lookup, p *
 	strength := float32(float64(top) + kernel.Log(total/float64(len(weights))))
 	s.strengths[h.slot] = strength
 	for t := range s.tables {
-		dim, index := s.plan.Tables[t].Dim, look[t].Index
-		s.squares = engine.Sized(s.squares, dim)
-		clear(s.squares)
-		r := kernel.Rows{V: p.Rows[t], Index: index[h.lo:h.hi], X: weights, Stride: dim, Dim: dim}
-		s.level.SumFactors(rowOf(s.params.Rows[t], 2*h.slot, dim), s.squares, nil, r)
-		s.level.Axpy(rowOf(s.params.Rows[t], 2*h.slot+1, dim), strength, rowOf(p.Rows[t], index[h.strength], dim))
+		dim := s.plan.Tables[t].Dim
+		s.sum(ln, rowOf(s.params.Rows[t], 2*h.slot, dim), s.pooled(h, t))
+		s.level.Axpy(rowOf(s.params.Rows[t], 2*h.slot+1, dim), strength, rowOf(p.Rows[t], s.outer[t].Index[h.strength], dim))
 	}
 }
 
-// backward computes the gradients by the outer rows and by the tensors of attention from the inner result r.
-func (s *attentive) backward(in *engine.Inputs, look []engine.Lookup, p *engine.Params, r *engine.Result) {
-	made := 2 * in.N * len(s.first)
+// backward computes the gradients by the outer rows and by the tensors of attention from the inner result.
+func (s *attentive) backward() {
+	made := 2 * s.from.N * len(s.first)
 	for t := range s.tables {
 		dim := s.plan.Tables[t].Dim
-		grads := engine.Sized(s.res.RowGrads[t], len(p.Rows[t]))
+		grads := engine.Sized(s.res.RowGrads[t], len(s.p.Rows[t]))
 		clear(grads)
 		for k, row := range s.tables[t].copied {
-			copy(rowOf(grads, row, dim), rowOf(r.RowGrads[t], int32(made+k), dim))
+			copy(rowOf(grads, row, dim), rowOf(s.got.RowGrads[t], int32(made+k), dim))
 		}
 		s.res.RowGrads[t] = grads
 	}
-	for i := range in.N {
-		for k := range s.first {
-			if h := s.historyOf(in, i, k); h.lo < h.hi {
-				s.poolGrad(h, look, p, r)
-				s.scoreGrad(h, in, look, p, r)
-			}
-		}
-	}
+	s.dscores = engine.Sized(s.dscores, len(s.weights))
+	s.inParallel(s.scoreTask)
+	// Examples share rows, so their gradients are added in order.
+	s.histories(s.inner.crew.lanes[0], 0, s.from.N, s.addGrads)
 }
 
-// poolGrad adds the gradients by the rows that were pooled, and leaves the gradient by the scores in dscores. With g the gradient by
-// the pooled row and m that by the strength, it is softmax(s)ⱼ·(<g, rⱼ - pooled row> + m).
-func (s *attentive) poolGrad(h history, look []engine.Lookup, p *engine.Params, r *engine.Result) {
-	weights := s.weights[h.lo:h.hi]
-	s.dscores = engine.Sized(s.dscores, len(weights))
-	clear(s.dscores)
+// scoreGrad computes the gradient by a history's scores. With g the gradient by the pooled row and m that by the strength, it is
+// softmax(s)ⱼ·(<g, rⱼ - pooled row> + m).
+func (s *attentive) scoreGrad(_ *lane, h history) {
+	dscores := s.dscores[h.lo:h.hi]
+	clear(dscores)
 	var common float32
 	for t := range s.tables {
-		dim, index, grads := s.plan.Tables[t].Dim, look[t].Index, s.res.RowGrads[t]
-		g, gStrength := rowOf(r.RowGrads[t], 2*h.slot, dim), rowOf(r.RowGrads[t], 2*h.slot+1, dim)
-		for j, row := range index[h.lo:h.hi] {
-			s.dscores[j] += s.level.Dot(g, rowOf(p.Rows[t], row, dim))
-		}
-		common += s.level.Dot(gStrength, rowOf(p.Rows[t], index[h.strength], dim)) - s.level.Dot(g, rowOf(s.params.Rows[t], 2*h.slot, dim))
-		s.level.ScatterRows(grads, kernel.Rows{Index: index[h.lo:h.hi], X: weights, Stride: dim, Dim: dim}, g, 0)
-		s.level.Axpy(rowOf(grads, index[h.strength], dim), s.strengths[h.slot], gStrength)
+		dim := s.plan.Tables[t].Dim
+		g, gStrength := rowOf(s.got.RowGrads[t], 2*h.slot, dim), rowOf(s.got.RowGrads[t], 2*h.slot+1, dim)
+		s.level.DotRows(dscores, g, s.pooled(h, t))
+		common += s.level.Dot(gStrength, rowOf(s.p.Rows[t], s.outer[t].Index[h.strength], dim)) - s.level.Dot(g, rowOf(s.params.Rows[t], 2*h.slot, dim))
 	}
-	for j, w := range weights {
-		s.dscores[j] = w * (s.dscores[j] + common)
+	for j, w := range s.weights[h.lo:h.hi] {
+		dscores[j] = w * (dscores[j] + common)
 	}
 }
 
-// scoreGrad adds the gradients by the parameters that the scores were computed from.
-func (s *attentive) scoreGrad(h history, in *engine.Inputs, look []engine.Lookup, p *engine.Params, r *engine.Result) {
-	a := s.plan.Attention
-	gamma, dweights, dpositions := p.Dense[a.Weights][2*h.k], r.DenseGrads[a.Weights][2*h.k:], r.DenseGrads[a.Positions][s.first[h.k]:]
-	for j, d := range s.dscores {
-		dweights[0] += float32(d * s.dots[int(h.lo)+j])
-		if in.IDs[int(h.lo)+j] == in.IDs[h.target] {
+// addGrads adds a history's gradients by the rows that were pooled, and by the parameters that its scores were computed from.
+func (s *attentive) addGrads(ln *lane, h history) {
+	for t := range s.tables {
+		dim, grads := s.plan.Tables[t].Dim, s.res.RowGrads[t]
+		s.level.ScatterRows(grads, s.pooled(h, t), rowOf(s.got.RowGrads[t], 2*h.slot, dim), 0)
+		s.level.Axpy(rowOf(grads, s.outer[t].Index[h.strength], dim), s.strengths[h.slot], rowOf(s.got.RowGrads[t], 2*h.slot+1, dim))
+	}
+	a, dscores, ids, id := s.plan.Attention, s.dscores[h.lo:h.hi], s.from.IDs[h.lo:h.hi], s.from.IDs[h.target]
+	dweights := s.got.DenseGrads[a.Weights][2*h.k:]
+	dweights[0] += s.level.Dot(dscores, s.dots[h.lo:h.hi])
+	for j, d := range dscores {
+		if ids[j] == id {
 			dweights[1] += d
 		}
-		dpositions[j] += d
 	}
-	s.level.Scale(s.dscores, gamma)
-	rows, grads, index := p.Rows[a.Table], s.res.RowGrads[a.Table], look[a.Table].Index
-	keys := kernel.Rows{V: rows[a.Skip:], Index: index[h.lo:h.hi], X: s.dscores, Stride: s.plan.Tables[a.Table].Dim, Dim: a.Dim}
-	s.level.ScatterRows(grads[a.Skip:], keys, s.embedding(rows, index[h.target]), 0)
-	s.squares = engine.Sized(s.squares, a.Dim)
-	clear(s.squares)
-	s.level.SumFactors(s.embedding(grads, index[h.target]), s.squares, nil, keys)
+	s.level.Add(s.got.DenseGrads[a.Positions][s.first[h.k]:][:len(dscores)], dscores)
+	s.level.Scale(dscores, s.p.Dense[a.Weights][2*h.k])
+	grads, target := s.res.RowGrads[a.Table], s.outer[a.Table].Index[h.target]
+	s.level.ScatterRows(grads[a.Skip:], s.keys(h, dscores), s.embedding(s.p.Rows[a.Table], target), 0)
+	s.sum(ln, s.embedding(grads, target), s.keys(h, dscores))
 }

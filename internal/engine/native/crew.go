@@ -18,6 +18,8 @@ type lane struct {
 	sums    []float32 // [stripIDs × stripUnits]
 	partial []float32 // [stripIDs × Dim] what a strip adds to the gradients by embeddings
 
+	unused []float32 // the squares of SumFactors, which attention does not need
+
 	picked   []float32       // rows or columns of a weight
 	products []float32       // of sharedFields' ids with a strip of the weight
 	shared   []kernel.Shared // these, by field

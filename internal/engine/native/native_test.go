@@ -19,9 +19,9 @@ import (
 func TestConformance(t *testing.T) {
 	for _, level := range kernel.Levels() {
 		t.Run(level.String(), func(t *testing.T) {
-			enginetest.Run(t, func(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
+			enginetest.Suite{Attention: true, Compile: func(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
 				return native.Compile(s, shape, level, nil)
-			})
+			}}.Run(t)
 		})
 	}
 }

@@ -54,6 +54,9 @@ func compile(s *tidemill.Spec, shape engine.Shape, version string, o engine.Opti
 	if err != nil {
 		return nil, err
 	}
+	if p.Attention != nil {
+		return nil, tidemill.Invalid("the engine tensorflow does not compute attention", "use engine: native")
+	}
 	if !slices.Contains(kinds, p.Kind) {
 		return nil, tidemill.Invalid("the engine tensorflow has no architecture %s", "use engine: native, or export a graph from Keras", p.Kind)
 	}

@@ -233,7 +233,68 @@ func (op rowsOp) emit(bytes int) {
 	RET()
 }
 
+// dotRows emits the loop that adds the dot product of each indexed row with q to dst.
+func dotRows(bytes int) {
+	name, maskType := "dotRows256", "*int32"
+	if bytes == 64 {
+		name, maskType = "dotRows512", "uint32"
+	}
+	TEXT(name, NOSPLIT, "func(dst, q, rows *float32, index *int32, n, stride, dim int, mask "+maskType+")")
+	Pragma("noescape")
+	Doc(name+" adds the dot product of each row with q to dst.", "The stride is in bytes; mask is of the columns beyond the last whole vector.")
+	param := func(name string) Register { return Load(Param(name), GP64()) }
+	dst, q, rows, index, n, stride, whole := param("dst"), param("q"), param("rows"), param("index"), param("n"), param("stride"), param("dim")
+	rest := GP64()
+	MOVQ(whole, rest)
+	ANDQ(U32(uint32(bytes/4-1)), rest)
+	SUBQ(rest, whole)
+	w := width{bytes: bytes}
+	tail := vec{w: w}
+	if bytes == 64 {
+		k := K()
+		KMOVW(Load(Param("mask"), GP32()), k)
+		tail.w.mask = k
+	} else {
+		tail.lanes = YMM()
+		VMOVDQU(Mem{Base: param("mask")}, tail.lanes)
+	}
+	row, column := GP64(), GP64()
+	Label("row")
+	MOVLQSX(Mem{Base: index}, row)
+	IMULQ(stride, row)
+	ADDQ(rows, row)
+	XORQ(column, column)
+	sum := zero(w)[0]
+	madd := func(a vec) {
+		b := a
+		a.at, b.at = Mem{Base: row, Index: column, Scale: 4}, Mem{Base: q, Index: column, Scale: 4}
+		w.fma(a.load(), b.load(), sum)
+	}
+	JMP(LabelRef("test"))
+	Label("columns")
+	madd(vec{w: w})
+	ADDQ(U32(uint32(bytes/4)), column)
+	Label("test")
+	CMPQ(column, whole)
+	JL(LabelRef("columns"))
+	TESTQ(rest, rest)
+	JZ(LabelRef("join"))
+	madd(tail)
+	Label("join")
+	x := sumLanes(bytes, sum)
+	VADDSS(Mem{Base: dst}, x, x)
+	VMOVSS(x, Mem{Base: dst})
+	ADDQ(U32(4), dst)
+	ADDQ(U32(4), index)
+	DECQ(n)
+	JNZ(LabelRef("row"))
+	VZEROUPPER()
+	RET()
+}
+
 func rowLoops() {
+	dotRows(64)
+	dotRows(32)
 	for _, op := range rowsOps {
 		op.emit(64)
 		op.emit(32)

@@ -374,21 +374,7 @@ func dot(bytes int, name string) {
 	VADDPS(acc[1], acc[0], acc[0])
 	VADDPS(acc[3], acc[2], acc[2])
 	VADDPS(acc[2], acc[0], acc[0])
-	y := acc[0]
-	if bytes == 64 {
-		hi := YMM()
-		VEXTRACTF64X4(U8(1), acc[0], hi)
-		y = acc[0].AsY().(VecVirtual)
-		VADDPS(hi, y, y)
-	}
-	hi := XMM()
-	VEXTRACTF128(U8(1), y, hi)
-	x := xmm(y)
-	VADDPS(hi, x, x)
-	VMOVHLPS(x, x, hi)
-	VADDPS(hi, x, x)
-	VMOVSHDUP(x, hi)
-	VADDSS(hi, x, x)
+	x := sumLanes(bytes, acc[0])
 	if bytes != 64 {
 		VADDSS(rest, x, x)
 	}
@@ -421,4 +407,24 @@ func vectors256() {
 	for _, name := range []string{"dot", "dots", "squares"} {
 		dot(32, name)
 	}
+}
+
+// sumLanes adds the lanes of v, which it overwrites. The sum is in the lowest lane of the result.
+func sumLanes(bytes int, v VecVirtual) VecVirtual {
+	y := v
+	if bytes == 64 {
+		hi := YMM()
+		VEXTRACTF64X4(U8(1), v, hi)
+		y = v.AsY().(VecVirtual)
+		VADDPS(hi, y, y)
+	}
+	hi := XMM()
+	VEXTRACTF128(U8(1), y, hi)
+	x := xmm(y)
+	VADDPS(hi, x, x)
+	VMOVHLPS(x, x, hi)
+	VADDPS(hi, x, x)
+	VMOVSHDUP(x, hi)
+	VADDSS(hi, x, x)
+	return x
 }

@@ -42,6 +42,8 @@ import (
 const (
 	s3Server = "TIDEMILL_TEST_S3"
 	gsServer = "TIDEMILL_TEST_GS"
+	// treeServer is 1 if the server keeps a tree of folders; see storetest.Options.
+	treeServer = "TIDEMILL_TEST_S3_TREE"
 )
 
 func server(t *testing.T, variable string) string {
@@ -127,7 +129,7 @@ func open(t *testing.T, u *url.URL) *blob.Bucket {
 // Both services do what snapshots need.
 func TestStore(t *testing.T) {
 	each(t, func(t *testing.T, scheme, server string) {
-		storetest.Run(t, storetest.Options{AnyName: true, NothingAtEnd: true}, func(t *testing.T) *blob.Bucket {
+		storetest.Run(t, storetest.Options{AnyName: true, NothingAtEnd: true, Tree: os.Getenv(treeServer) == "1"}, func(t *testing.T) *blob.Bucket {
 			return open(t, bucketOf(t, scheme, server, nil))
 		})
 	})

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
@@ -24,17 +25,25 @@ type Options struct {
 	AnyName bool
 	// NothingAtEnd: the store refuses ranges that begin at a blob's end, as services over HTTP do.
 	NothingAtEnd bool
+	// Tree: the store keeps a tree of folders, as SeaweedFS does. It lists a folder at the place of its name without the slash, reads a
+	// folder as an empty blob, removes an empty folder only later, and has its own error for a copy of a missing blob. Tidemill relies on
+	// the order only among names of equal length, treats an empty folder like a missing one, and copies by reading and writing.
+	Tree bool
 }
+
+// suite holds the tests that depend on the options.
+type suite struct{ Options }
 
 // Run runs the suite. open returns an empty store, which the suite closes.
 func Run(t *testing.T, opts Options, open func(t *testing.T) *blob.Bucket) {
+	s := suite{opts}
 	tests := []struct {
 		name string
 		f    func(t *testing.T, b *blob.Bucket)
 	}{
-		{"ReadBack", readBack}, {"Ranges", func(t *testing.T, b *blob.Bucket) { ranges(t, b, !opts.NothingAtEnd) }}, {"Missing", missing}, {"CreateOnly", createOnly},
+		{"ReadBack", readBack}, {"Ranges", func(t *testing.T, b *blob.Bucket) { ranges(t, b, !opts.NothingAtEnd) }}, {"Missing", s.missing}, {"CreateOnly", createOnly},
 		{"CreateOnlyRace", createOnlyRace}, {"Replace", replace}, {"Cancelled", cancelled},
-		{"List", listing}, {"ListPages", listPages}, {"Delete", deleting}, {"Copy", copying}, {"Model", model},
+		{"List", s.listing}, {"ListPages", listPages}, {"Delete", s.deleting}, {"Copy", s.copying}, {"Model", model},
 	}
 	if !opts.AnyName {
 		tests = append(tests, struct {
@@ -122,7 +131,7 @@ func ranges(t *testing.T, b *blob.Bucket, atEnd bool) {
 	}
 }
 
-func missing(t *testing.T, b *blob.Bucket) {
+func (s suite) missing(t *testing.T, b *blob.Bucket) {
 	_, err := b.ReadAll(ctx, "no/such")
 	wantCode(t, err, gcerrors.NotFound)
 	_, err = b.Attributes(ctx, "no/such")
@@ -134,8 +143,9 @@ func missing(t *testing.T, b *blob.Bucket) {
 		t.Error("a blob that nobody wrote exists")
 	}
 	must(t, b.WriteAll(ctx, "x/y", nil, nil))
-	_, err = b.ReadAll(ctx, "x")
-	wantCode(t, err, gcerrors.NotFound)
+	if got, err := b.ReadAll(ctx, "x"); !s.Tree || err != nil || len(got) > 0 {
+		wantCode(t, err, gcerrors.NotFound)
+	}
 }
 
 func createOnly(t *testing.T, b *blob.Bucket) {
@@ -152,9 +162,9 @@ func createOnly(t *testing.T, b *blob.Bucket) {
 }
 
 // createOnlyRace lets 16 writers create one name, again and again: one wins, and everybody who
-// lost can read what the winner wrote.
+// lost can read what the winner wrote. It begins no round after a minute, because a server may make each loser wait for seconds.
 func createOnlyRace(t *testing.T, b *blob.Bucket) {
-	for round := range 20 {
+	for round, began := 0, time.Now(); round < 20 && time.Since(began) < time.Minute; round++ {
 		name := fmt.Sprintf("race/%d", round)
 		start := make(chan struct{})
 		errs := make([]error, 16)
@@ -232,7 +242,7 @@ func keys(t testing.TB, b *blob.Bucket, prefix, delimiter string) []string {
 	return out
 }
 
-func listing(t *testing.T, b *blob.Bucket) {
+func (s suite) listing(t *testing.T, b *blob.Bucket) {
 	all := []string{"a-b/x", "a/b/c", "a/b/d", "a/e", "a0", "b/1", "b/2", "ba"}
 	for _, k := range all {
 		must(t, b.WriteAll(ctx, k, []byte(k), nil))
@@ -252,7 +262,12 @@ func listing(t *testing.T, b *blob.Bucket) {
 		{"none/", "", []string{}},
 		{"a/e/", "", []string{}},
 	} {
-		if got := keys(t, b, c.prefix, c.delimiter); !slices.Equal(got, c.want) {
+		got := keys(t, b, c.prefix, c.delimiter)
+		if s.Tree {
+			got = slices.DeleteFunc(got, func(key string) bool { return key == "probe/" }) // emptied when the store was opened
+			slices.Sort(got)
+		}
+		if !slices.Equal(got, c.want) {
 			t.Errorf("list of %q by %q is %q, want %q", c.prefix, c.delimiter, got, c.want)
 		}
 	}
@@ -287,11 +302,11 @@ func listPages(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func deleting(t *testing.T, b *blob.Bucket) {
+func (s suite) deleting(t *testing.T, b *blob.Bucket) {
 	must(t, b.WriteAll(ctx, "d/1/a", nil, nil))
 	must(t, b.WriteAll(ctx, "d/2/a", nil, nil))
 	must(t, b.Delete(ctx, "d/1/a"))
-	if got := keys(t, b, "d/", "/"); !slices.Equal(got, []string{"d/2/"}) {
+	if got := keys(t, b, "d/", "/"); !slices.Equal(got, []string{"d/2/"}) && (!s.Tree || !slices.Equal(got, []string{"d/1/", "d/2/"})) {
 		t.Errorf("after a delete the folders are %q", got)
 	}
 	must(t, b.WriteAll(ctx, "d/1/b", nil, nil))
@@ -300,7 +315,7 @@ func deleting(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-func copying(t *testing.T, b *blob.Bucket) {
+func (s suite) copying(t *testing.T, b *blob.Bucket) {
 	must(t, b.WriteAll(ctx, "from", data(1000), nil))
 	must(t, b.Copy(ctx, "deep/to", "from", nil))
 	got, err := b.ReadAll(ctx, "deep/to")
@@ -308,7 +323,9 @@ func copying(t *testing.T, b *blob.Bucket) {
 	if !bytes.Equal(got, data(1000)) {
 		t.Error("the copy differs")
 	}
-	wantCode(t, b.Copy(ctx, "x", "missing", nil), gcerrors.NotFound)
+	if err := b.Copy(ctx, "x", "missing", nil); !s.Tree || err == nil {
+		wantCode(t, err, gcerrors.NotFound)
+	}
 }
 
 func names(t *testing.T, b *blob.Bucket) {

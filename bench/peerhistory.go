@@ -1,0 +1,94 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/patherr"
+)
+
+// historyModel is a DeepFM with attention over a user's last items, on MovieLens. peers/torch_history.py is the same model.
+const historyModel = "history"
+
+// ratingsJob returns the job of historyModel, with or without its history. Like the peer, it takes whole batches from the first row on.
+func ratingsJob(batch int, history bool) string {
+	job := fmt.Sprintf(`model: ratings
+stream: {topic: ratings}
+label: {column: rating, at_least: 4}
+time: {column: timestamp}
+architecture: {kind: deepfm, dim: 16, hidden: [64, 32]}
+optimizer: {sparse: {adagrad: {lr: 0.1, initial: 0.1}}, dense: {adagrad: {lr: 0.05, initial: 0.1}}}
+train: {batch: %d, first_batch: %[1]d, reduction: sum}
+features:
+  - {name: user, column: user_id, hash: {}}
+  - {name: item, column: item_id, hash: {}}
+`, batch)
+	if history {
+		job += `  - {column: history, multi_hot: {attend: item}, ids: item}
+columns: [{name: history, recent: item_id, n: 20, by: [user_id], within: 365d}]
+`
+	}
+	return job
+}
+
+// ranks reports whether historyModel is compared.
+func (cfg *PeersConfig) ranks() bool {
+	return slices.Contains(cfg.Models, historyModel) && slices.Contains(cfg.Only, "torch")
+}
+
+// histories compares historyModel with PyTorch, and with the same job without the history.
+func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *environment, say func(string, ...any)) (out []PeerResult, err error) {
+	const torch = "PyTorch, compiled"
+	if cfg.Ratings == "" {
+		return []PeerResult{{Workload: historyModel, Metric: "rows/s", PeerName: torch, Error: "it needs the MovieLens ratings: give --ratings FILE"}}, nil
+	}
+	data, err := os.ReadFile(cfg.Ratings)
+	if err != nil {
+		return nil, tidemill.Invalid("the ratings in %s cannot be read: %v", "examples/ratings describes this file", cfg.Ratings, patherr.Cause(err))
+	}
+	rows := int64(bytes.Count(bytes.TrimSpace(data), []byte("\n")))
+	for _, batch := range cfg.Batches {
+		c := contest{name: fmt.Sprintf("%s/batch=%d", historyModel, batch), peers: []rival{
+			{torch, "torch", "torch_history.py", []string{"--batch", fmt.Sprint(batch), "--threads", fmt.Sprint(runtime.GOMAXPROCS(0))}},
+			{name: "Tidemill without the history"},
+		}}
+		results, err := c.run(ctx, r, env, turns{
+			pairs: cfg.Pairs, rows: rows, say: say,
+			own: func() (*pass, error) { return cfg.rate(ctx, ratingsJob(batch, true), rows) },
+			peer: func(p *rival) (*pass, error) {
+				if p.script == "" {
+					return cfg.rate(ctx, ratingsJob(batch, false), rows)
+				}
+				return env.run(ctx, p, cfg.Ratings)
+			},
+		})
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, results...)
+	}
+	r.Note("The comparisons named history run on MovieLens. Tidemill reads a filled topic and keeps the histories while it trains. PyTorch gets them as arrays in memory.")
+	return out, nil
+}
+
+// rate trains a job on the ratings once. The speed leaves out the time in which the file is appended to the topic.
+func (cfg *PeersConfig) rate(ctx context.Context, job string, rows int64) (*pass, error) {
+	path := filepath.Join(cfg.Dir, "ratings.yaml")
+	if err := os.WriteFile(path, []byte(job), 0o600); err != nil {
+		return nil, err
+	}
+	t, err := cfg.train(ctx, rows, []string{
+		"bench", "train", "--json", "--job", path, "--data", cfg.Ratings, "--rows", fmt.Sprint(rows), "--partitions", "1", "--dir", filepath.Join(cfg.Dir, "stream"),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &pass{Speed: float64(rows) / (t.Seconds - t.LoadSeconds), CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
+}
