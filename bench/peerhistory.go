@@ -14,25 +14,26 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// historyModel is a DeepFM with attention over a user's last items, on MovieLens. peers/torch_history.py is the same model.
+// historyModel is a DeepFM with attention over the last items that a user liked, on MovieLens. peers/torch_history.py is the same model.
 const historyModel = "history"
 
 // ratingsJob returns the job of historyModel, with or without its history. Like the peer, it takes whole batches from the first row on.
-func ratingsJob(batch int, history bool) string {
+func ratingsJob(batch int, seed uint64, history bool) string {
 	job := fmt.Sprintf(`model: ratings
 stream: {topic: ratings}
+seed: %[2]d
 label: {column: rating, at_least: 4}
 time: {column: timestamp}
 architecture: {kind: deepfm, dim: 16, hidden: [64, 32]}
 optimizer: {sparse: {adagrad: {lr: 0.1, initial: 0.1}}, dense: {adagrad: {lr: 0.05, initial: 0.1}}}
-train: {batch: %d, first_batch: %[1]d, reduction: sum}
+train: {batch: %[1]d, first_batch: %[1]d, reduction: sum}
 features:
   - {name: user, column: user_id, hash: {}}
   - {name: item, column: item_id, hash: {}}
-`, batch)
+`, batch, seed)
 	if history {
 		job += `  - {column: history, multi_hot: {attend: item}, ids: item}
-columns: [{name: history, recent: item_id, n: 20, by: [user_id], within: 365d}]
+columns: [{name: history, recent: CASE WHEN rating >= 4 THEN item_id END, n: 20, by: [user_id], within: 365d}]
 `
 	}
 	return job
@@ -59,14 +60,22 @@ func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *en
 			{torch, "torch", "torch_history.py", []string{"--batch", fmt.Sprint(batch), "--threads", fmt.Sprint(runtime.GOMAXPROCS(0))}},
 			{name: "Tidemill without the history"},
 		}}
+		// The initial weights change the AUC, so each pass of a system has another seed.
+		passes := map[string]uint64{}
+		seed := func(system string) uint64 {
+			passes[system]++
+			return cfg.Seed + passes[system]
+		}
 		results, err := c.run(ctx, r, env, turns{
 			pairs: cfg.Pairs, rows: rows, say: say,
-			own: func() (*pass, error) { return cfg.rate(ctx, ratingsJob(batch, true), rows) },
+			own: func() (*pass, error) { return cfg.rate(ctx, ratingsJob(batch, seed(""), true), rows) },
 			peer: func(p *rival) (*pass, error) {
 				if p.script == "" {
-					return cfg.rate(ctx, ratingsJob(batch, false), rows)
+					return cfg.rate(ctx, ratingsJob(batch, seed(p.name), false), rows)
 				}
-				return env.run(ctx, p, cfg.Ratings)
+				seeded := *p
+				seeded.args = slices.Concat(p.args, []string{"--seed", fmt.Sprint(seed(p.name))})
+				return env.run(ctx, &seeded, cfg.Ratings)
 			},
 		})
 		if err != nil {

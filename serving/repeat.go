@@ -6,8 +6,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
-
-	source "github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // An input with one row stands for all rows of its request. A client that ranks many candidates sends the user's columns once.
@@ -32,14 +30,14 @@ func countRepeats(inputs []Input, place []int, rows int, grown *Growth) error {
 
 // repeat returns an array with the one row of arr n times. It releases arr, and the caller releases the result.
 func repeat(arr arrow.Array, n int) (arrow.Array, error) {
-	defer arr.Release()
-	one := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{{Type: arr.DataType(), Nullable: true}}, nil), []arrow.Array{arr}, 1)
-	defer one.Release()
-	all, err := source.Take(one, make([]int, n), memory.DefaultAllocator)
-	if err != nil {
-		return nil, err
+	for arr.Len() < n {
+		more := array.NewSlice(arr, 0, int64(min(arr.Len(), n-arr.Len())))
+		longer, err := array.Concatenate([]arrow.Array{arr, more}, memory.DefaultAllocator)
+		more.Release()
+		arr.Release()
+		if arr = longer; err != nil {
+			return nil, err
+		}
 	}
-	defer all.Release()
-	all.Column(0).Retain()
-	return all.Column(0), nil
+	return arr, nil
 }

@@ -15,7 +15,7 @@ func TestOneRowStandsForAll(t *testing.T) {
 	w := start(t, Config{})
 	w.publish("m", 1)
 	const n = 7
-	rows, one := predicttest.Rows(1, n), predicttest.Rows(2, 1)
+	rows, one := predicttest.Rows(n, 1), predicttest.Rows(1, 2)
 	defer rows.Release()
 	defer one.Release()
 	for k, short := range typed("m", one).Inputs {

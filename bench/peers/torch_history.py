@@ -1,4 +1,4 @@
-"""PyTorch: a DeepFM over user, item and the user's last items, which attend to the item. Predict, then learn.
+"""PyTorch: a DeepFM over user, item and the user's last liked items, which attend to the item. Predict, then learn.
 
 The model and its optimizer are those of bench/peerhistory.go. --rows names a CSV file of ratings in time order. It is read,
 and the histories are made, before the clock starts. The model is compiled by torch.compile, which is not timed either.
@@ -27,22 +27,24 @@ def load(path: str) -> tuple[int, list[Tensor]]:
             user, item = ids["user", r["user_id"]], ids["item", r["item_id"]]
             history = list(seen[user]) or [NO_HISTORY]
             padding = LENGTH - len(history)
-            rows.append((float(float(r["rating"]) >= 4), user, item, history + [NO_HISTORY] * padding, [True] * len(history) + [False] * padding))
-            seen[user].appendleft(item)
+            liked = float(r["rating"]) >= 4
+            rows.append((float(liked), user, item, history + [NO_HISTORY] * padding, [True] * len(history) + [False] * padding))
+            if liked:
+                seen[user].appendleft(item)
     return len(ids) + 2, [torch.tensor(column) for column in zip(*rows, strict=True)]
 
 
 class Model(torch.nn.Module):
     def __init__(self, ids: int, rate: float) -> None:
         super().__init__()
-        torch.manual_seed(1)
         # The first column is the linear weight.
         self.table = torch.nn.Parameter(torch.cat([torch.zeros(ids, 1), 0.01 * torch.randn(ids, DIM)], 1))
         self.relevance = torch.nn.Parameter(torch.full((2,), 4.0))
         self.positions = torch.nn.Parameter(torch.zeros(LENGTH))
         self.layers = torch.nn.ModuleList(torch.nn.Linear(n, m) for n, m in zip((4 * DIM, *HIDDEN), HIDDEN, strict=False))
         for name, p in self.layers.named_parameters():
-            torch.nn.init.kaiming_normal_(p) if name.endswith("weight") else torch.nn.init.zeros_(p)
+            init = torch.nn.init.kaiming_normal_ if name.endswith("weight") else torch.nn.init.zeros_
+            init(p)
         self.head = torch.nn.Parameter(torch.zeros(HIDDEN[-1]))
         self.bias = torch.nn.Parameter(torch.logit(torch.tensor([rate])))
 
@@ -62,7 +64,10 @@ class Model(torch.nn.Module):
 
 
 def main() -> None:
-    a = peer.arguments(__doc__, "history").parse_args()
+    parser = peer.arguments(__doc__, "history")
+    parser.add_argument("--seed", type=int, default=1)
+    a = parser.parse_args()
+    torch.manual_seed(a.seed)
     torch.set_num_threads(a.threads)
     ids, columns = load(a.rows)
     y = columns[0]

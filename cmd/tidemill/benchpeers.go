@@ -31,7 +31,7 @@ With the source "prepared", Tidemill reads a topic that is already filled, and T
 get hashed arrays in memory. With "parquet", all three start from one Parquet file of raw values. The
 time then includes reading and hashing it, and for Tidemill appending it to a durable topic.
 
-The model "history" trains a DeepFM with attention over each user's last 20 films, and compares it with
+The model "history" trains a DeepFM with attention over each user's last 20 liked films, and compares it with
 the same model in PyTorch and with the same job without the history. It needs --ratings: the MovieLens
 file that examples/ratings describes, which cannot be redistributed.
 

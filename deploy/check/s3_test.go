@@ -167,7 +167,7 @@ func TestS3(t *testing.T) {
 		}
 		in(second).train(t, "again")
 		// SeaweedFS still lists the folders of a deleted job for a while.
-		in(second).must(t, "", "job", "again", "delete", "--yes")
+		in(second).must(t, "", "delete", "job", "again")
 		in(second).train(t, "again")
 	})
 }

@@ -114,3 +114,35 @@ func CosPi(t float64) float64 {
 	p = float64(z*p) + 1
 	return float64(u * p)
 }
+
+// Softmax32 replaces scores by exp(score) / Σ exp(score), and returns ln Σ exp(score). There is at least one score. The weights are within
+// about 1e-6 of their values, and have the same bits on every processor.
+func Softmax32(scores []float32) float64 {
+	top := scores[0]
+	for _, s := range scores {
+		if s > top {
+			top = s
+		}
+	}
+	var total float32
+	for j, s := range scores {
+		x := s - top
+		if x < -60 { // no weight may become denormal, because those are slow
+			scores[j] = 0
+			continue
+		}
+		// x = k·ln 2 + r with |r| ≤ ½ ln 2, and eʳ by its series up to r⁶. The conversions prevent fused operations.
+		k := int32(float32(x*log2e) - 0.5)
+		r := x - float32(float32(k)*0.693359375) + float32(float32(k)*2.12194440e-4)
+		r2 := float32(r * r)
+		hi := 1./24 + float32(r*(1./120)) + float32(r2*(1./720))
+		y := 1 + r + float32(r2*(1./2+float32(r*(1./6))+float32(r2*hi)))
+		scores[j] = float32(y * math.Float32frombits(uint32(127+k)<<23))
+		total += scores[j]
+	}
+	inverse := 1 / total
+	for j := range scores {
+		scores[j] *= inverse
+	}
+	return float64(top) + Log(float64(total))
+}

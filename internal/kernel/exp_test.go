@@ -91,3 +91,25 @@ func TestSoftmaxOfHugeScores(t *testing.T) {
 	}
 	Softmax(nil, nil)
 }
+
+func TestSoftmax32(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		scores := rapid.SliceOfN(rapid.Float32Range(-100, 100), 1, 64).Draw(t, "scores")
+		var total float64
+		for _, s := range scores {
+			total += math.Exp(float64(s))
+		}
+		weights := append([]float32(nil), scores...)
+		if got := Softmax32(weights); math.Abs(got-math.Log(total)) > 1e-5 {
+			t.Fatalf("the logarithm of the sum is %v, want %v", got, math.Log(total))
+		}
+		for j, s := range scores {
+			if want := math.Exp(float64(s)) / total; math.Abs(float64(weights[j])-want) > 5e-6 {
+				t.Fatalf("weight %d is %v, want %v", j, weights[j], want)
+			}
+		}
+	})
+	if nan := []float32{0, float32(math.NaN())}; !math.IsNaN(Softmax32(nan)) {
+		t.Errorf("a NaN was lost: %v", nan)
+	}
+}

@@ -257,24 +257,12 @@ func (s *attentive) pool(ln *lane, h history) {
 	weights, dots := s.weights[h.lo:h.hi], s.dots[h.lo:h.hi]
 	clear(dots)
 	s.level.DotRows(dots, s.embedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.keys(h, nil))
-	var top float32
 	for j, id := range ids {
-		score := float32(gamma*dots[j]) + positions[j]
-		if id == target {
-			score += beta
-		}
-		if weights[j] = score; j == 0 || score > top {
-			top = score
+		if weights[j] = float32(gamma*dots[j]) + positions[j]; id == target {
+			weights[j] += beta
 		}
 	}
-	var total float64
-	for j, score := range weights {
-		e := kernel.Exp(float64(score - top))
-		weights[j] = float32(e)
-		total += e
-	}
-	s.level.Scale(weights, float32(1/total))
-	strength := float32(float64(top) + kernel.Log(total/float64(len(weights))))
+	strength := float32(kernel.Softmax32(weights) - kernel.Log(float64(len(weights))))
 	s.strengths[h.slot] = strength
 	for t := range s.tables {
 		dim := s.plan.Tables[t].Dim
