@@ -54,4 +54,12 @@ func TestRatings(t *testing.T) {
 	if st.Champion == 0 {
 		t.Error("the gate let nothing through")
 	}
+
+	if yaml, err = os.ReadFile("../../examples/ratings/rank.yaml"); err != nil {
+		t.Fatal(err)
+	}
+	s.submit(parse(t, yaml, nil))
+	if st := s.finish("rank"); st.Examples != 77_782 || st.Progress.AUC < 0.738 || st.Champion == 0 {
+		t.Errorf("the ranking job has %d examples, an AUC of %.4f and champion %d", st.Examples, st.Progress.AUC, st.Champion)
+	}
 }
