@@ -49,7 +49,7 @@ type Spec struct {
 	Ignore []string `json:"ignore,omitempty" yaml:"ignore"`
 	// Choice says how the features came about where the file names none; set at submit.
 	Choice *Choice `json:"choice,omitempty" yaml:"-"`
-	// CPUReason says why device: auto keeps the job on CPUs although GPUs support its model; "" lets it use them. Set at submit, since RulesLanes.
+	// CPUReason is set if device: auto keeps the job on CPUs because its model is small. Set at submit, since RulesLanes.
 	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
 	// Rules says how a model learns where no other key does: RulesNow where a file leaves it out. The record of a job keeps
 	// its number, and with it its meaning.

@@ -153,7 +153,7 @@ type newJob struct {
 	topic source.Topic // openTopic opens it unless it is set
 	info  source.Info
 	graph []byte       // its graph file, if it has one
-	shape engine.Shape // of its features
+	shape engine.Shape // the shape of the job's features
 	files [][]byte     // the models that its columns compute with
 
 	origin  *snapshot.Manifest // of the snapshot that it starts from; nil: it starts from nothing

@@ -23,7 +23,7 @@ type Made struct {
 	Name, Datatype string
 	Raw            []byte   // little-endian; BYTES with a 4-byte length each
 	Nulls          string   // the positions of missing elements, with commas between them
-	Width          []int64  // of contributions and histories: the dimensions after the rows
+	Width          []int64  // for contributions and histories, the dimensions after the rows
 	Columns        []string // of contributions: what they are of
 	Classes        []string // of contributions: as in Description
 	Background     string   // of contributions: "recent" or "probes"; "" if a constant answers

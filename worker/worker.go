@@ -25,7 +25,7 @@ import (
 type Config struct {
 	Member string        // this process's id in assignments
 	Slots  int           // batches computed at the same time; at least 1
-	GPUs   int           // of this machine; each takes several batches at a time, beside Slots. 0 counts as 1
+	GPUs   int           // the machine's GPUs; each takes several batches at a time, beside Slots. 0 counts as 1
 	Source source.Stream // the caller closes it
 	// PS and Trainer connect to others; the caller owns the connections and closes them.
 	PS      func(ctx context.Context, m tidemill.Member) (wire.PS, error)

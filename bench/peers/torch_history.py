@@ -51,7 +51,11 @@ class Model(torch.nn.Module):
     def forward(self, y: Tensor, user: Tensor, item: Tensor, history: Tensor, mask: Tensor) -> tuple[Tensor, Tensor]:
         """Returns the summed log loss and the logits."""
         rows, target = self.table[history], self.table[item]
-        s = self.relevance[0] * (rows[:, :, 1:] * target[:, None, 1:]).sum(2) + self.relevance[1] * (history == item[:, None]) + self.positions
+        s = (
+            self.relevance[0] * (rows[:, :, 1:] * target[:, None, 1:]).sum(2)
+            + self.relevance[1] * (history == item[:, None])
+            + self.positions
+        )
         s = s.masked_fill(~mask, -torch.inf)
         pooled, strength = (torch.softmax(s, 1)[:, :, None] * rows).sum(1), torch.logsumexp(s, 1) - mask.sum(1).log()
         fields = torch.stack([self.table[user], target, pooled, strength[:, None] * self.table[STRENGTH]], 1)
@@ -75,7 +79,9 @@ def main() -> None:
     model = Model(ids, float(y[: a.batch].mean().clamp(0.01, 0.99)))
     compiled = torch.compile(model)
     dense = [p for p in model.parameters() if p is not model.table]
-    optimizer = torch.optim.Adagrad([{"params": [model.table], "lr": 0.1}, {"params": dense, "lr": 0.05}], initial_accumulator_value=0.1, fused=True)
+    optimizer = torch.optim.Adagrad(
+        [{"params": [model.table], "lr": 0.1}, {"params": dense, "lr": 0.05}], initial_accumulator_value=0.1, fused=True
+    )
     for _ in range(3):  # compiles
         compiled(*(c[: a.batch] for c in columns))[0].backward()
     clock = peer.Clock()

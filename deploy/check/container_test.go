@@ -57,7 +57,7 @@ func write(t *testing.T, name, text string) {
 // eventually repeats f until it succeeds.
 func eventually(t *testing.T, f func() error) {
 	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(time.Second) {
+	for end, tick := time.Now().Add(patience), time.Tick(time.Second); ; <-tick {
 		err := f()
 		if err == nil {
 			return
@@ -109,7 +109,7 @@ type container struct {
 	links    [][2]string // symbolic links: target and name
 
 	mu       sync.Mutex
-	pid      int // of the running program; 0 between runs
+	pid      int // the running program's process id; 0 between runs
 	stopping bool
 	done     chan struct{}
 }
@@ -165,7 +165,10 @@ func (c *container) start(t *testing.T) {
 				return
 			}
 			t.Logf("%s exited and restarts: %v\n%s", c.name, err, tail(log.Name(), 1))
-			time.Sleep(5 * time.Second)
+			select {
+			case <-time.After(5 * time.Second):
+			case <-t.Context().Done():
+			}
 		}
 	}()
 	t.Cleanup(func() {

@@ -169,7 +169,7 @@ type found struct {
 	years    string   // the expression of a time as a number of years; "": it does not count as one
 	clock    bool     // text is of times of day
 	length   bool     // the length of a text is a number too
-	elements int      // of a vector
+	elements int      // the vector's length, if it is one
 }
 
 func (c *chooser) use(name, as, why string) {

@@ -88,7 +88,7 @@ func (g *Grouping) members() [][]int {
 type GroupAUC struct {
 	MeanAUC   *float64 `json:"group_auc,omitempty"` // nil if no value has an AUC
 	AUCValues int64    `json:"group_auc_values,omitempty"`
-	AUCRows   int64    `json:"group_auc_rows,omitempty"` // of those values
+	AUCRows   int64    `json:"group_auc_rows,omitempty"` // the rows of those values
 }
 
 // AUC computes the GroupAUC of the rows of s. It covers all values, also those beyond MaxGroups and those that Groups puts into bins.

@@ -22,7 +22,7 @@ const (
 	classBool
 	classTime   // timestamp or date, as Unix milliseconds
 	classText   // text, bytes, or a dictionary of them
-	classList   // of integers or text
+	classList   // a list of integers or text
 	classVector // a list of floats
 	classOther
 )

@@ -18,7 +18,7 @@ type number struct {
 	bounded bool // the steps make every finite value small enough for a float32
 	moments int  // index of the running moments, or -1
 
-	element, length int // of a vector; length is 0 for a plain number
+	element, length int // the position in a vector, and its length; 0 for a plain number
 }
 
 func newNumber(f *tidemill.FeatureSpec, col int) number {

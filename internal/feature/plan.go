@@ -71,7 +71,7 @@ type planColumn struct {
 	bounded bool
 	clock   *zone.Clock // of its times without a zone; nil: UTC, or it has none
 	local   bool        // times were written without a zone
-	length  int         // of the vector in each row; 0: it is none
+	length  int         // the elements in each row of a vector; 0 for other columns
 }
 
 // field is one sparse field.
@@ -79,7 +79,7 @@ type field struct {
 	name string
 	role role
 	col  int    // index in Plan.columns; -1 for a cross or a constant
-	seed uint64 // of a constant: its id
+	seed uint64 // for a constant, its id
 
 	number // roleBucket
 	edges  []float64

@@ -148,7 +148,7 @@ type checker struct {
 	schema   *arrow.Schema // with the columns that the job computes
 	made     *expr.Columns
 	broken   map[string]bool // columns whose expression is wrong
-	lengths  map[string]int  // of the columns that features read as vectors
+	lengths  map[string]int  // the length of each column that features read as a vector
 	problems []Problem
 }
 

@@ -216,6 +216,9 @@ func TestGuide(t *testing.T) {
 				end += " WINDOW l AS (PARTITION BY card ORDER BY ts)"
 			} else if _, over := expr.Aggregate(name); over {
 				end = " OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW)" + end
+				if name == "MAX_BY" {
+					end = strings.Replace(end, "ROW)", "ROW EXCLUDE CURRENT ROW)", 1)
+				}
 			}
 			if _, err := read("CREATE MODEL m AS SELECT " + text + end); err != nil {
 				t.Errorf("%s: %v", text, err)

@@ -56,8 +56,8 @@ type item struct {
 	arg    part    // in place of of: an expression
 	over   *window // where fn is
 	known  bool    // nulls are passed over
-	n      name    // of a history: its length
-	newest name    // of a history: the column that orders its values
+	n      name    // a history's length
+	newest name    // the column that orders a history's values
 	all    bool    // *
 	asks   name    // the model of PREDICT
 	late   *Later  // a label from another topic

@@ -93,7 +93,7 @@ type made struct {
 	whole []int64
 	real  []float64
 	valid []bool
-	list  listed // of a history
+	list  listed // used by a history
 }
 
 // Batch returns rows with the columns that remember, and remembers the rows. They follow in their partition's log on those that

@@ -45,7 +45,7 @@ type history struct {
 	width  int // words of a slot
 	within int64
 	tile   int64 // the window begins at a multiple of it
-	age    int64 // of the newest value that a row may read
+	age    int64 // the least age of a value that a row may read
 }
 
 // isText reports whether values of type t are text or bytes. t may be nil.
@@ -92,7 +92,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	default:
 		h.n, h.slots = m.N, m.N+lateSlots
 	}
-	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // of the column, in one of the group's
+	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // the column's tiles in one tile of the group
 	if h.of.keep == keepFirst {
 		h.slots = int(pageTiles * tiles)
 	}

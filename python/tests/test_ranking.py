@@ -31,14 +31,16 @@ TASTE = [0.5, 0.25, -1.0]
 
 
 def train(client: tidemill.Client, folder: Path, name: str, n: int, items: int) -> tuple[pa.Table, list[list[str]]]:
-    """Trains on users who click items of their last `n`, more so if the first element of a vector is high. Returns rows and histories."""
+    """Trains on users who click their last `n` items, more so if `taste[0]` is high. Returns the rows and the histories."""
     r = np.random.default_rng(63)
     seen: list[list[str]] = [[] for _ in range(USERS)]
     rows = []
     for i in range(ROWS):
         user, item, taste = int(r.integers(USERS)), f"i{r.integers(items)}", r.normal(size=3)
         logit = (2 if item in seen[user] else -2) + taste[0]
-        rows.append({"ts": BEGIN + i, "user": f"u{user}", "item": item, "taste": taste.tolist(), "clicked": int(r.logistic() < logit)})
+        rows.append(
+            {"ts": BEGIN + i, "user": f"u{user}", "item": item, "taste": taste.tolist(), "clicked": int(r.logistic() < logit)}
+        )
         seen[user] = [item, *seen[user]][:n]
     table = pa.Table.from_pylist(rows)
     client.produce(name, table, partitions=4)
@@ -84,7 +86,9 @@ def test_500_candidates_take_10_ms_on_one_core(binary: Path, tmp_path: Path, mon
         candidates, took = pa.table({"item": [f"i{k}" for k in range(500)]}), []
         for k in range(300):
             began = time.perf_counter()
-            node.client.predict("rank", candidates, context={"user": f"u{k % USERS}", "ts": BEGIN + ROWS, "taste": TASTE}, batch_rows=500)
+            node.client.predict(
+                "rank", candidates, context={"user": f"u{k % USERS}", "ts": BEGIN + ROWS, "taste": TASTE}, batch_rows=500
+            )
             took.append(1000 * (time.perf_counter() - began))
     print(f"median {statistics.median(took):.1f} ms, 99th percentile {np.percentile(took, 99):.1f} ms")
     assert statistics.median(took) <= 10

@@ -359,10 +359,12 @@ WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECE
 def test_histories_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Path, tmp_path: Path) -> None:
     """Histories, and LAG, FIRST_VALUE and LAST_VALUE of text, from `features` and from a pipe."""
     query = """
-SELECT id, MAX_BY(merchant, ts, 5) OVER e AS shops, MAX_BY(country, ts, 3) OVER e AS countries, ARG_MAX(n, ts, 50) OVER e AS numbers,
-       MAX_BY(id + 9007199254740993, ts, 2) OVER e AS large, MAX_BY(CASE WHEN fraud = 1 THEN merchant END, ts, 4) OVER e AS frauds,
+SELECT id, MAX_BY(merchant, ts, 5) OVER e AS shops, MAX_BY(country, ts, 3) OVER e AS countries,
+       ARG_MAX(n, ts, 50) OVER e AS numbers, MAX_BY(id + 9007199254740993, ts, 2) OVER e AS large,
+       MAX_BY(CASE WHEN fraud = 1 THEN merchant END, ts, 4) OVER e AS frauds,
        LAG(country) OVER d AS before, LAG(country IGNORE NULLS) OVER d AS known, FIRST_VALUE(merchant) OVER d AS oldest,
-       FIRST_VALUE(merchant IGNORE NULLS) OVER d AS oldest_known, LAST_VALUE(country IGNORE NULLS) OVER d AS newest, fraud AS label
+       FIRST_VALUE(merchant IGNORE NULLS) OVER d AS oldest_known, LAST_VALUE(country IGNORE NULLS) OVER d AS newest,
+       fraud AS label
 FROM payments
 WINDOW e AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '7' DAY PRECEDING AND CURRENT ROW EXCLUDE CURRENT ROW),
        d AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '30' DAY PRECEDING AND CURRENT ROW)

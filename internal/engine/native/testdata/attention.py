@@ -1,4 +1,4 @@
-"""Writes attention.json: a batch of a DeepFM with shared ids, a vector and attention, and the gradients that PyTorch computes for it.
+"""Writes attention.json: a batch of a DeepFM with shared ids, a vector and attention, and PyTorch's gradients for it.
 
     python attention.py > attention.json
 
@@ -21,7 +21,11 @@ def score(p: dict[str, Tensor], user: int, item: int, history: list[int], vector
     pooled, strength = torch.zeros(1 + DIM, dtype=torch.float64), torch.zeros((), dtype=torch.float64)
     if history:
         rows, same = table[history], (torch.tensor(history) == item).double()
-        s = p["attention"][0] * (rows[:, 1:] @ table[item, 1:]) + p["attention"][1] * same + p["attention_positions"][: len(history)]
+        s = (
+            p["attention"][0] * (rows[:, 1:] @ table[item, 1:])
+            + p["attention"][1] * same
+            + p["attention_positions"][: len(history)]
+        )
         pooled, strength = torch.softmax(s, 0) @ rows, s.exp().mean().log()
     fields = torch.stack([table[user], table[item], pooled, strength * table[STRENGTH]])
     factors = torch.cat([fields[:, 1:], vector[:, None] * p["dense_factors"]])
