@@ -167,7 +167,7 @@ func TestS3(t *testing.T) {
 		}
 		in(second).train(t, "again")
 		// SeaweedFS still lists the folders of a deleted job for a while.
-		in(second).must(t, "", "delete", "job", "again")
+		in(second).must(t, "", "delete", "job", "again", "--yes")
 		in(second).train(t, "again")
 	})
 }

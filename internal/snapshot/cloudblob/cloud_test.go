@@ -380,3 +380,31 @@ func TestEndpointFromTheEnvironment(t *testing.T) {
 		t.Errorf("without an endpoint and a region: %v", err)
 	}
 }
+
+// A server may refuse a large upload without reading it, as SeaweedFS does if the blob exists. The client must get that answer.
+func TestEarlyRefusal(t *testing.T) {
+	credentials(t)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		conn, buffered, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		_ = conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+		if _, err := buffered.ReadByte(); err == nil {
+			t.Error("the body was sent before the server asked for it")
+		}
+		const body = "<Error><Code>PreconditionFailed</Code></Error>"
+		fmt.Fprintf(conn, "HTTP/1.1 412 Precondition Failed\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	}))
+	defer server.Close()
+	b, err := openS3(t.Context(), "b", url.Values{"endpoint": {server.URL}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	if err := b.WriteAll(t.Context(), "x", make([]byte, 5<<20), &blob.WriterOptions{IfNotExist: true}); gcerrors.Code(err) != gcerrors.FailedPrecondition {
+		t.Errorf("error %v, want a failed precondition", err)
+	}
+}

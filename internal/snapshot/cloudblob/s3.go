@@ -5,6 +5,7 @@ package cloudblob
 import (
 	"context"
 	"errors"
+	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -59,7 +60,7 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 		if endpoint != "" {
 			o.BaseEndpoint = aws.String(endpoint)
 		}
-		o.UsePathStyle = path
+		o.UsePathStyle, o.HTTPClient = path, awaitsContinue{o.HTTPClient}
 		if o.BaseEndpoint == nil { // neither the URL names one, nor AWS_ENDPOINT_URL or the profile
 			return
 		}
@@ -78,6 +79,16 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 		return nil, tidemill.Invalid("the store's region is not known", "give s3://BUCKET?region=REGION, or set AWS_REGION")
 	}
 	return s3blob.OpenBucket(ctx, client, bucket, opts)
+}
+
+// awaitsContinue makes large uploads wait for "100 Continue". The library asks for it, but leaves the protocol version unset, and
+// net/http then sends the body at once. A server that refuses the upload and closes the connection would cause a write error in place
+// of its answer.
+type awaitsContinue struct{ s3.HTTPClient }
+
+func (c awaitsContinue) Do(req *http.Request) (*http.Response, error) {
+	req.Proto, req.ProtoMajor, req.ProtoMinor = "HTTP/1.1", 1, 1
+	return c.HTTPClient.Do(req)
 }
 
 // lookAlike reports whether a bucket is on a server that an endpoint names: not every one knows all of S3's protocol.
