@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // Ratios are pair by pair, and those of rounds that one side did not finish do not count.
@@ -272,11 +273,15 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 	python, binary := fake(t, `echo "ERROR: no matching distribution" >&2; exit 1`)
 	cfg := PeersConfig{Binary: binary, Dir: t.TempDir(), Venv: filepath.Join(t.TempDir(), "venv"), Python: python, Rows: 3000, Pairs: 1, Batches: []int{512, 2048}, BFloat16: true}
 	results, r, err := Peers(t.Context(), cfg)
-	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 6+2*5+2 {
+	if !errors.Is(err, tidemill.ErrUnavailable) || r == nil || len(results) != 6+2*5+2+1 {
 		t.Fatalf("%d results, %v", len(results), err)
 	}
 	for _, x := range results {
-		if !strings.Contains(x.Error, "no matching distribution") || !strings.Contains(x.Error, "pip's own configuration") {
+		if x.Workload == historyModel {
+			if !strings.Contains(x.Error, "--ratings") {
+				t.Errorf("%+v", x)
+			}
+		} else if !strings.Contains(x.Error, "no matching distribution") || !strings.Contains(x.Error, "pip's own configuration") {
 			t.Errorf("%+v", x)
 		}
 	}
@@ -289,5 +294,24 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 		if _, _, err := Peers(t.Context(), bad); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%+v: %v", bad, err)
 		}
+	}
+}
+
+// The job with the history and the one without it differ in nothing else.
+func TestRatingsJobs(t *testing.T) {
+	var specs []*tidemill.Spec
+	for _, history := range []bool{true, false} {
+		doc, err := spec.Parse([]byte(ratingsJob(256, 7, history)), "job")
+		if err != nil {
+			t.Fatal(err)
+		}
+		specs = append(specs, doc.Spec)
+	}
+	with, without := specs[0], specs[1]
+	if len(with.Columns) != 1 || with.Seed != 7 || with.Train.FirstBatch != 256 {
+		t.Fatalf("%+v", with)
+	}
+	if with.Columns, with.Features = nil, with.Features[:2]; with.Hash() != without.Hash() {
+		t.Errorf("with the history:\n%+v\nwithout:\n%+v", with, without)
 	}
 }

@@ -94,8 +94,12 @@ func TestRequestsWithoutTime(t *testing.T) {
 				}
 				return v
 			}
-			if a, b := at(time.Now()), at(time.Now().Add(36*time.Hour)); a == b {
-				t.Fatalf("%v at both times: the model does not depend on them", a)
+			// The model lacks weights for some weekdays, so two of them may have the same prediction.
+			then := time.Now().Add(36 * time.Hour)
+			for days := 0; at(time.Now()) == at(then); days++ {
+				if then = then.Add(24 * time.Hour); days == 7 {
+					t.Fatalf("%v on all days: the model does not depend on the time", at(then))
+				}
 			}
 			check := func(t *testing.T, ask func() ([]float64, error)) {
 				t.Helper()
@@ -120,7 +124,6 @@ func TestRequestsWithoutTime(t *testing.T) {
 				})
 			}
 			t.Run("some rows of a batch", func(t *testing.T) {
-				then := time.Now().Add(36 * time.Hour)
 				var ts any = then.UTC().Format(time.RFC3339)
 				if c.typ.ID() == arrow.INT64 || c.typ.ID() == arrow.FLOAT64 {
 					ts = then.Unix()

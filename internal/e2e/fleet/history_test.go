@@ -1,6 +1,8 @@
 package fleet
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -62,10 +64,20 @@ func testHistories(t *testing.T, bin *proctest.Binary) {
 	}
 	serves := func(model string) {
 		t.Helper()
-		var got []viewed
+		var out []byte
 		proctest.Until(t, patience, model+" serves", func() bool {
-			return f.ask(&got, "explain", model, "--rows", write("requests.csv", requests.String()), "--data-dir", f.dataDir("stream")) == nil
+			var err error
+			out, err = bin.Run(t.Context(), "explain", model, "--json", "--file", write("requests.csv", requests.String()), "--data-dir", f.dataDir("stream"))
+			return err == nil
 		})
+		var got []viewed
+		for line := range bytes.Lines(out) {
+			var v viewed
+			if err := json.Unmarshal(line, &v); err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, v)
+		}
 		if fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%s serves the histories\n%v, want\n%v", model, got, want)
 		}
