@@ -132,4 +132,3 @@ func (m *model) Tensors() []tidemill.TensorSpec { return m.plan.Tensors }
 func (m *model) UsesField(t, f int) bool        { return m.plan.Uses[t][f] }
 func (m *model) Outputs() int                   { return m.plan.Outputs }
 func (m *model) Profile() string                { return m.profile }
-func (m *model) NewStepper() engine.Stepper     { return newStepper(m) }

@@ -2,5 +2,10 @@ package cuda
 
 import "github.com/tidemill/tidemill/internal/engine"
 
-// GPUOf returns the number of the GPU that a stepper computes on.
-func GPUOf(s engine.Stepper) int { return s.(*stepper).gpu.number }
+// GPUOf returns the number of the GPU that computed a stepper's last batch.
+func GPUOf(s engine.Stepper) int {
+	if several, ok := s.(*spread); ok {
+		return several.last.gpu.number
+	}
+	return s.(*stepper).gpu.number
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
@@ -48,11 +47,12 @@ var names = [count]string{
 
 // gpu is a device with the kernels on it.
 type gpu struct {
-	driver    *driver.Driver
-	number    int
-	device    driver.Device
-	functions [count]driver.Function // set once loaded is true
-	loaded    bool                   // guarded by machine.mu
+	driver      *driver.Driver
+	number      int
+	device      driver.Device
+	functions   [count]driver.Function // set once loaded is true
+	loaded      bool                   // guarded by machine.mu
+	busy, taken int64                  // the batches under way, and machine.batches when it got its last one
 
 	mu   sync.Mutex
 	idle []*driver.Lane
@@ -66,7 +66,8 @@ type machine struct {
 	err    error // why there is none
 	gpus   map[int]*gpu
 
-	steppers atomic.Uint32 // number of steppers made so far, which decides the next one's GPU
+	choosing sync.Mutex // guards batches, and busy and taken of each GPU
+	batches  int64      // how many were spread over several GPUs
 }
 
 var local machine

@@ -24,13 +24,13 @@ func machine(t *testing.T, gpus string, faults ...string) string {
 	return library
 }
 
-// Steppers are spread evenly over the GPUs that their job may use, and compute the same on each.
-func TestSteppersAreSpread(t *testing.T) {
+// Batches are spread evenly over the GPUs that their job may use, and have the same gradients on each.
+func TestBatchesAreSpread(t *testing.T) {
 	for name, c := range map[string]struct {
 		gpus, device string
 		pinned       bool // to the profile of the first GPU
 		faults       []string
-		want         []int // steppers on each GPU
+		want         []int // batches on each GPU
 	}{
 		"four":             {"90,90,90,90", "cuda", true, nil, []int{1, 1, 1, 1}},
 		"two kinds":        {"90,75", "cuda", false, nil, []int{2, 2}},
@@ -54,14 +54,14 @@ func TestSteppersAreSpread(t *testing.T) {
 			b := made(m, shape, 1, 9)
 			got := make([]int, len(cuda.Driver().Devices))
 			var first []float32
+			st := m.NewStepper()
 			for range 4 {
-				st := m.NewStepper()
 				r := st.Step(b.in, b.look, b.p)
 				if st.Err() != nil {
 					t.Fatal(st.Err())
 				}
 				if first == nil {
-					first = r.RowGrads[0]
+					first = slices.Clone(r.RowGrads[0])
 				}
 				if !slices.Equal(r.RowGrads[0], first) {
 					t.Errorf("GPU %d computes other gradients", cuda.GPUOf(st))
@@ -69,7 +69,7 @@ func TestSteppersAreSpread(t *testing.T) {
 				got[cuda.GPUOf(st)]++
 			}
 			if c.want != nil && !slices.Equal(got, c.want) {
-				t.Errorf("steppers by GPU: %v, want %v", got, c.want)
+				t.Errorf("batches by GPU: %v, want %v", got, c.want)
 			}
 		})
 	}

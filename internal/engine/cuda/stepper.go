@@ -2,7 +2,6 @@ package cuda
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -66,28 +65,8 @@ func newStepper(m *model) *stepper {
 		n := len(p.Cross.Layers)
 		s.crossX, s.crossT, s.crossU = make([]room, n), make([]room, n), make([]room, n)
 	}
-	s.err = broken(s.place())
 	runtime.AddCleanup(s, func(d *desk) { d.free() }, s.desk)
 	return s
-}
-
-// place opens the stepper on one of the GPUs that its model may use. Steppers take these in turn, which spreads the lanes of a job
-// evenly. A GPU that cannot be opened, such as one that another process has reserved, is skipped.
-func (s *stepper) place() error {
-	numbers, err := candidates(s.m.device, s.m.want)
-	if err != nil {
-		return err
-	}
-	var first error
-	turn := int((local.steppers.Add(1) - 1) % uint32(len(numbers)))
-	for i := range numbers {
-		if err = s.open(numbers[(turn+i)%len(numbers)]); err == nil {
-			local.steppers.Add(uint32(i)) // the next stepper starts behind this one's GPU
-			return nil
-		}
-		first = cmp.Or(first, err)
-	}
-	return first
 }
 
 // broken makes an error of the driver one that others than the device can help with.
@@ -242,8 +221,12 @@ func (s *stepper) mark(i int) {
 // Times are how long a batch took the device.
 type Times struct{ Upload, Compute, Download time.Duration }
 
-// Timed has a Stepper of this package measure its batches. What it returns reads the times of the last one.
+// Timed has a Stepper of this package measure its batches. What it returns reads the times of the last one. The Stepper then
+// stays on one GPU.
 func Timed(st engine.Stepper) (func() (Times, error), error) {
+	if several, ok := st.(*spread); ok {
+		several.steppers, st = several.steppers[:1], several.steppers[0]
+	}
 	s, ok := st.(*stepper)
 	if !ok || s.lane == nil {
 		return nil, errors.Join(errors.New("cuda: no stepper on a GPU"), st.Err())

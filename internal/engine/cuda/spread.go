@@ -1,0 +1,76 @@
+package cuda
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill/internal/engine"
+)
+
+// spread is a Stepper with a stepper on each of several GPUs. Each batch goes to the GPU that has the fewest under way, so the load is even
+// whichever lanes and jobs are active. Moving costs no transfer, because the dense parameters change with each round anyway.
+type spread struct {
+	steppers []*stepper
+	last     *stepper // computed the last batch
+}
+
+// NewStepper opens the GPUs that the model may use. One that cannot be opened, such as one that another process has reserved, is skipped.
+func (m *model) NewStepper() engine.Stepper {
+	numbers, err := candidates(m.device, m.want)
+	var open []*stepper
+	for _, number := range numbers {
+		s := newStepper(m)
+		if e := s.open(number); e == nil {
+			open = append(open, s)
+		} else if err == nil {
+			err = e
+		}
+	}
+	switch len(open) {
+	case 0:
+		s := newStepper(m)
+		s.err = broken(err)
+		return s
+	case 1:
+		return open[0]
+	}
+	return &spread{steppers: open, last: open[0]}
+}
+
+// take chooses the stepper for the next batch. GPUs with equal loads take turns. The caller calls release when the batch is done.
+func (s *spread) take() *stepper {
+	local.choosing.Lock()
+	defer local.choosing.Unlock()
+	s.last = slices.MinFunc(s.steppers, func(a, b *stepper) int {
+		return slices.Compare([]int64{a.gpu.busy, a.gpu.taken}, []int64{b.gpu.busy, b.gpu.taken})
+	})
+	local.batches++
+	s.last.gpu.busy, s.last.gpu.taken = s.last.gpu.busy+1, local.batches
+	return s.last
+}
+
+func (s *spread) release() {
+	local.choosing.Lock()
+	defer local.choosing.Unlock()
+	s.last.gpu.busy--
+}
+
+// Predict implements engine.Stepper.
+func (s *spread) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
+	defer s.release()
+	s.take().Predict(dst, in, look, p)
+}
+
+// Evaluate implements engine.Stepper.
+func (s *spread) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
+	defer s.release()
+	return s.take().Evaluate(in, look, p)
+}
+
+// Step implements engine.Stepper.
+func (s *spread) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
+	defer s.release()
+	return s.take().Step(in, look, p)
+}
+
+// Err implements engine.Stepper.
+func (s *spread) Err() error { return s.last.Err() }
