@@ -62,7 +62,8 @@ FULL_RATE ?=
 
 full: ## on a quiet machine: the long run of all tests, all mutants, more clients, and half an hour on a small disk that is always full
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
-	TIDEMILL_TEST_LONG=1 bash .ci/run guide page python
+	TIDEMILL_TEST_LONG=1 bash .ci/run more
+	TIDEMILL_TEST_LONG=1 bash .ci/run python
 	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/sim/roles -schedules 1000
 	go run ./internal/sim/mutants
 	$(MAKE) clients-full full-ptx full-shap full-kubernetes full-s3 full-disk
