@@ -314,3 +314,14 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 	}
 	run(batches)
 }
+
+// The gradient of an id that many examples have is summed in parts, which a kernel of its own adds up.
+func TestFrequentIDsAgreeWithNative(t *testing.T) {
+	cudatest.Use(t)
+	s, shape := spec(tidemill.FM, "")
+	m, err := compile(s, shape)
+	if err != nil {
+		t.Fatal(err)
+	}
+	agrees(t, "fm", m, reference(t, m, *s, shape), made(m, shape, 3, 5000), 2e-5)
+}

@@ -43,7 +43,7 @@ func TestSwappedOperandsAreCaught(t *testing.T) {
 		{"cross_back", "setp.ge.s64", 1, 2, agree},
 		{"judge", "sub.f32", 1, 2, large},
 		{"rows", "sub.f32", 1, 2, agree},
-		{"whole_rows", "setp.le.s64", 1, 2, agree},
+		{"whole_rows", "setp.le.s64", 1, 2, "^TestFrequentIDs"},
 		{"numbers", "sub.f32", 1, 2, agree},
 	}
 	ptx, err := kernels.PTX()
