@@ -91,7 +91,7 @@ type GroupAUC struct {
 	AUCRows   int64    `json:"group_auc_rows,omitempty"` // the rows of those values
 }
 
-// AUC computes the GroupAUC of the rows of s. It covers all values, also those beyond MaxGroups and those that Groups puts into bins.
+// AUC computes the GroupAUC of the rows of s. It covers every distinct value, regardless of MaxGroups and of bins.
 func (g *Grouping) AUC(s *Sheet) (out GroupAUC) {
 	if s.label.Type == tidemill.Regression {
 		return out

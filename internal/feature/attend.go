@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// This file is about features that refer to others: those that share ids, and lists that attend to a candidate.
+// This file handles shared ids and attention, the two ways in which a feature refers to another feature.
 
 // strengthSuffix, after the name of an attending feature, names the field that holds the strength of its match.
 const strengthSuffix = " (match)"

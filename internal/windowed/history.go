@@ -217,7 +217,7 @@ scan:
 	return true
 }
 
-// prepareHistory reads the values that rows add to history group k. labels are those of the rows, if the plan reads any.
+// prepareHistory reads the values that rows add to history group k. labels holds the rows' labels if the plan reads them.
 func (p *Plan) prepareHistory(m *making, k int, rows arrow.RecordBatch, labels []float64) error {
 	g, r := &p.groups[k], &m.groups[k]
 	if !g.label {

@@ -24,7 +24,7 @@ func (e *exam) engines() {
 			}
 		}
 		switch {
-		case len(faults) > 0 && len(faults) >= len(d.Devices): // no device works, and the warnings say why
+		case len(faults) > 0 && len(faults) >= len(d.Devices): // every device has a warning already
 		case errors.As(d.Err, &in):
 			e.note(check, OK, "not here: %s", "", in.What+"; "+in.Remedy)
 		case d.Err != nil:

@@ -91,7 +91,7 @@ func TestT4(t *testing.T) {
 	}
 }
 
-// The probe runs a kernel on every GPU, and names those that fail, with a remedy.
+// The probe runs a kernel on every GPU, and reports each failing GPU with a remedy.
 func TestProbe(t *testing.T) {
 	t.Run("works", func(t *testing.T) {
 		cudatest.Use(t)

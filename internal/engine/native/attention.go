@@ -40,7 +40,7 @@ type attentive struct {
 	res engine.Result
 }
 
-// innerTable maps the rows of a table to those of the inner batch. That has the pooled row and the row of the strength for each
+// innerTable maps the rows of an outer table to the rows of the inner table. The inner table has the pooled row and the strength row for each
 // example and attended field, and then the other fields' rows.
 type innerTable struct {
 	place  []int32 // by outer row: its inner row, or 0 if it has none

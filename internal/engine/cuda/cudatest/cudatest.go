@@ -1,4 +1,4 @@
-// Package cudatest has tests run the engine for GPUs without one. It builds a library that stands in for NVIDIA's driver and runs the
+// Package cudatest lets tests run the GPU engine on a machine without a GPU. It builds a library that stands in for NVIDIA's driver and runs the
 // kernels on the processor, either from their source or from their PTX (standin/standin.cpp says how strictly). It cannot show speed,
 // or races between threads that really run at the same time.
 package cudatest

@@ -132,7 +132,7 @@ func statement(opcode string, o []string, line int) (string, error) {
 	case parts[1] == "wide":
 		typ = typ[:1] + "64"
 	}
-	if to, inRange, ok := strings.Cut(o[0], "|"); ok { // of a shuffle
+	if to, inRange, ok := strings.Cut(o[0], "|"); ok { // a shuffle has a second result, a predicate
 		return set(to, typ, expression) + set(inRange, "pred", "true"), nil
 	}
 	return set(o[0], typ, expression), nil

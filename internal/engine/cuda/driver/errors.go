@@ -40,7 +40,7 @@ const (
 	checkFabric = "start the driver's daemons; a machine with NVSwitch needs nvidia-fabricmanager in the driver's version"
 )
 
-// codes classifies the values of CUresult. The names are those of cuda.h without CUDA_ERROR_, and a test compares them with that file.
+// codes classifies the values of CUresult. Each name comes from cuda.h, without the prefix CUDA_ERROR_; a test checks this.
 // Any other code points to a bug in this program.
 var codes = map[int]struct {
 	name   string
