@@ -18,10 +18,10 @@ FUZZTIME ?= 60s
 
 .DEFAULT_GOAL := help
 
-.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full full-disk full-kubernetes full-ptx full-s3 full-shap test-tensorflow race fuzz clients-full lint release wheels clean
+.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full list-full test-tensorflow race fuzz clients-full lint release wheels clean
 
 help: ## this list
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-15s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-17s %s\n", $$1, $$2}'
 
 build: ## ./tidemill for this machine
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tidemill
@@ -60,13 +60,42 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-full: ## on a quiet machine: the long run of all tests, all mutants, more clients, and half an hour on a small disk that is always full
+FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk
+
+.PHONY: $(FULL)
+
+full: ## the long checks, one after the other, on a quiet machine; each target full-… runs one of them
+	$(MAKE) -j1 $(FULL)
+
+list-full:
+	@echo $(FULL)
+
+full-go: ## all Go tests at full size, with new seeds and the bounds on time
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
+
+full-more: ## the steps of .ci/run that do not fit into its hour
 	TIDEMILL_TEST_LONG=1 bash .ci/run more
+
+full-python: ## the Python tests with new seeds, among them random SQL statements compared with DuckDB
 	TIDEMILL_TEST_LONG=1 bash .ci/run python
+
+full-schedules: ## the gate under 1,000 simulated schedules of faults
 	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/sim/roles -schedules 1000
+
+full-mutants: ## all mutants of the protocol, each of which the simulator must catch
 	go run ./internal/sim/mutants
-	$(MAKE) clients-full full-ptx full-shap full-kubernetes full-s3 full-disk
+
+full-duckdb: ## windowed aggregates compared with DuckDB, which pip fetches
+	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \
+		&& "$$dir/bin/python3" -c 'import duckdb' && PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 go test -count=1 -v -run '^TestDuckDB$$' ./internal/windowed
+
+full-fuzz: ## every fuzz target for five seconds
+	go run ./internal/fuzz -time 5s $(PKG)
+
+full-clients: ## KServe's and MLServer's clients against serving; pip fetches them, some 500 MB
+	TIDEMILL_REQUIRE_CLIENTS=1 go test -count=1 -run TestHeavyClients ./cmd/tidemill
+
+clients-full: full-clients
 
 full-ptx: ## all cases of the GPU engine's tests on its PTX, a mutant of every kernel, and the tests as on a T4; needs g++
 	TIDEMILL_TEST_LONG=1 TIDEMILL_TEST_PTX=1 go test -count=1 -timeout 1h ./internal/engine/cuda
@@ -83,7 +112,7 @@ full-shap: ## contributions beside those of the package shap, which pip fetches:
 		&& $(PYTHON) -m venv "$$dir/venv" && TIDEMILL_PROGRAM="$$dir/tidemill" "$$dir/venv/bin/pip" install --quiet shap './python[pandas,dev]' \
 		&& TIDEMILL_BINARY="$$dir/tidemill" "$$dir/venv/bin/pytest" -q -p no:cacheprovider python/tests/test_shap.py
 
-full-disk: ## that half hour alone; FULL_SECONDS=60 is shorter
+full-disk: ## half an hour on a small disk that is always full; FULL_SECONDS=60 is shorter
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -o "$$dir/tidemill" ./cmd/tidemill \
 		&& "$$dir/tidemill" bench disk --disk 1GB --seconds $(FULL_SECONDS) --kills 3 $(if $(FULL_RATE),--rate $(FULL_RATE))
 
@@ -92,9 +121,6 @@ race: ## all tests with the race detector, or those of PKG=./ps
 
 fuzz: ## every fuzz target for FUZZTIME=60s, or those of PKG=./ps
 	go run ./internal/fuzz -time $(FUZZTIME) $(PKG)
-
-clients-full: ## KServe's and MLServer's clients against serving; pip fetches them, some 500 MB
-	TIDEMILL_REQUIRE_CLIENTS=1 go test -count=1 -run TestHeavyClients ./cmd/tidemill
 
 lint: ## gofmt, vet and the linters of the checks that every change has to pass
 	bash .ci/run format vet lint

@@ -1,0 +1,52 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+          cache: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.12"
+      - name: Check that the Python package has the tag's version
+        run: grep -Fx "__version__ = \"${GITHUB_REF_NAME#v}\"" python/src/tidemill/_version.py
+      - run: make wheels VERSION="$GITHUB_REF_NAME"
+      - name: Train a model with the wheel, outside the checkout
+        run: |
+          python -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install --quiet dist/*manylinux*x86_64*.whl
+          cp examples/clicks/clicks.csv "$RUNNER_TEMP"
+          cd "$RUNNER_TEMP"
+          venv/bin/tidemill learn clicks.csv --label clicked --exit
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: dist
+
+  publish:
+    needs: build
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+          path: dist
+      - run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --notes "CHANGELOG.md lists the changes."
+        env:
+          GH_TOKEN: ${{ github.token }}
