@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. What each metric means is in docs/CLUSTER.md, "What to watch".
+# Alert rules for Prometheus. docs/cluster/monitoring.md explains each metric.
 # Prometheus renames the label job of these metrics to exported_job, unless the scrape has honor_labels. The rules work either way.
 # Nodes are recognised by a scrape job with "tidemill" in its name, or by the labels of the Helm chart's pods, which the usual
 # job kubernetes-pods copies. alerts_test.yaml tests both.
