@@ -12,25 +12,23 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/backtest"
-	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/internal/cli/backtestinput"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/jobs"
 )
 
 // backtestFlags are the flags of tidemill backtest.
 type backtestFlags struct {
 	from, until, delay, period, time string
-	rows, labels, format, html       string
+	html                             string
 	step                             int64
-	read                             file.Options
-	imports                          jobs.Import
 }
 
 func newBacktest(a *app) *cobra.Command {
 	var (
 		f  backtestFlags
-		in = backtestInputs{a: a, flags: &f}
+		in backtestinput.Options
 	)
 	cmd := &cobra.Command{
 		Use:   "backtest JOB… [FILE|TOPIC]",
@@ -56,20 +54,22 @@ of all rows (70%). See docs/guide/backtest.md.`,
   tidemill backtest chargebacks.sql payments.csv --labels chargebacks.csv`,
 		Args: args(1, -1, "JOB"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			defer in.close()
 			cfg, err := f.config()
 			if err != nil {
 				return err
 			}
-			if err := in.resolve(cmd.Context(), given, &cfg); err != nil {
+			in.Args, in.Stdin, in.Console = given, a.in, a.console()
+			done, err := backtestinput.Resolve(cmd.Context(), in, &cfg)
+			if err != nil {
 				return err
 			}
+			defer done()
 			return a.backtest(cmd.Context(), cfg, f.html)
 		},
 	}
-	in.peer.flags(cmd)
-	in.peer.streamFlags(cmd, &in.streamURL)
-	readFlags(cmd, &f.read)
+	targetFlags(cmd, &in.Target)
+	streamFlags(cmd, &in.Target, &in.StreamURL)
+	readFlags(cmd, &in.Read)
 	fl := cmd.Flags()
 	fl.StringVar(&f.from, "from", "", "where scoring begins; earlier rows only train (default: after a tenth of the rows)")
 	fl.StringVar(&f.until, "until", "", "where scoring ends (default: after the last row)")
@@ -78,18 +78,17 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl.StringVar(&f.time, "time", "", "column with the event time (default: the jobs' time column, or a timestamp column whose values rise)")
 	fl.Int64Var(&f.step, "step", 0, "labels between two updates of the served model (default: as many as hardly change the loss)")
 	fl.StringVar(&f.html, "html", "", "also write the tables and charts to this file")
-	fl.StringVar(&f.rows, "rows", "", "file or topic with the rows, instead of the last argument")
-	fl.StringVar(&f.labels, "labels", "", "file or topic with the labels of a label join (default: the topic in the statement)")
-	fl.StringVar(&f.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
-	fl.StringVar(&f.imports.Label, "label", "", "column that model files predict, if no JOB is a job")
-	fl.StringSliceVar(&f.imports.Columns, "columns", nil, "input columns in order, for model files that do not name them")
-	fl.StringVar(&f.imports.Positive, "positive", "", "class in the model files that corresponds to the positive label (default: the class of the same name)")
+	fl.StringVar(&in.Rows, "rows", "", "file or topic with the rows, instead of the last argument")
+	fl.StringVar(&in.Labels, "labels", "", "file or topic with the labels of a label join (default: the topic in the statement)")
+	fl.StringVar(&in.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&in.Import.Label, "label", "", "column that model files predict, if no JOB is a job")
+	fl.StringSliceVar(&in.Import.Columns, "columns", nil, "input columns in order, for model files that do not name them")
+	fl.StringVar(&in.Import.Positive, "positive", "", "class in the model files that corresponds to the positive label (default: the class of the same name)")
 	return cmd
 }
 
 // config returns the part of the configuration that the flags give.
 func (f *backtestFlags) config() (cfg backtest.Config, err error) {
-	f.read.Parquet = parquet.Open
 	cfg.Time, cfg.Step = f.time, f.step
 	if f.step < 0 {
 		return cfg, tidemill.Invalid("--step is %d", "give 1 or more labels, or leave it out", f.step)
@@ -122,38 +121,38 @@ func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) error {
 	if page != "" { // before the work is done
 		if _, err := os.Stat(filepath.Dir(page)); err != nil {
-			return inputFile(page, err)
+			return input.FileError(page, err)
 		}
 	}
-	b := newBar(a.err)
+	b := a.console().NewBar()
 	cfg.Progress = func(done, all int64) {
 		if all == 0 {
-			b.show(-1, fmt.Sprintf("reading: %s rows", count(done)))
+			b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(done)))
 		} else {
-			b.show(float64(done)/float64(all), fmt.Sprintf("%s of %s rows", count(done), count(all)))
+			b.Show(float64(done)/float64(all), fmt.Sprintf("%s of %s rows", display.Count(done), display.Count(all)))
 		}
 	}
 	r, err := backtest.Run(ctx, cfg)
-	if b.done(); err != nil {
+	if b.Done(); err != nil {
 		return err
 	}
 	if page != "" {
-		if err := write(page, r.Page()); err != nil {
+		if err := writePage(page, r.Page()); err != nil {
 			return err
 		}
 	}
 	return a.result(r, func(w io.Writer) {
 		for _, line := range r.Summary() {
-			fmt.Fprintln(w, cell(line))
+			fmt.Fprintln(w, display.Cell(line))
 		}
 		for _, t := range r.Tables() {
 			fmt.Fprintf(w, "\n%s\n", t.Title)
 			columns := tabwriter.NewWriter(w, 0, 0, 0, ' ', 0)
 			for _, row := range append([][]string{t.Head}, t.Rows...) {
 				for _, text := range row[:len(row)-1] {
-					fmt.Fprintf(columns, "  %s\t", cell(text))
+					fmt.Fprintf(columns, "  %s\t", display.Cell(text))
 				}
-				fmt.Fprintf(columns, "  %s\n", cell(row[len(row)-1]))
+				fmt.Fprintf(columns, "  %s\n", display.Cell(row[len(row)-1]))
 			}
 			_ = columns.Flush()
 		}
@@ -161,7 +160,7 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 			fmt.Fprintln(w)
 		}
 		for _, note := range r.Notes {
-			fmt.Fprintln(w, "note:", cell(note))
+			fmt.Fprintln(w, "note:", display.Cell(note))
 		}
 		if page != "" {
 			fmt.Fprintf(w, "\nThe charts are in %s.\n", page)

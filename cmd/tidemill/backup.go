@@ -1,26 +1,18 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/url"
-	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"gocloud.dev/blob"
 
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
-	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/rebuild"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/cli/backupctl"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
 func newBackup(a *app) *cobra.Command {
-	var p peer
+	var p connect.Target
 	var stream, store string
 	cmd := &cobra.Command{
 		Use:   "backup PLACE",
@@ -37,71 +29,20 @@ must host the object store (role stream); otherwise name the store with --store.
   tidemill backup 's3://backups/tidemill?region=eu-central-1' --server 10.0.0.5:7947 --stream-url nats://10.0.0.5:4222`,
 		Args: args(1, 1, "PLACE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			ctx := cmd.Context()
-			to, err := openDestination(ctx, given[0], snapshot.AppendAccess)
-			if err != nil {
-				return err
-			}
-			defer to.Close()
-			nc, err := p.dialStream(ctx, stream)
-			if err != nil {
-				return err
-			}
-			defer nc.Close()
-			var from rebuild.Config
-			closeStore, err := p.store(ctx, store, &from)
-			if err != nil {
-				return err
-			}
-			defer closeStore()
-			id, err := node.ClusterOf(ctx, nc)
-			if err != nil {
-				return err
-			}
-			t, err := backup.Take(ctx, backup.Source{Stream: nc, Store: from.Store, Records: node.RecordsBucket, Cluster: id, Place: given[0]}, to)
+			t, err := backupctl.Take(cmd.Context(), backupctl.TakeOptions{Place: given[0], Target: p, StreamURL: stream, StoreURL: store})
 			if err != nil {
 				return err
 			}
 			if t.NotHeld != "" {
-				a.say("retention was not suspended during the backup, which is complete nevertheless: %s", t.NotHeld)
+				a.notef("retention was not suspended during the backup, which is complete nevertheless: %s", t.NotHeld)
 			}
 			return a.result(t, func(w io.Writer) {
-				fmt.Fprintf(w, "backup %d of %s: %s files and %s appends were new, %.1f MiB\n", t.Number, stamp(t.At), count(int64(t.Blobs)), count(t.Messages), float64(t.Bytes)/(1<<20))
+				fmt.Fprintf(w, "backup %d of %s: %s files and %s appends were new, %.1f MiB\n", t.Number, display.Time(t.At), display.Count(int64(t.Blobs)), display.Count(t.Messages), float64(t.Bytes)/(1<<20))
 			})
 		},
 	}
-	p.flags(cmd)
-	p.streamFlags(cmd, &stream)
+	targetFlags(cmd, &p)
+	streamFlags(cmd, &p, &stream)
 	cmd.Flags().StringVar(&store, "store", "", "URL of the object store (default: that of the node)")
 	return cmd
-}
-
-// openPlace opens a directory, or a bucket by its URL.
-func openPlace(ctx context.Context, place string, access snapshot.Access) (*blob.Bucket, error) {
-	if !strings.Contains(place, "://") {
-		dir, err := filepath.Abs(place)
-		if err != nil {
-			return nil, err
-		}
-		place = (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String()
-	}
-	return snapshot.OpenBucketFor(ctx, place, access)
-}
-
-// openDestination opens the place of backups for writing. A directory is locked.
-func openDestination(ctx context.Context, place string, access snapshot.Access) (*blob.Bucket, error) {
-	b, err := openPlace(ctx, place, access)
-	if errors.Is(err, tidemill.ErrExists) {
-		return nil, fmt.Errorf("another backup is writing to %s; try again once it has ended: %w", place, tidemill.ErrConflict)
-	}
-	return b, err
-}
-
-// openBackup opens a backup for reading. It may be read-only, and a backup may be writing to it.
-func openBackup(ctx context.Context, place string) (*blob.Bucket, error) {
-	b, err := openPlace(ctx, place, snapshot.ReadAccess)
-	if errors.Is(err, tidemill.ErrNotFound) && !strings.Contains(place, "://") {
-		return nil, fmt.Errorf("there is no backup in %s: %w", place, tidemill.ErrNotFound)
-	}
-	return b, err
 }

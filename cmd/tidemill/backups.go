@@ -11,8 +11,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/backup"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/timetext"
+	"github.com/tidemill/tidemill/internal/cli/backupctl"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 )
 
 func newBackups(a *app) *cobra.Command {
@@ -48,13 +49,13 @@ With --prune, delete the old backups and the files that only they use. A backup 
 			}
 			keep := backup.Keep{Last: last}
 			if byAge {
-				d, err := parseAge(age)
+				d, err := parse.Age(age)
 				if err != nil || d <= 0 {
 					return tidemill.Invalid("--keep-for %q is no age", "write it as 36h, 7d or 4w", age)
 				}
 				keep.Since = time.Now().Add(-d)
 			}
-			b, err := openBackup(ctx, given[0])
+			b, err := backupctl.Open(ctx, given[0])
 			if err != nil {
 				return err
 			}
@@ -64,7 +65,7 @@ With --prune, delete the old backups and the files that only they use. A backup 
 			}
 			opts := backup.ListOptions{Verify: verify}
 			if cmd.Flags().Changed("at") {
-				c, err := backupAt(ctx, b, at)
+				c, err := backupctl.At(ctx, b, at)
 				if err != nil {
 					return err
 				}
@@ -82,20 +83,11 @@ With --prune, delete the old backups and the files that only they use. A backup 
 	return cmd
 }
 
-// backupAt returns the backup that the value of a flag --at selects.
-func backupAt(ctx context.Context, b *blob.Bucket, at string) (*backup.Cut, error) {
-	t, err := timetext.Parse(at)
-	if err != nil {
-		return nil, fmt.Errorf("--at: %w", err)
-	}
-	return backup.At(ctx, b, t)
-}
-
 func (a *app) listBackups(ctx context.Context, b *blob.Bucket, opts backup.ListOptions) error {
-	bar := newBar(a.err)
-	opts.Progress = func(file string) { bar.show(-1, "verifying "+file) }
+	bar := a.console().NewBar()
+	opts.Progress = func(file string) { bar.Show(-1, "verifying "+file) }
 	all, err := backup.List(ctx, b, opts)
-	bar.done()
+	bar.Done()
 	if err != nil {
 		return err
 	}
@@ -107,41 +99,36 @@ func (a *app) listBackups(ctx context.Context, b *blob.Bucket, opts backup.ListO
 		case len(s.Damage) > 0:
 			state, damaged = "damaged", damaged+1
 			for _, d := range s.Damage {
-				a.say("damaged: backup %d: %s", s.Number, d)
+				a.notef("damaged: backup %d: %s", s.Number, d)
 			}
 		case s.Verified:
 			state = "verified"
 		case opts.Verify:
 			state = "some files have no checksum"
 		}
-		rows = append(rows, []string{fmt.Sprint(s.Number), stamp(s.At), s.Cluster, count(int64(s.Files)), size(s.Bytes), state})
+		rows = append(rows, []string{fmt.Sprint(s.Number), display.Time(s.At), s.Cluster, display.Count(int64(s.Files)), display.Size(s.Bytes), state})
 		if a.json {
-			if err := a.line(s); err != nil {
+			if err := a.printJSON(s); err != nil {
 				return err
 			}
 		}
 	}
 	if !a.json {
-		table(a.text(), "BACKUP AT CLUSTER FILES SIZE STATE", rows)
+		display.Table(a.text(), "BACKUP AT CLUSTER FILES SIZE STATE", rows)
 	}
 	if damaged > 0 {
-		a.say("%d of %d backups cannot be restored", damaged, len(all))
+		a.notef("%d of %d backups cannot be restored", damaged, len(all))
 		return fmt.Errorf("%d damaged: %w: %w", damaged, errReported, tidemill.ErrCorrupt)
 	}
 	return nil
 }
 
 func (a *app) prune(ctx context.Context, place string, keep backup.Keep) error {
-	b, err := openDestination(ctx, place, snapshot.FullAccess)
-	if err != nil {
-		return err
-	}
-	defer b.Close()
-	p, err := backup.Prune(ctx, b, keep)
+	p, err := backupctl.Prune(ctx, place, keep)
 	if err != nil {
 		return err
 	}
 	return a.result(p, func(w io.Writer) {
-		fmt.Fprintf(w, "backups deleted: %d (%s files, %s); kept: %d\n", p.Backups, count(int64(p.Files)), size(p.Bytes), p.Kept)
+		fmt.Fprintf(w, "backups deleted: %d (%s files, %s); kept: %d\n", p.Backups, display.Count(int64(p.Files)), display.Size(p.Bytes), p.Kept)
 	})
 }

@@ -3,14 +3,15 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 )
 
 func newBenchDisk(a *app) *cobra.Command {
@@ -37,32 +38,19 @@ kept.`,
 			if seconds < 1 || cfg.Kills < 0 {
 				return tidemill.Invalid("--seconds is above 0, and --kills not below", "leave them out for their defaults")
 			}
-			if cfg.Disk, err = parseBytes(disk); err != nil {
+			if cfg.Disk, err = parse.Bytes(disk); err != nil {
 				return err
 			}
 			if rate != "" {
-				if cfg.Rate, err = parseBytes(rate); err != nil {
+				if cfg.Rate, err = parse.Bytes(rate); err != nil {
 					return err
 				}
 			}
 			cfg.Lasts = time.Duration(seconds) * time.Second
-			if cfg.Dir, err = benchDir(cfg.Dir, "disk"); err != nil {
-				return err
-			}
-			if cfg.Binary, err = self(); err != nil {
-				return err
-			}
-			cfg.Events = func(e bench.Event) { a.say("%7.2f s  %s", e.At.Seconds(), e.Text) }
-			res, err := bench.SmallDisk(cmd.Context(), cfg)
+			cfg.Events = a.event
+			res, err := benchrun.SmallDisk(cmd.Context(), a.console(), cfg, keep)
 			if err != nil {
-				a.say("the log and data are kept in %s", cfg.Dir)
 				return err
-			}
-			if res.Passed() && !keep {
-				res.Dir = ""
-				if err := os.RemoveAll(cfg.Dir); err != nil {
-					return fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(err))
-				}
 			}
 			if err := a.result(res, func(w io.Writer) { printDisk(w, res) }); err != nil {
 				return err
@@ -86,12 +74,12 @@ kept.`,
 
 func printDisk(w io.Writer, r *bench.SmallDiskResult) {
 	fmt.Fprintf(w, "a disk of %s, %s of rows in %.0f s: %s rows acknowledged, %s appends refused and made again\n",
-		size(r.Disk), size(r.Produced), r.Seconds, count(r.Rows), count(r.Refused))
-	fmt.Fprintf(w, "  in use    %s at most, %s on average once it had filled, %s at the end\n", size(r.Most), size(r.Mean), size(r.Last))
-	fmt.Fprintf(w, "  requests  %s, answered by %s versions; the longest took %.2f s\n", count(r.Requests), count(int64(r.Versions)), r.LongestAnswer)
+		display.Size(r.Disk), display.Size(r.Produced), r.Seconds, display.Count(r.Rows), display.Count(r.Refused))
+	fmt.Fprintf(w, "  in use    %s at most, %s on average once it had filled, %s at the end\n", display.Size(r.Most), display.Size(r.Mean), display.Size(r.Last))
+	fmt.Fprintf(w, "  requests  %s, answered by %s versions; the longest took %.2f s\n", display.Count(r.Requests), display.Count(int64(r.Versions)), r.LongestAnswer)
 	fmt.Fprintf(w, "  pauses    of training %.2f s at most, between versions that answered %.2f s\n", r.LongestTraining, r.LongestVersion)
 	for _, k := range r.Kills {
-		fmt.Fprintf(w, "  killed    with %s in use: ready after %.1f s, trained on after %.1f s, answered with a newer version after %.1f s\n", size(k.Used), k.Ready, k.Trained, k.Version)
+		fmt.Fprintf(w, "  killed    with %s in use: ready after %.1f s, trained on after %.1f s, answered with a newer version after %.1f s\n", display.Size(k.Used), k.Ready, k.Trained, k.Version)
 	}
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  PROBLEM   %s\n", p)

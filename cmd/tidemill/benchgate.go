@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/gatebench"
 )
 
@@ -81,11 +82,11 @@ func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 		for _, r := range results {
 			median := "–"
 			if r.MedianRows != nil {
-				median = count(int64(*r.MedianRows))
+				median = display.Count(int64(*r.MedianRows))
 			}
-			rows = append(rows, []string{r.Stream, fmt.Sprintf("%.1f", r.FalsePer1000), median, count(int64(r.Candidates)), count(int64(r.MaxRows))})
+			rows = append(rows, []string{r.Stream, fmt.Sprintf("%.1f", r.FalsePer1000), median, display.Count(int64(r.Candidates)), display.Count(int64(r.MaxRows))})
 		}
-		table(w, "STREAM FALSE-PER-1000 MEDIAN-ROWS CANDIDATES MAX-ROWS", rows)
+		display.Table(w, "STREAM FALSE-PER-1000 MEDIAN-ROWS CANDIDATES MAX-ROWS", rows)
 	})
 }
 
@@ -112,21 +113,21 @@ func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, dat
 		var steady, replayed [][]string
 		for _, r := range out.Steady {
 			steady = append(steady, []string{
-				r.Stream, count(int64(r.Rows)), count(int64(r.Withdrawals)), count(int64(r.Rollbacks)), fmt.Sprintf("%.2f %%", 100*r.Newest),
-				count(int64(r.InvertedRows)), fmt.Sprintf("%.0f", r.WorstNats),
+				r.Stream, display.Count(int64(r.Rows)), display.Count(int64(r.Withdrawals)), display.Count(int64(r.Rollbacks)), fmt.Sprintf("%.2f %%", 100*r.Newest),
+				display.Count(int64(r.InvertedRows)), fmt.Sprintf("%.0f", r.WorstNats),
 			})
 		}
 		summarize := func(name string, cases []gatebench.Case) {
 			served, ungated, worst := gatebench.Summary(cases)
-			replayed = append(replayed, []string{name, count(int64(len(cases))), fmt.Sprintf("%.4f", served), fmt.Sprintf("%.4f", ungated), fmt.Sprintf("%.0f", worst)})
+			replayed = append(replayed, []string{name, display.Count(int64(len(cases))), fmt.Sprintf("%.4f", served), fmt.Sprintf("%.4f", ungated), fmt.Sprintf("%.0f", worst)})
 		}
 		for cases := range slices.Chunk(out.Cases, gatebench.Paces) {
 			summarize(cases[0].Stream, cases)
 		}
 		summarize("all", out.Cases)
 		fmt.Fprintln(w)
-		table(w, "STEADY-STREAM ROWS WITHDRAWALS ROLLBACKS NEWEST-SERVES INVERTED WORST-NATS", steady)
+		display.Table(w, "STEADY-STREAM ROWS WITHDRAWALS ROLLBACKS NEWEST-SERVES INVERTED WORST-NATS", steady)
 		fmt.Fprintln(w)
-		table(w, "STREAM CASES SERVED WITHOUT-GATE WORST-NATS", replayed)
+		display.Table(w, "STREAM CASES SERVED WITHOUT-GATE WORST-NATS", replayed)
 	})
 }

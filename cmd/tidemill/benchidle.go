@@ -11,6 +11,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
@@ -31,7 +33,7 @@ memory of the idle process.`,
 			if cfg.Models < 1 || cfg.Jobs < 0 || cfg.Jobs > cfg.Models || cfg.Lasts <= 0 {
 				return tidemill.Invalid("--models %d --jobs %d --lasts %v", "give at least one model, no more jobs than models, and a time above 0", cfg.Models, cfg.Jobs, cfg.Lasts)
 			}
-			if cfg.Dir, err = benchDir(dir, "idle"); err != nil {
+			if cfg.Dir, err = benchrun.Dir(dir, "idle"); err != nil {
 				return err
 			}
 			defer os.RemoveAll(cfg.Dir)
@@ -70,8 +72,8 @@ memory of the idle process.`,
 }
 
 func printIdle(w io.Writer, r *bench.IdleResult) {
-	fmt.Fprintf(w, "%s models, %s jobs, nothing to do for %.0f s\n", count(int64(r.Models)), count(int64(r.Jobs)), r.Seconds)
+	fmt.Fprintf(w, "%s models, %s jobs, nothing to do for %.0f s\n", display.Count(int64(r.Models)), display.Count(int64(r.Jobs)), r.Seconds)
 	fmt.Fprintf(w, "  CPU      %.2f %% of a core\n", r.CPUPercent)
 	fmt.Fprintf(w, "  memory   %.0f MB, %.2f MB a model; %.0f MB without any\n", float64(r.Bytes)/1e6, r.BytesPerModel/1e6, float64(r.EmptyBytes)/1e6)
-	fmt.Fprintf(w, "  threads  %s goroutines\n", count(int64(r.Goroutines)))
+	fmt.Fprintf(w, "  threads  %s goroutines\n", display.Count(int64(r.Goroutines)))
 }

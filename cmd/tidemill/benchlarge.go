@@ -5,11 +5,12 @@ import (
 
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
 )
 
 func newBenchLarge(a *app) *cobra.Command {
 	var (
-		f   suiteFlags
+		f   benchrun.SuiteOptions
 		cfg bench.LargeConfig
 	)
 	cmd := &cobra.Command{
@@ -25,16 +26,16 @@ A million rows of 16 floats need about 0.5 GB of memory and 0.5 GB of disk.` + s
   tidemill bench large --rows 100000000 --dim 4`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if cfg.Binary, err = self(); err != nil {
+			if cfg.Binary, err = benchrun.Executable(); err != nil {
 				return err
 			}
 			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.seed, a.event
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
 				return bench.Large(cmd.Context(), cfg)
 			})
 		},
 	}
-	f.add(cmd)
+	suiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	_ = fl.MarkHidden("runs") // each size runs once
 	fl.Int64SliceVar(&cfg.Rows, "rows", nil, "sizes of the embedding table (default 2000000,20000000)")

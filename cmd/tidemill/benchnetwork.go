@@ -7,11 +7,12 @@ import (
 
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
 )
 
 func newBenchNetwork(a *app) *cobra.Command {
 	var (
-		f   suiteFlags
+		f   benchrun.SuiteOptions
 		cfg bench.NetworkConfig
 	)
 	cmd := &cobra.Command{
@@ -35,26 +36,26 @@ missing.` + suiteOutput,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Binary == "" {
-				if cfg.Binary, err = self(); err != nil {
+				if cfg.Binary, err = benchrun.Executable(); err != nil {
 					return err
 				}
 			}
 			if slices.Contains(cfg.Tables, "peers") || len(cfg.Tables) == 0 && !cfg.Quick {
-				if cfg.Venv, err = peersVenv(cfg.Venv); err != nil {
+				if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
 					return err
 				}
 			}
 			if cmd.Flags().Changed("runs") {
-				cfg.Runs = f.runs
+				cfg.Runs = f.Runs
 			}
 			cfg.Compared = func(part []bench.PeerResult) { printPeers(a.err, part) }
 			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events = dir, f.seed, a.event
+				cfg.Dir, cfg.Seed, cfg.Events = dir, f.Seed, a.event
 				return bench.Network(cmd.Context(), cfg)
 			})
 		},
 	}
-	f.add(cmd)
+	suiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Lookup("runs").Usage = "speed: repetitions of each measurement"
 	fl.StringSliceVar(&cfg.Tables, "tables", nil, "measurements: trips, speed, young, peers (default all)")

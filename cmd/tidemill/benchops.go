@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -12,6 +11,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
 func newBenchJobs(a *app) *cobra.Command {
@@ -30,20 +31,10 @@ and how much memory each process needs.`,
 			if cfg.Jobs < 1 || cfg.Rows < 1 || cfg.Rounds < 1 {
 				return tidemill.Invalid("--jobs, --rows and --rounds are at least 1", "leave them out for their defaults")
 			}
-			if cfg.Binary, err = self(); err != nil {
-				return err
-			}
-			if cfg.Dir, err = benchDir(dir, "jobs"); err != nil {
-				return err
-			}
 			cfg.Events = a.event
-			res, err := bench.ManyJobs(cmd.Context(), cfg)
+			res, err := benchrun.ManyJobs(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
-				a.say("logs and data are kept in %s", cfg.Dir)
 				return err
-			}
-			if dir == "" {
-				defer os.RemoveAll(cfg.Dir)
 			}
 			return a.result(res, func(w io.Writer) { printManyJobs(w, res) })
 		},
@@ -58,10 +49,10 @@ and how much memory each process needs.`,
 }
 
 func printManyJobs(w io.Writer, r *bench.ManyJobsResult) {
-	fmt.Fprintf(w, "%s jobs, median of %d rounds\n", count(int64(r.Jobs)), r.ListSeconds.Count)
+	fmt.Fprintf(w, "%s jobs, median of %d rounds\n", display.Count(int64(r.Jobs)), r.ListSeconds.Count)
 	fmt.Fprintf(w, "  listing        %.2f s, at most %.2f s; %.2f s of CPU\n", r.ListSeconds.Median, r.ListSeconds.Max, r.ListCPU.Median)
 	fmt.Fprintf(w, "  training       %.2f s, at most %.2f s; %.2f s of CPU, for %s new rows in each topic\n",
-		r.TrainSeconds.Median, r.TrainSeconds.Max, r.TrainCPU.Median, count(int64(r.Rows)))
+		r.TrainSeconds.Median, r.TrainSeconds.Max, r.TrainCPU.Median, display.Count(int64(r.Rows)))
 	for _, role := range slices.Sorted(maps.Keys(r.Bytes)) {
 		fmt.Fprintf(w, "  %-14s %.0f MB\n", role, float64(r.Bytes[role])/1e6)
 	}
@@ -86,24 +77,10 @@ row or counted one twice.`,
 			if cfg.Rate < 1 || cfg.Pairs < 1 || cfg.Period <= 0 {
 				return tidemill.Invalid("--rate, --backups and --period are above 0", "leave them out for their defaults")
 			}
-			if cfg.Binary, err = self(); err != nil {
-				return err
-			}
-			if cfg.Dir, err = benchDir(dir, "backup"); err != nil {
-				return err
-			}
 			cfg.Events = a.event
-			res, err := bench.Backup(cmd.Context(), cfg)
-			if err == nil && !res.Run.Passed() {
-				err = fmt.Errorf("the run had %d problems, the first: %s: %w", len(res.Run.Problems), res.Run.Problems[0], tidemill.ErrCorrupt)
-			}
+			res, err := benchrun.Backup(cmd.Context(), a.console(), cfg, dir)
 			if err != nil {
-				a.say("logs and data are kept in %s", cfg.Dir)
 				return err
-			}
-			if dir == "" {
-				res.Run.Dir = ""
-				defer os.RemoveAll(cfg.Dir)
 			}
 			return a.result(res, func(w io.Writer) { printBackup(w, res) })
 		},
@@ -118,12 +95,12 @@ row or counted one twice.`,
 }
 
 func printBackup(w io.Writer, r *bench.BackupResult) {
-	fmt.Fprintf(w, "%d backups at %s rows/s: %.2f s each (median), %.1f MiB in all\n", r.Backups, count(int64(r.Rate)), r.BackupSeconds.Median, float64(r.Bytes)/(1<<20))
+	fmt.Fprintf(w, "%d backups at %s rows/s: %.2f s each (median), %.1f MiB in all\n", r.Backups, display.Count(int64(r.Rate)), r.BackupSeconds.Median, float64(r.Bytes)/(1<<20))
 	period := func(name string, p bench.BackupPeriods) {
-		fmt.Fprintf(w, "  %-9s %s rows/s trained, %.1f %% of a core\n", name, count(int64(p.RowsPerSecond())), 100*p.CPUSeconds/p.Seconds)
+		fmt.Fprintf(w, "  %-9s %s rows/s trained, %.1f %% of a core\n", name, display.Count(int64(p.RowsPerSecond())), 100*p.CPUSeconds/p.Seconds)
 	}
 	period("without", r.Without)
 	period("with", r.With)
 	fmt.Fprintf(w, "  speed     %.1f %% of that without backups\n", 100*r.With.RowsPerSecond()/r.Without.RowsPerSecond())
-	fmt.Fprintf(w, "  restored  %d snapshots with equal digests; the job finished with each of %s rows counted once\n", r.Restored, count(r.Run.Examples))
+	fmt.Fprintf(w, "  restored  %d snapshots with equal digests; the job finished with each of %s rows counted once\n", r.Restored, display.Count(r.Run.Examples))
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
 func newBenchPartitions(a *app) *cobra.Command {
@@ -38,7 +40,7 @@ every round.`,
 			if cfg.Rules < 1 || cfg.Rows < 1 || cfg.Rate < 1 {
 				return tidemill.Invalid("--rules, --rows and --rate are at least 1", "leave them out for their defaults")
 			}
-			if cfg.Dir, err = benchDir("", "partitions"); err != nil {
+			if cfg.Dir, err = benchrun.Dir("", "partitions"); err != nil {
 				return err
 			}
 			defer os.RemoveAll(cfg.Dir)
@@ -51,12 +53,7 @@ every round.`,
 				partitionsTable(a.out, all, &cfg)
 				return nil
 			}
-			for _, r := range all {
-				if err := a.line(r); err != nil {
-					return err
-				}
-			}
-			return nil
+			return printEach(a, all)
 		},
 	}
 	f := cmd.Flags()
@@ -75,7 +72,7 @@ every round.`,
 // partitionsTable writes results as Markdown, with a column for each number of partitions.
 func partitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.PartitionsConfig) {
 	partitions := cfg.Partitions
-	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2, rules %d. * marks the digest of one partition.\n\n", count(all[0].Rows), all[0].Rules)
+	fmt.Fprintf(w, "Progressive loss divided by that of one partition: %s rows of Elec2, rules %d. * marks the digest of one partition.\n\n", display.Count(all[0].Rows), all[0].Rules)
 	fmt.Fprint(w, "| arrival | layout | model | loss with 1 |")
 	for _, n := range partitions {
 		fmt.Fprintf(w, " %d |", n)
@@ -102,7 +99,7 @@ func partitionsTable(w io.Writer, all []bench.PartitionsResult, cfg *bench.Parti
 
 func newBenchSequencer(a *app) *cobra.Command {
 	var (
-		f   suiteFlags
+		f   benchrun.SuiteOptions
 		cfg bench.SequencerConfig
 	)
 	cmd := &cobra.Command{
@@ -116,12 +113,12 @@ needs train.order: off.` + suiteOutput,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.runs, f.seed, a.event
+				cfg.Dir, cfg.Runs, cfg.Seed, cfg.Events = dir, f.Runs, f.Seed, a.event
 				return bench.Sequencer(cmd.Context(), cfg)
 			})
 		},
 	}
-	f.add(cmd)
+	suiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.Int64Var(&cfg.Rows, "rows", 500_000, "rows in the topic")
 	fl.IntSliceVar(&cfg.Partitions, "partitions", []int{8, 256}, "numbers of partitions")

@@ -3,21 +3,20 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
 func newBenchPeers(a *app) *cobra.Command {
 	var (
-		f   suiteFlags
+		f   benchrun.SuiteOptions
 		cfg bench.PeersConfig
 	)
 	cmd := &cobra.Command{
@@ -49,10 +48,10 @@ Use --only to leave it out.`,
   tidemill bench peers --models deepfm-tensorflow --batch 2048 # the engine tensorflow beside TensorFlow alone`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if cfg.Binary, err = self(); err != nil {
+			if cfg.Binary, err = benchrun.Executable(); err != nil {
 				return err
 			}
-			if cfg.Venv, err = peersVenv(cfg.Venv); err != nil {
+			if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
 				return err
 			}
 			var results []bench.PeerResult
@@ -65,7 +64,7 @@ Use --only to leave it out.`,
 			plain := *a
 			plain.json, plain.out = false, io.Discard // results are printed in a form of their own
 			err = plain.suite(&f, func(dir string) (*report.Report, error) {
-				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.seed, a.event, parquet.NewWriter
+				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.Seed, a.event, parquet.NewWriter
 				var r *report.Report
 				results, r, failed = bench.Peers(cmd.Context(), cfg)
 				if r == nil {
@@ -78,19 +77,19 @@ Use --only to leave it out.`,
 			}
 			if failed != nil && a.json {
 				// The list stands for the failure.
-				if err := a.line(results); err != nil {
+				if err := a.printJSON(results); err != nil {
 					return err
 				}
-				a.say("tidemill: %s", failed)
+				a.notef("tidemill: %s", failed)
 				return errReported
 			}
 			if failed != nil || !a.json {
 				return failed
 			}
-			return a.line(results)
+			return a.printJSON(results)
 		},
 	}
-	f.add(cmd)
+	suiteFlags(cmd, &f)
 	_ = cmd.Flags().MarkHidden("runs")
 	fl := cmd.Flags()
 	fl.StringSliceVar(&cfg.Models, "models", bench.PeerModels(), "models to compare")
@@ -110,18 +109,6 @@ func addVenvFlags(cmd *cobra.Command, venv, python *string) {
 	cmd.Flags().StringVar(venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	cmd.Flags().StringVar(python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
 	_ = cmd.MarkFlagDirname("venv")
-}
-
-// peersVenv returns the directory given by --venv, or its default.
-func peersVenv(given string) (string, error) {
-	if given != "" {
-		return given, nil
-	}
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		return "", tidemill.Invalid("this user has no cache directory", "give --venv DIR")
-	}
-	return filepath.Join(cache, "tidemill", "peers"), nil
 }
 
 // printPeers writes a comparison for people.
@@ -158,7 +145,7 @@ func amount(v *float64) string {
 	if *v < 1000 {
 		return fmt.Sprintf("%.1f", *v)
 	}
-	return count(int64(*v))
+	return display.Count(int64(*v))
 }
 
 func zero(v *float64) float64 {

@@ -14,6 +14,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
@@ -68,7 +71,7 @@ package index.`,
 				return tidemill.Invalid("a file and its label go together", "give FILE --label COLUMN, or neither")
 			}
 			if len(given) > 0 {
-				if err := checkInputs(given); err != nil {
+				if err := input.Check(given); err != nil {
 					return err
 				}
 				if cfg.File, err = filepath.Abs(given[0]); err != nil {
@@ -79,7 +82,7 @@ package index.`,
 				return tidemill.Invalid("--rate is not negative", "leave it out to learn as fast as that goes")
 			}
 			if cfg.Binary == "" {
-				if cfg.Binary, err = self(); err != nil {
+				if cfg.Binary, err = benchrun.Executable(); err != nil {
 					return err
 				}
 			} else if cfg.Rate > 0 {
@@ -87,19 +90,15 @@ package index.`,
 			} else if _, err := exec.LookPath(cfg.Binary); err != nil {
 				return tidemill.Invalid("--binary %s cannot be run", "give the path of a tidemill program", cfg.Binary)
 			}
-			if cfg.Venv == "" {
-				cache, err := os.UserCacheDir()
-				if err != nil {
-					return tidemill.Invalid("this user has no cache directory", "give --venv DIR")
-				}
-				cfg.Venv = filepath.Join(cache, "tidemill", "peers")
+			if cfg.Venv, err = benchrun.PeersVenv(cfg.Venv); err != nil {
+				return err
 			}
 			if cfg.Dir, err = os.MkdirTemp("", "tidemill-quality"); err != nil {
 				return patherr.Cause(err)
 			}
 			defer os.RemoveAll(cfg.Dir)
 			cfg.Read.Parquet = parquet.Open
-			cfg.Say = func(s string) { a.say("%s", s) }
+			cfg.Say = func(s string) { a.notef("%s", s) }
 			results, err := bench.Quality(cmd.Context(), cfg)
 			if err != nil {
 				return err
@@ -144,19 +143,19 @@ func printQualityStreams(w io.Writer, results []bench.QualityResult) {
 	for _, r := range results {
 		row := append([]string{r.Set}, slices.Repeat([]string{"–"}, 7)...)
 		if s := r.Stream; s != nil {
-			row[1] = count(int64(s.Rows))
+			row[1] = display.Count(int64(s.Rows))
 			if s.Loss != nil {
-				row[2], row[3] = short(*s.Loss), fmt.Sprintf("%.0f %%", 100*s.Stale)
+				row[2], row[3] = display.Short(*s.Loss), fmt.Sprintf("%.0f %%", 100*s.Stale)
 			}
 			for i, peer := range []string{"constant", "last label", "River", "LightGBM"} {
 				if loss, ok := leastLoss(s.Peers, peer); ok {
-					row[4+i] = short(loss)
+					row[4+i] = display.Short(loss)
 				}
 			}
 		}
 		rows = append(rows, append(row, cmp.Or(r.Error, r.Missing["stream"])))
 	}
-	table(w, "SET PREDICTED SERVED STALE CONSTANT LAST-LABEL BEST-RIVER LIGHTGBM NOTE", rows)
+	display.Table(w, "SET PREDICTED SERVED STALE CONSTANT LAST-LABEL BEST-RIVER LIGHTGBM NOTE", rows)
 }
 
 // leastLoss returns the least loss among the peers whose names begin with prefix.
@@ -175,7 +174,7 @@ func printQuality(w io.Writer, results []bench.QualityResult) {
 		if x == nil {
 			return "–"
 		}
-		return short(*x)
+		return display.Short(*x)
 	}
 	several := slices.ContainsFunc(results, func(r bench.QualityResult) bool { return r.WorstServed != nil })
 	head := "SET ROWS LOSS CONSTANT SERVED NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
@@ -186,10 +185,10 @@ func printQuality(w io.Writer, results []bench.QualityResult) {
 	for _, r := range results {
 		size, behind := "–", "–"
 		if r.Rows > 0 {
-			size = count(r.Rows)
+			size = display.Count(r.Rows)
 		}
 		if r.BehindP50 != nil {
-			behind = count(*r.BehindP50)
+			behind = display.Count(*r.BehindP50)
 		}
 		row := []string{r.Set, size, loss(r.Loss), loss(r.Constant), loss(r.ServedLoss)}
 		if several {
@@ -197,5 +196,5 @@ func printQuality(w io.Writer, results []bench.QualityResult) {
 		}
 		rows = append(rows, append(row, loss(r.NewestLoss), behind, loss(r.LaterLoss), loss(r.BoostingLoss), loss(r.PeerLoss), strings.TrimSpace(r.Peer+" "+r.Error)))
 	}
-	table(w, head, rows)
+	display.Table(w, head, rows)
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/demo"
 )
 
@@ -41,7 +43,7 @@ served, and the only snapshot is taken at the end.`,
 			if cfg.Partitions < 1 || cfg.Slots < 1 || cfg.Runs < 1 || cfg.Batch < 0 || cfg.Rows < 0 {
 				return tidemill.Invalid("--partitions, --slots and --runs are at least 1, --batch and --rows not negative", "leave them out for their defaults")
 			}
-			dir, err := benchDir("", "staleness")
+			dir, err := benchrun.Dir("", "staleness")
 			if err != nil {
 				return err
 			}
@@ -50,10 +52,10 @@ served, and the only snapshot is taken at the end.`,
 			failed := error(nil)
 			cfg.Done = func(r bench.StalenessResult) {
 				if a.json && failed == nil {
-					failed = a.line(r)
+					failed = a.printJSON(r)
 				}
 				if !a.json {
-					a.say("%s at staleness %d: %s rows/s", r.Data, r.Staleness, count(int64(r.RowsPerSecond)))
+					a.notef("%s at staleness %d: %s rows/s", r.Data, r.Staleness, display.Count(int64(r.RowsPerSecond)))
 				}
 			}
 			all, err := bench.Staleness(cmd.Context(), cfg)
@@ -83,11 +85,11 @@ func stalenessTable(w io.Writer, all []bench.StalenessResult) {
 	for _, r := range all {
 		if r.Data != data {
 			data = r.Data
-			fmt.Fprintf(w, "\n%s: %s rows, batches of %d, %d partitions, %d slots, median of %d; %d processors, %s\n\n", data, count(r.Rows), r.Batch, r.Partitions, r.Slots, r.Runs,
+			fmt.Fprintf(w, "\n%s: %s rows, batches of %d, %d partitions, %d slots, median of %d; %d processors, %s\n\n", data, display.Count(r.Rows), r.Batch, r.Partitions, r.Slots, r.Runs,
 				runtime.NumCPU(), strings.Join([]string{runtime.GOOS, runtime.GOARCH, runtime.Version()}, " "))
 			fmt.Fprint(w, "| staleness | rows/s | slowest to fastest | loss | of the last 5,000 | spread of the loss | accuracy | digests |\n|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 		}
-		fmt.Fprintf(w, "| %d | %s | %s to %s | %s | %s | %s | %s | %d |\n", r.Staleness, count(int64(r.RowsPerSecond)), count(int64(r.Slowest)), count(int64(r.Fastest)),
-			number(r.Loss), number(r.LastLoss), number(r.LossSpread), number(r.Accuracy), r.Digests)
+		fmt.Fprintf(w, "| %d | %s | %s to %s | %s | %s | %s | %s | %d |\n", r.Staleness, display.Count(int64(r.RowsPerSecond)), display.Count(int64(r.Slowest)), display.Count(int64(r.Fastest)),
+			display.Number(r.Loss), display.Number(r.LastLoss), display.Number(r.LossSpread), display.Number(r.Accuracy), r.Digests)
 	}
 }

@@ -10,10 +10,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/benchrun"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
-	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/upload"
 )
 
 func newBenchTrain(a *app) *cobra.Command {
@@ -44,7 +44,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 				return tidemill.Invalid("--rows, --runs, --partitions, --slots and --batch are at least 1", "leave them out for their defaults")
 			}
 			if file != "" {
-				err = readBenchJob(&cfg, file)
+				err = benchrun.ReadJob(&cfg, file)
 			} else {
 				cfg.Job, err = bench.ClicksJob(job)
 			}
@@ -52,7 +52,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 				return err
 			}
 			if cfg.Dir = dir; dir == "" {
-				if cfg.Dir, err = benchDir("", "train"); err != nil {
+				if cfg.Dir, err = benchrun.Dir("", "train"); err != nil {
 					return err
 				}
 				defer os.RemoveAll(cfg.Dir)
@@ -75,18 +75,18 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 			}
 			cfg.Parquet = parquet.Open
 			cfg.MemoryLimit = int64(max(0, limit)) << 20
-			b := newBar(a.err)
+			b := a.console().NewBar()
 			cfg.Producing = func(rows int64) {
-				b.show(float64(rows)/float64(cfg.Rows), fmt.Sprintf("%s of %s rows made", count(rows), count(cfg.Rows)))
+				b.Show(float64(rows)/float64(cfg.Rows), fmt.Sprintf("%s of %s rows made", display.Count(rows), display.Count(cfg.Rows)))
 			}
 			for range runs {
 				res, err := bench.Train(cmd.Context(), cfg)
-				b.done()
+				b.Done()
 				if err != nil {
 					return err
 				}
 				if a.json {
-					err = a.line(res)
+					err = a.printJSON(res)
 				} else {
 					printTrain(a.out, res)
 				}
@@ -141,7 +141,7 @@ func printTrain(w io.Writer, r *bench.TrainResult) {
 	if r.DeviceFailures > 0 {
 		fmt.Fprintf(w, "  FAILED   on the GPU: %d batches, which were computed elsewhere\n", r.DeviceFailures)
 	}
-	fmt.Fprintf(w, "  speed    %s rows/s: %s rows in %.2f s\n", count(int64(r.RowsPerSecond)), count(r.Rows), r.Seconds)
+	fmt.Fprintf(w, "  speed    %s rows/s: %s rows in %.2f s\n", display.Count(int64(r.RowsPerSecond)), display.Count(r.Rows), r.Seconds)
 	if r.LoadSeconds > 0 {
 		fmt.Fprintf(w, "  file     %.2f s of that time to read and append it\n", r.LoadSeconds)
 	}
@@ -149,21 +149,4 @@ func printTrain(w io.Writer, r *bench.TrainResult) {
 	fmt.Fprintf(w, "  quality  AUC %.4f over the last tenth (best possible %.4f), loss %.4f\n", r.AUC, r.BestAUC, r.Loss)
 	fmt.Fprintf(w, "  memory   %.0f MB at most, %.0f allocations a batch, %.0f bytes a row\n", float64(r.PeakBytes)/1e6, r.AllocsPerBatch, r.AllocatedPerRow)
 	fmt.Fprintf(w, "  state    %d snapshots, digest %s\n", r.Snapshots, r.Digest)
-}
-
-// readBenchJob reads a job's file, and the model files of its score columns.
-func readBenchJob(cfg *bench.TrainConfig, file string) (err error) {
-	if cfg.Job, err = readWhole(file, "a job file", upload.MaxJobBytes); err != nil {
-		return err
-	}
-	doc, err := spec.Parse(cfg.Job, file)
-	if err != nil {
-		return err
-	}
-	files, err := modelFiles(doc, file)
-	cfg.Models = map[string][]byte{}
-	for _, f := range files {
-		cfg.Models[f.name] = f.data
-	}
-	return err
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/rights"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
@@ -47,18 +49,13 @@ this key can sign a certificate for any role.`,
 			cfg.Life = time.Duration(days) * 24 * time.Hour
 			made, err := rpc.MakeCerts(cfg)
 			if errors.Is(err, tidemill.ErrExists) {
-				return refused{err}
+				return start.RefusedError{Err: err}
 			}
 			if err != nil {
 				return err
 			}
 			if a.json {
-				for _, c := range made {
-					if err := a.line(c); err != nil {
-						return err
-					}
-				}
-				return nil
+				return printEach(a, made)
 			}
 			showCerts(a.text(), made)
 			return nil
@@ -83,7 +80,7 @@ func showCerts(w io.Writer, made []rpc.Certificate) {
 		if roles == "" {
 			roles = "the authority"
 		}
-		fmt.Fprintf(tw, "%s\t%s\tuntil %s\t%s\n", c.Cert, c.Key, stamp(c.Expires), roles)
+		fmt.Fprintf(tw, "%s\t%s\tuntil %s\t%s\n", c.Cert, c.Key, display.Time(c.Expires), roles)
 	}
 	_ = tw.Flush()
 }

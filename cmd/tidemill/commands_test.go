@@ -31,7 +31,7 @@ func TestCommandsInTexts(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.commands.running = cmd
-		if got := a.commands.in(c.text); got != c.want {
+		if got := a.commands.rewrite(c.text); got != c.want {
 			t.Errorf("%s %s: %q becomes %q, want %q", c.program, c.typed, c.text, got, c.want)
 		}
 		var out bytes.Buffer
@@ -44,7 +44,7 @@ func TestCommandsInTexts(t *testing.T) {
 		"tidemill": "tidemill", "./tidemill": "./tidemill", "/my programs/tidemill": "'/my programs/tidemill'",
 		"/tmp/go-build1699195015/b001/exe/tidemill": "go run github.com/tidemill/tidemill/cmd/tidemill",
 	} {
-		if got := calledAs(name); got != want {
+		if got := programName(name); got != want {
 			t.Errorf("%s is called by %s, want %s", name, got, want)
 		}
 	}

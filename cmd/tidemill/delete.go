@@ -13,6 +13,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/topicctl"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -24,12 +27,12 @@ func newDelete(a *app) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newDeleteTopic(a), newDeleteKept(a, jobs.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
+	cmd.AddCommand(newDeleteTopic(a), newDeleteJobOrModel(a, jobs.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
 it will delete and asks for confirmation.
 
 The model and its versions remain and keep serving, but they can no longer be rebuilt. No new job
 can warm-start from the deleted job.`),
-		newDeleteKept(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
+		newDeleteJobOrModel(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
 command lists what it will delete and asks for confirmation.
 
 The job that trains the model must have ended. Later versions continue the numbering of the deleted
@@ -37,10 +40,10 @@ ones.`))
 	return cmd
 }
 
-// newDeleteKept deletes what the leading trainer keeps: jobs and models.
-func newDeleteKept(a *app, kind, long string) *cobra.Command {
+// newDeleteJobOrModel deletes what the leading trainer keeps: jobs and models.
+func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 	var (
-		p   peer
+		p   connect.Target
 		yes bool
 	)
 	cmd := &cobra.Command{
@@ -50,20 +53,20 @@ func newDeleteKept(a *app, kind, long string) *cobra.Command {
 		Example: fmt.Sprintf("  tidemill delete %s clicks\n  tidemill delete %s clicks --yes", kind, kind),
 		Args:    args(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			c, err := p.connect()
+			c, err := p.Connect()
 			if err != nil {
 				return err
 			}
-			defer c.close()
+			defer c.Close()
 			remove := func(dry bool) (jobs.Deletion, error) {
-				return asked(cmd.Context(), c, func(ctx context.Context) (jobs.Deletion, error) { return c.jobs.Delete(ctx, kind, given[0], dry) })
+				return connect.Call(cmd.Context(), c, func(ctx context.Context) (jobs.Deletion, error) { return c.Jobs.Delete(ctx, kind, given[0], dry) })
 			}
 			if !yes {
 				d, err := remove(true)
 				if err != nil {
 					return err
 				}
-				if ok, err := a.agreed("Delete " + going(d) + ", for good?"); err != nil || !ok {
+				if ok, err := a.confirm("Delete " + describeDeletion(d) + ", for good?"); err != nil || !ok {
 					return err
 				}
 			}
@@ -71,28 +74,28 @@ func newDeleteKept(a *app, kind, long string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.result(d, func(w io.Writer) { fmt.Fprintf(w, "deleted: %s\n", going(d)) })
+			return a.result(d, func(w io.Writer) { fmt.Fprintf(w, "deleted: %s\n", describeDeletion(d)) })
 		},
 	}
-	p.flags(cmd)
+	targetFlags(cmd, &p)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	cmd.ValidArgsFunction = p.completeModel
+	cmd.ValidArgsFunction = completeModel(&p)
 	return cmd
 }
 
-// going says what is deleted.
-func going(d jobs.Deletion) string {
+// describeDeletion says what is deleted.
+func describeDeletion(d jobs.Deletion) string {
 	if d.Kind == "pipe" {
 		return fmt.Sprintf("pipe %s (the topic that it has filled stays)", d.Name)
 	}
 	s := fmt.Sprintf("%s %s with ", d.Kind, d.Name)
 	if d.Kind == jobs.DeletesModel {
-		s += count(int64(d.Versions)) + " versions"
+		s += display.Count(int64(d.Versions)) + " versions"
 		if d.Serves > 0 {
 			s += fmt.Sprintf(", of which v%d serves", d.Serves)
 		}
 	} else {
-		s += count(int64(d.Snapshots)) + " snapshots"
+		s += display.Count(int64(d.Snapshots)) + " snapshots"
 		if len(d.Savepoints) > 0 {
 			s += ", savepoints " + strings.Join(d.Savepoints, ", ")
 		}
@@ -103,18 +106,9 @@ func going(d jobs.Deletion) string {
 	return fmt.Sprintf("%s (%.1f MiB)", s, float64(d.Bytes)/(1<<20))
 }
 
-// deletedTopic is what delete topic prints.
-type deletedTopic struct {
-	Topic   string `json:"topic"`
-	Rows    int64  `json:"rows"`
-	Deleted bool   `json:"deleted"`
-	// Jobs were trained on the topic. Their versions, snapshots and dead letters still hold some of its rows.
-	Jobs []string `json:"jobs,omitempty"`
-}
-
 func newDeleteTopic(a *app) *cobra.Command {
 	var (
-		p   peer
+		p   connect.Target
 		url string
 		yes bool
 	)
@@ -131,87 +125,33 @@ and snapshots still hold some of its rows, until you delete the models and jobs 
   tidemill delete topic clicks --yes`,
 		Args: args(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			return a.deleteTopic(cmd.Context(), &p, url, given[0], yes)
+			name := given[0]
+			confirm := func(rows int64, partitions int) (bool, error) {
+				return a.confirm(fmt.Sprintf("Delete topic %s with its %s rows in %d partitions, for good?", name, display.Count(rows), partitions))
+			}
+			if yes {
+				confirm = nil
+			}
+			gone, err := topicctl.Delete(cmd.Context(), &p, url, name, confirm)
+			if err != nil || !gone.Deleted {
+				return err
+			}
+			if len(gone.Jobs) > 0 {
+				a.notef("the versions, snapshots and dead letters of %s still hold some rows of the topic; `tidemill delete job` and `tidemill delete model` remove them", strings.Join(gone.Jobs, ", "))
+			}
+			return a.result(gone, func(w io.Writer) {
+				fmt.Fprintf(w, "topic %s is deleted, with %s rows\n", name, display.Count(gone.Rows))
+			})
 		},
 	}
-	p.flags(cmd)
-	p.streamFlags(cmd, &url)
+	targetFlags(cmd, &p)
+	streamFlags(cmd, &p, &url)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 
-func (a *app) deleteTopic(ctx context.Context, p *peer, url, name string, yes bool) error {
-	stream, hangUp, err := p.openTopics(ctx, url)
-	if err != nil {
-		return err
-	}
-	defer hangUp()
-	t, err := stream.Open(ctx, name)
-	if err != nil {
-		return err
-	}
-	info, err := t.Info(ctx)
-	t.Close()
-	if err != nil {
-		return err
-	}
-	gone := deletedTopic{Topic: name, Rows: info.Next.Rows() - info.First.Rows()}
-	if gone.Jobs, err = p.formerReaders(ctx, name); err != nil {
-		return err
-	}
-	if !yes {
-		ok, err := a.agreed(fmt.Sprintf("Delete topic %s with its %s rows in %d partitions, for good?", name, count(gone.Rows), info.Partitions))
-		if err != nil || !ok {
-			return err
-		}
-	}
-	if err := p.deleteTopic(ctx, stream, info); err != nil {
-		return err
-	}
-	gone.Deleted = true
-	if len(gone.Jobs) > 0 {
-		a.say("the versions, snapshots and dead letters of %s still hold some rows of the topic; `tidemill delete job` and `tidemill delete model` remove them", strings.Join(gone.Jobs, ", "))
-	}
-	return a.result(gone, func(w io.Writer) { fmt.Fprintf(w, "topic %s is deleted, with %s rows\n", name, count(gone.Rows)) })
-}
-
-// formerReaders returns the jobs that were trained on a topic. It returns an error if a job still reads the topic, or its last rows are
-// still being judged.
-func (p *peer) formerReaders(ctx context.Context, topic string) (names []string, err error) {
-	c, err := p.connect()
-	if err != nil {
-		return nil, err
-	}
-	defer c.close()
-	list, err := asked(ctx, c, c.jobs.List)
-	if err != nil {
-		return nil, err
-	}
-	for _, j := range list {
-		over := tidemill.JobOver(j.State)
-		reads := j.Topic == topic
-		reads = reads || j.Pipe != nil && j.Pipe.Labels == topic
-		if p := j.Pipe; p != nil && p.Into == topic && !over {
-			return nil, fmt.Errorf("pipe %s is %s and fills topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
-		}
-		for _, o := range j.Origins {
-			reads = reads || o.Topic == topic
-		}
-		switch {
-		case !reads:
-		case !over:
-			return nil, fmt.Errorf("job %s is %s and reads topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
-		case j.Judging:
-			return nil, fmt.Errorf("the last version of job %s is still judged on rows of topic %s; try again in a moment: %w", j.Job, topic, tidemill.ErrConflict)
-		case j.Pipe == nil:
-			names = append(names, j.Job)
-		}
-	}
-	return names, nil
-}
-
-// agreed puts a question to a person. Where nobody can answer it says how to do without.
-func (a *app) agreed(question string) (bool, error) {
+// confirm puts a question to a person. Where nobody can answer it says how to do without.
+func (a *app) confirm(question string) (bool, error) {
 	f, ok := a.in.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return false, tidemill.Invalid("%s", "repeat the command with --yes", question)

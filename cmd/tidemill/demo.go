@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/demo"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/patherr"
@@ -54,7 +56,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 			}
 			log := slog.New(slog.DiscardHandler)
 			if logLevel != "" {
-				if log, err = newLogger(a.err, logLevel, "text"); err != nil {
+				if log, err = start.NewLogger(a.err, logLevel, "text"); err != nil {
 					return err
 				}
 			}
@@ -69,7 +71,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 	fl.IntVar(&rows, "rows", 0, "number of events to replay (default all)")
 	fl.IntVar(&rate, "rate", 0, "events per second (default the workload's)")
 	fl.StringVar(&logLevel, "log-level", "", "show the node's log: debug, info, warn or error (default: none)")
-	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(logLevels, cobra.ShellCompDirectiveNoFileComp))
+	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(start.LogLevels, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgs = names
 	return cmd
 }
@@ -96,13 +98,13 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 	cfg.Ended = func(ctx context.Context, n *node.Node, r *demo.Result) error {
 		s.end()
 		shown = true
-		if err := a.result(r, func(w io.Writer) { summary(w, r) }); err != nil {
+		if err := a.result(r, func(w io.Writer) { showDemoResult(w, r) }); err != nil {
 			return err
 		}
 		if exit {
 			return nil
 		}
-		next(commandWriter{out, a.commands}, r)
+		showNextSteps(commandWriter{out, a.commands}, r)
 		<-ctx.Done()
 		return nil
 	}
@@ -110,7 +112,7 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 	s.end()
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		if !shown {
-			a.say("stopped before the end of the stream")
+			a.notef("stopped before the end of the stream")
 			if exit || a.json {
 				return ctx.Err() // whoever waits for the result has none
 			}
@@ -120,18 +122,18 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 	return err
 }
 
-// summary tells how the demo went.
-func summary(w io.Writer, r *demo.Result) {
-	fmt.Fprintf(w, "\n%s: %s events in %.1f s\n", r.Demo, count(r.Examples), r.Seconds)
-	table(w, "  WHAT ACCURACY LOGLOSS", [][]string{
-		{"  predicted before training on it", number(r.Accuracy), number(r.LogLoss)},
-		{"  answered by what served at the time", number(r.ServedAccuracy), number(r.ServedLogLoss)},
-		{"  by the newest version, without a gate", number(r.NewestAccuracy), number(r.NewestLogLoss)},
-		{"  repeating the last label", number(r.NoChangeAccuracy), ""},
-		{"  knowing only how often each label is", "", number(r.PriorLogLoss)},
+// showDemoResult tells how the demo went.
+func showDemoResult(w io.Writer, r *demo.Result) {
+	fmt.Fprintf(w, "\n%s: %s events in %.1f s\n", r.Demo, display.Count(r.Examples), r.Seconds)
+	display.Table(w, "  WHAT ACCURACY LOGLOSS", [][]string{
+		{"  predicted before training on it", display.Number(r.Accuracy), display.Number(r.LogLoss)},
+		{"  answered by what served at the time", display.Number(r.ServedAccuracy), display.Number(r.ServedLogLoss)},
+		{"  by the newest version, without a gate", display.Number(r.NewestAccuracy), display.Number(r.NewestLogLoss)},
+		{"  repeating the last label", display.Number(r.NoChangeAccuracy), ""},
+		{"  knowing only how often each label is", "", display.Number(r.PriorLogLoss)},
 	})
 	fmt.Fprintf(w, "  %d versions, of which %d passed the gate; version %d serves\n", len(r.Versions), r.Published, r.Champion)
-	fmt.Fprintf(w, "  %s requests answered, %d failed", count(r.Requests-r.RequestsFailed), r.RequestsFailed)
+	fmt.Fprintf(w, "  %s requests answered, %d failed", display.Count(r.Requests-r.RequestsFailed), r.RequestsFailed)
 	if r.FirstError != "" {
 		fmt.Fprintf(w, " (%s)", r.FirstError)
 	}
@@ -147,16 +149,16 @@ func summary(w io.Writer, r *demo.Result) {
 	}
 	fmt.Fprintln(w, fresh)
 	if r.BehindP50 != nil {
-		fmt.Fprintf(w, "  events that came meanwhile: %s in the median", count(*r.BehindP50))
+		fmt.Fprintf(w, "  events that came meanwhile: %s in the median", display.Count(*r.BehindP50))
 		if r.BehindP90 != nil {
-			fmt.Fprintf(w, ", %s for the slowest tenth", count(*r.BehindP90))
+			fmt.Fprintf(w, ", %s for the slowest tenth", display.Count(*r.BehindP90))
 		}
 		fmt.Fprintln(w)
 	}
 }
 
-// next says what can be tried while the node is up.
-func next(w io.Writer, r *demo.Result) {
+// showNextSteps says what can be tried while the node is up.
+func showNextSteps(w io.Writer, r *demo.Result) {
 	fmt.Fprintf(w, `
 The demo is over. Its node stays up until you press Ctrl-C. See it in a browser at http://%[3]s/, or try in another terminal:
   tidemill explain %[1]s --server %[2]s

@@ -6,11 +6,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/doctor"
 )
 
 func newDoctor(a *app) *cobra.Command {
-	var p peer
+	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check this machine and the cluster for problems",
@@ -23,17 +24,17 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
   tidemill doctor --server 10.0.0.5:7947 --json`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := p.security.Validate(); err != nil {
+			if err := p.Security.Validate(); err != nil {
 				return err
 			}
-			found := doctor.Examine(cmd.Context(), doctor.Config{DataDir: orDataDir(p.dataDir), RPC: p.server, Dial: p.dial, Security: p.security})
+			found := doctor.Examine(cmd.Context(), doctor.Config{DataDir: connect.DataDir(p.DataDir), RPC: p.Server, Dial: p.Dial, Security: p.Security})
 			fails := 0
 			for _, f := range found {
 				if f.Status == doctor.Fail {
 					fails++
 				}
 				if a.json {
-					if err := a.line(f); err != nil {
+					if err := a.printJSON(f); err != nil {
 						return err
 					}
 				}
@@ -47,7 +48,7 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 			return nil
 		},
 	}
-	p.flags(cmd)
+	targetFlags(cmd, &p)
 	return cmd
 }
 

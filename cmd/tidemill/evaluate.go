@@ -1,36 +1,33 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"io"
-	"os"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/cli/predict"
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/replay"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // evaluateFlags are the flags that evaluate and report share.
 type evaluateFlags struct {
-	rowFlags
+	rows predict.Options
 	replay.Options
 	precision, recall, share []float64
 }
 
-func (f *evaluateFlags) add(cmd *cobra.Command, p *peer) {
-	p.flags(cmd)
-	p.streamFlags(cmd, &f.streamURL)
-	readFlags(cmd, &f.read)
+func (f *evaluateFlags) add(cmd *cobra.Command) {
+	p := &f.rows.Target
+	targetFlags(cmd, p)
+	streamFlags(cmd, p, &f.rows.StreamURL)
+	readFlags(cmd, &f.rows.Read)
 	fl := cmd.Flags()
-	fl.StringVar(&f.serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
-	fl.StringVar(&f.format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	fl.StringVar(&f.rows.Serving, "serving", "", "gRPC address of a serving node, HOST:PORT (default: that of the node in --data-dir)")
+	fl.StringVar(&f.rows.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
 	fl.StringVar(&f.Label, "label", "", "column that holds the label (default: the job's)")
 	fl.StringVar(&f.By, "by", "", "also report the metrics for each value of this column, and their mean AUC")
 	fl.IntVar(&f.Bins, "bins", 0, "number of bins for numbers and times in --by; 0 lists each value (default: 10 if there are more than 31 values)")
@@ -41,7 +38,7 @@ func (f *evaluateFlags) add(cmd *cobra.Command, p *peer) {
 	for _, name := range []string{"precision", "recall", "share"} {
 		fl.Lookup(name).DefValue = "" // the help would print []
 	}
-	cmd.ValidArgsFunction = p.completeModel
+	cmd.ValidArgsFunction = completeModel(p)
 }
 
 // check validates the flags and completes f.Options.
@@ -66,10 +63,7 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 }
 
 func newEvaluate(a *app) *cobra.Command {
-	var (
-		p peer
-		f evaluateFlags
-	)
+	var f evaluateFlags
 	cmd := &cobra.Command{
 		Use:   "evaluate MODEL[@V] FILE|TOPIC",
 		Short: "Measure a model's predictions on labelled rows",
@@ -98,69 +92,21 @@ minute for 1,000.`,
   tidemill evaluate churn@7 customers --json`,
 		Args: args(2, 2, "MODEL[@V]", "FILE|TOPIC"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			if _, _, err := parseAnswering(given[0]); err != nil && !exported.IsFile(given[0]) {
+			if _, _, err := parse.ModelOrLabel(given[0]); err != nil && !exported.IsFile(given[0]) {
 				return err
 			}
 			if err := f.check(cmd); err != nil {
 				return err
 			}
-			f.path = given[1]
-			e, err := a.evaluate(cmd.Context(), &p, &f, given[0])
+			f.rows.Model, f.rows.Path, f.rows.Stdin, f.rows.Console = given[0], given[1], a.in, a.console()
+			e, err := predict.Evaluate(cmd.Context(), f.rows, f.Options)
 			if err != nil {
 				return err
 			}
-			return a.result(e, func(w io.Writer) { tellEvaluation(w, e) })
+			return a.result(e, func(w io.Writer) { showEvaluation(w, e) })
 		},
 	}
-	f.add(cmd, &p)
+	f.add(cmd)
 	cmd.Flags().BoolVar(&f.Importance, "importance", false, "also measure the permutation importance of each column")
 	return cmd
-}
-
-// evaluate measures a version on the file f.path, or on the topic of that name if there is no such file.
-func (a *app) evaluate(ctx context.Context, p *peer, f *evaluateFlags, of string) (*replay.Evaluation, error) {
-	asking, q, err := p.newQuestion(ctx, &f.rowFlags, of)
-	if err != nil {
-		return nil, err
-	}
-	defer q.hangUp()
-	var (
-		name string
-		in   io.Reader
-	)
-	_, err = os.Stat(f.path)
-	onTopic := q.file == nil && f.path != "-" && errors.Is(err, os.ErrNotExist) && source.CheckName("topic", f.path) == nil
-	if !onTopic {
-		var done func()
-		if name, in, done, err = a.input(&f.rowFlags, &q); err != nil {
-			return nil, err
-		}
-		defer done()
-	}
-	q.pins = true
-	if err := a.describe(asking, &q); err != nil {
-		return nil, err
-	}
-	defer q.pinned.Close()
-	v, r, hangUp, err := q.replay(ctx, onTopic)
-	if err != nil {
-		return nil, err
-	}
-	defer hangUp()
-	e := replay.Evaluator{
-		Replay: r, Options: f.Options, Version: v, Constant: q.pinned.Version == 0, Inputs: q.takes.Columns, Format: cellOf,
-		Predict: func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
-			ans, err := q.pinned.Predict(ctx, rows)
-			return ans.Less(r.Spec.Label.Offset), q.explain(ctx, err)
-		},
-	}
-	if onTopic {
-		return e.OnTopic(asking, f.path)
-	}
-	t, done, err := a.openTable(name, in, q.replayOptions(ctx, &r), windowed.Needed(r.Spec))
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	return e.OnTable(asking, t)
 }

@@ -5,11 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 )
 
 func newEvents(a *app) *cobra.Command {
-	var p peer
+	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "events JOB",
 		Short: "List a job's events, oldest first",
@@ -20,36 +22,31 @@ decisions on its newest versions.`,
   tidemill events clicks --json | jq 'select(.kind == "generation")'`,
 		Args: args(1, 1, "JOB"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			c, err := p.connect()
+			c, err := p.Connect()
 			if err != nil {
 				return err
 			}
-			defer c.close()
-			all, err := about(cmd.Context(), c, given[0], c.jobs.Events)
+			defer c.Close()
+			all, err := connect.CallJob(cmd.Context(), c, given[0], c.Jobs.Events)
 			if err != nil {
 				return err
 			}
 			if a.json {
-				for _, h := range all {
-					if err := a.line(h); err != nil {
-						return err
-					}
-				}
-				return nil
+				return printEach(a, all)
 			}
 			listEvents(a.text(), all)
 			return nil
 		},
 	}
-	p.flags(cmd)
-	cmd.ValidArgsFunction = p.completeModel
+	targetFlags(cmd, &p)
+	cmd.ValidArgsFunction = completeModel(&p)
 	return cmd
 }
 
 func listEvents(w io.Writer, all []jobrecord.Event) {
 	var rows [][]string
 	for _, h := range all {
-		rows = append(rows, []string{stamp(h.At), h.Kind, h.What})
+		rows = append(rows, []string{display.Time(h.At), h.Kind, h.What})
 	}
-	table(w, "TIME EVENT WHAT", rows)
+	display.Table(w, "TIME EVENT WHAT", rows)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
@@ -57,7 +58,7 @@ func exitCode(err error) int {
 	switch {
 	case err == nil:
 		return exitOK
-	case errors.Is(err, tidemill.ErrInvalid), errors.As(err, new(refused)):
+	case errors.Is(err, tidemill.ErrInvalid), errors.As(err, new(start.RefusedError)):
 		return exitBad
 	}
 	return exitFailed
@@ -65,7 +66,7 @@ func exitCode(err error) int {
 
 // fail reports err: text for people on stderr, and with --json an object on stdout too.
 func (a *app) fail(err error) {
-	text := a.commands.in(message(err))
+	text := a.commands.rewrite(message(err))
 	fmt.Fprintf(a.err, "tidemill: %s\n", strings.ReplaceAll(text, "\n", "\n  "))
 	if a.json {
 		_ = json.NewEncoder(a.out).Encode(struct {

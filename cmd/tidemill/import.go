@@ -1,28 +1,23 @@
 package main
 
 import (
-	"context"
-	"errors"
+	"cmp"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/colname"
-	"github.com/tidemill/tidemill/internal/exported"
-	"github.com/tidemill/tidemill/internal/foreign"
-	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 func newImport(a *app) *cobra.Command {
-	p, o := peer{}, jobs.Import{}
+	p, o := connect.Target{}, jobs.Import{}
 	var (
 		check   string
 		missing float64
@@ -56,10 +51,14 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 			if check != "" && o.NoCheck {
 				return tidemill.Invalid("--check and --no-check contradict each other", "give one of them")
 			}
-			return a.importModel(cmd.Context(), &p, given[1], check, &o)
+			out, err := modelctl.Import(cmd.Context(), modelctl.ImportOptions{Import: o, Target: p, Path: given[1], CheckPath: check, Parquet: parquet.Open, Console: a.console()})
+			if err != nil {
+				return err
+			}
+			return a.result(out, func(w io.Writer) { showImport(w, o.File, &out) })
 		},
 	}
-	p.flags(cmd)
+	targetFlags(cmd, &p)
 	f := cmd.Flags()
 	f.StringSliceVar(&o.Columns, "columns", nil, "input columns in order, for a file that does not name them")
 	f.StringVar(&o.Positive, "positive", "", "class in the file that corresponds to the positive label (default: the class of the same name)")
@@ -76,87 +75,16 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 	return cmd
 }
 
-func (a *app) importModel(ctx context.Context, p *peer, path, check string, o *jobs.Import) error {
-	data, err := readModel(path)
-	if err != nil {
-		return err
-	}
-	if _, err := foreign.Read(data); err != nil && !exported.Known(data) { // before anything is sent
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	c, err := p.connect()
-	if err != nil {
-		return err
-	}
-	defer c.close()
-	sums, err := sendModels(ctx, c, []modelFile{{o.File, data}})
-	if err != nil {
-		return err
-	}
-	o.Sum = sums[o.File]
-	if check != "" {
-		if o.Check, err = a.rowsToCheck(ctx, c, check, o); err != nil {
-			return err
-		}
-	}
-	out, err := asked(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.jobs.Import(ctx, o) })
-	if err != nil {
-		return err
-	}
-	return a.result(out, func(w io.Writer) { tellImport(w, o.File, &out) })
-}
-
-// checkedRows is how many rows of the file of --check are read.
-const checkedRows = 1000
-
-// rowsToCheck encodes the first rows of a file. The model's inputs get the types that they have in the topic.
-func (a *app) rowsToCheck(ctx context.Context, c *cluster, name string, o *jobs.Import) ([]byte, error) {
-	preview, err := asked(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.jobs.PreviewImport(ctx, o, "") })
-	if err != nil {
-		return nil, err
-	}
-	topic, err := predict.DecodeRows(preview.Rows)
-	if err != nil {
-		return nil, err
-	}
-	defer topic.Release()
-	opts := file.Options{Parquet: parquet.Open, Names: colname.Of(topic.Schema()), Types: map[string]arrow.DataType{}}
-	for _, j := range preview.Joins {
-		if f, _ := colname.Field(topic.Schema(), j.Column); f.Type != nil && !arrow.IsInteger(f.Type.ID()) { // pandas writes integers with gaps as 7.0
-			opts.Types[f.Name] = f.Type
-		}
-	}
-	in, err := os.Open(name)
-	if err != nil {
-		return nil, inputFile(name, err)
-	}
-	defer in.Close()
-	rows, err := a.openRows(name, in, opts)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	chunk, err := rows.Next(checkedRows)
-	if errors.Is(err, io.EOF) {
-		return nil, tidemill.Invalid("%s has no rows", "give some hundred rows with the library's predictions", name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer chunk.Rows.Release()
-	return predict.EncodeRows(chunk.Rows)
-}
-
-func tellImport(w io.Writer, file string, out *jobs.Imported) {
+func showImport(w io.Writer, file string, out *jobs.Imported) {
 	fmt.Fprintf(w, "%s is version %d of model %s\n\n", file, out.Version, out.Model)
 	var rows [][]string
 	for i, j := range out.Joins {
-		rows = append(rows, []string{orElse(j.Input, fmt.Sprint("number ", i+1)), j.Column})
+		rows = append(rows, []string{cmp.Or(j.Input, fmt.Sprint("number ", i+1)), j.Column})
 	}
-	table(w, "INPUT COLUMN", rows)
+	display.Table(w, "INPUT COLUMN", rows)
 	for _, j := range out.Joins {
 		if j.Values > 0 && j.Unknown == 0 { // the others have a note
-			fmt.Fprintf(w, "all %s sampled values of column %q match a category\n", count(j.Values), j.Column)
+			fmt.Fprintf(w, "all %s sampled values of column %q match a category\n", display.Count(j.Values), j.Column)
 		}
 	}
 	for _, n := range out.Notes {

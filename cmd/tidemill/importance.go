@@ -6,14 +6,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/replay"
 )
 
 // importanceShown is how many columns people are shown.
 const importanceShown = 20
 
-// tellImportance prints the importance of the columns, and their partial dependence.
-func tellImportance(w io.Writer, e *replay.Evaluation) {
+// showImportance prints the importance of the columns, and their partial dependence.
+func showImportance(w io.Writer, e *replay.Evaluation) {
 	i := e.Importance
 	if i == nil {
 		return
@@ -22,12 +23,12 @@ func tellImportance(w io.Writer, e *replay.Evaluation) {
 	if i.Loss == "rmse" {
 		loss = "RMSE"
 	}
-	fmt.Fprintf(w, "\nBy how much the %s grows when the values of a column are shuffled (on %s rows, where it is %s)\n", loss, count(i.Rows), figure(&i.Value))
+	fmt.Fprintf(w, "\nBy how much the %s grows when the values of a column are shuffled (on %s rows, where it is %s)\n", loss, display.Count(i.Rows), display.Figure(&i.Value))
 	var lines [][]string
 	for _, c := range i.Columns[:min(importanceShown, len(i.Columns))] {
-		lines = append(lines, []string{clip(c.Name, 40), figure(&c.Importance), "± " + figure(&c.Spread)})
+		lines = append(lines, []string{display.Clip(c.Name, 40), display.Figure(&c.Importance), "± " + display.Figure(&c.Spread)})
 	}
-	table(w, "COLUMN IMPORTANCE SPREAD", lines)
+	display.Table(w, "COLUMN IMPORTANCE SPREAD", lines)
 	if more := len(i.Columns) - importanceShown; more > 0 {
 		fmt.Fprintf(w, "%d more columns: --json lists them\n", more)
 	}
@@ -47,12 +48,12 @@ func tellImportance(w io.Writer, e *replay.Evaluation) {
 	lines = nil
 	for _, c := range i.Columns {
 		for _, p := range c.Dependence {
-			value := clip(string(p.Value), 40)
+			value := display.Clip(string(p.Value), 40)
 			if x, err := strconv.ParseFloat(value, 64); err == nil {
-				value = figure(&x)
+				value = display.Figure(&x)
 			}
-			lines = append(lines, []string{clip(c.Name, 40), value, figure(&p.Mean[output])})
+			lines = append(lines, []string{display.Clip(c.Name, 40), value, display.Figure(&p.Mean[output])})
 		}
 	}
-	table(w, "COLUMN VALUE PREDICTION", lines)
+	display.Table(w, "COLUMN VALUE PREDICTION", lines)
 }

@@ -1,19 +1,18 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/backup"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/inspect"
-	"github.com/tidemill/tidemill/internal/node"
 )
 
 func newInspect(a *app) *cobra.Command {
@@ -53,15 +52,15 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			} else if isBackup {
 				return a.listBackups(cmd.Context(), b, backup.ListOptions{Verify: verify})
 			}
-			bar := newBar(a.err)
+			bar := a.console().NewBar()
 			r, err := inspect.Look(cmd.Context(), b, inspect.Options{
-				Verify: verify, Progress: func(what string) { bar.show(-1, "verifying "+what) },
+				Verify: verify, Progress: func(what string) { bar.Show(-1, "verifying "+what) },
 			})
-			bar.done()
+			bar.Done()
 			if err != nil {
 				return err
 			}
-			askStates(cmd.Context(), given[0], r)
+			inspect.AddStates(cmd.Context(), given[0], r)
 			if _, err := os.Stat(filepath.Join(given[0], "stream")); err == nil && verify {
 				r.Unchecked = append(r.Unchecked, "the rows in the folder stream; a node checks them when it reads them")
 			}
@@ -70,10 +69,10 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			}
 			if n := len(r.Damage); n > 0 {
 				for _, d := range r.Damage {
-					a.say("damaged: %s", d)
+					a.notef("damaged: %s", d)
 				}
 				for _, d := range r.Advice {
-					a.say("%s", d)
+					a.notef("%s", d)
 				}
 				return fmt.Errorf("%d damaged: %w: %w", n, errReported, tidemill.ErrCorrupt)
 			}
@@ -87,82 +86,46 @@ UBJSON), it lists the input columns and the type of prediction.`,
 	return cmd
 }
 
-// askStates asks the node that uses dir, if there is one, for the states of its jobs.
-func askStates(ctx context.Context, dir string, r *inspect.Report) {
-	if info, err := node.ReadInfo(dir); err != nil || info.RPC == "" || len(r.Jobs) == 0 {
-		return
-	}
-	p := peer{dataDir: dir}
-	c, err := p.connect()
-	if err != nil {
-		return
-	}
-	defer c.close()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	jobs, err := asked(ctx, c, c.jobs.List)
-	if err != nil {
-		return // nobody there, or a cluster that wants certificates
-	}
-	for i := range r.Jobs {
-		for _, j := range jobs {
-			if j.Job == r.Jobs[i].Job {
-				r.Jobs[i].State = j.State
-			}
-		}
-	}
-	if len(r.Jobs) == 1 {
-		r.State = r.Jobs[0].State
-	}
-}
-
 func showStore(w io.Writer, r *inspect.Report) {
 	if len(r.Jobs)+len(r.Models) == 0 {
 		fmt.Fprintln(w, "the store has no jobs and no models")
 	}
 	for _, j := range r.Jobs {
-		fmt.Fprintf(w, "job %s (%s): %s examples, digest %s\n", j.Job, j.State, count(j.Examples), j.Digest)
+		fmt.Fprintf(w, "job %s (%s): %s examples, digest %s\n", j.Job, j.State, display.Count(j.Examples), j.Digest)
 		fmt.Fprintf(w, "  model %s, topic %s, lineage %s, spec %s\n", j.Model, j.Topic, j.Lineage, j.SpecHash)
 		var rows [][]string
 		for _, s := range j.Snapshots {
 			switch {
 			case s.Fence:
-				rows = append(rows, []string{fmt.Sprint("  ", s.Number), fmt.Sprint(s.Generation), "–", "–", "–", stamp(s.Created), "fence"})
+				rows = append(rows, []string{fmt.Sprint("  ", s.Number), fmt.Sprint(s.Generation), "–", "–", "–", display.Time(s.Created), "fence"})
 			default:
 				rows = append(rows, []string{
-					fmt.Sprint("  ", s.Number), fmt.Sprint(s.Generation), count(s.Examples), fmt.Sprint([]int64(s.Cut)), size(s.Bytes), stamp(s.Created), orElse(s.Problem, s.Digest),
+					fmt.Sprint("  ", s.Number), fmt.Sprint(s.Generation), display.Count(s.Examples), fmt.Sprint([]int64(s.Cut)), display.Size(s.Bytes), display.Time(s.Created), cmp.Or(s.Problem, s.Digest),
 				})
 			}
 		}
-		table(w, "  SNAPSHOT GENERATION EXAMPLES CUT SIZE CREATED DIGEST", rows)
+		display.Table(w, "  SNAPSHOT GENERATION EXAMPLES CUT SIZE CREATED DIGEST", rows)
 	}
 	for _, m := range r.Models {
-		fmt.Fprintf(w, "model %s, live %s\n", m.Model, version(m.Champion))
+		fmt.Fprintf(w, "model %s, live %s\n", m.Model, display.Version(m.Champion))
 		var rows [][]string
 		for _, v := range m.Versions {
-			rows = append(rows, []string{"  " + version(v.Number), v.Decision, count(v.Examples), stamp(v.Created), orElse(v.Problem, v.Reason)})
+			rows = append(rows, []string{"  " + display.Version(v.Number), v.Decision, display.Count(v.Examples), display.Time(v.Created), cmp.Or(v.Problem, v.Reason)})
 		}
-		table(w, "  VERSION DECISION EXAMPLES CREATED WHY", rows)
+		display.Table(w, "  VERSION DECISION EXAMPLES CREATED WHY", rows)
 		rows = nil
 		for _, c := range m.Champions {
-			rows = append(rows, []string{fmt.Sprint("  ", c.Seq), version(c.Version), c.Kind, c.By, stamp(c.At), c.Why})
+			rows = append(rows, []string{fmt.Sprint("  ", c.Seq), display.Version(c.Version), c.Kind, c.By, display.Time(c.At), c.Why})
 		}
-		table(w, "  RECORD VERSION KIND BY AT WHY", rows)
+		display.Table(w, "  RECORD VERSION KIND BY AT WHY", rows)
 	}
 	if r.Verified && len(r.Damage) == 0 {
-		fmt.Fprintf(w, "store files checked: %s; every checksum is right\n", count(int64(r.Checked)))
+		fmt.Fprintf(w, "store files checked: %s; every checksum is right\n", display.Count(int64(r.Checked)))
 	}
 	if n := len(r.LeftOver); n > 0 {
-		fmt.Fprintf(w, "not checked: files that no record names, such as %s: %d (they are being written, left from failed attempts, or not Tidemill's)\n", cell(r.LeftOver[0]), n)
+		fmt.Fprintf(w, "not checked: files that no record names, such as %s: %d (they are being written, left from failed attempts, or not Tidemill's)\n", display.Cell(r.LeftOver[0]), n)
 	}
 	for _, part := range r.Unchecked {
 		fmt.Fprintf(w, "not checked: %s\n", part)
 	}
-}
-
-func orElse(s, other string) string {
-	if s == "" {
-		return other
-	}
-	return s
 }

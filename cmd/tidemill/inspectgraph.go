@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/graphfile"
 )
@@ -21,13 +23,13 @@ type graphReport struct {
 func (a *app) inspectFile(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
-		return inputFile(name, err)
+		return input.FileError(name, err)
 	}
 	if info.Size() > graphfile.MaxBytes {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("a file of %d bytes", info.Size()),
 			Remedy: fmt.Sprintf("give a store's directory, or a graph file, which has at most %d", graphfile.MaxBytes)}
 	}
-	data, err := readWhole(name, "a model file", graphfile.MaxBytes)
+	data, err := input.ReadWhole(name, "a model file", graphfile.MaxBytes)
 	if err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func showGraph(w io.Writer, f *graphfile.File) {
 			rows = append(rows, []string{"ids", in.Feature, in.Table, fmt.Sprint(n)})
 		}
 	}
-	table(w, "INPUT FEATURE TABLE IDS", rows)
+	display.Table(w, "INPUT FEATURE TABLE IDS", rows)
 	fmt.Fprintln(w)
 	rows = nil
 	for _, t := range m.Tables {
@@ -74,5 +76,5 @@ func showGraph(w io.Writer, f *graphfile.File) {
 		}
 		rows = append(rows, []string{p.Kind, p.Name, fmt.Sprint(p.Shape), begins})
 	}
-	table(w, "PARAMETER NAME SHAPE BEGINS", rows)
+	display.Table(w, "PARAMETER NAME SHAPE BEGINS", rows)
 }

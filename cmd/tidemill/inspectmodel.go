@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
 
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/foreign"
 )
 
@@ -53,9 +55,9 @@ func showModel(w io.Writer, r *modelReport) {
 		if len(c.Categories) > 0 {
 			takes = firstOf(c.Categories, 8)
 		}
-		rows = append(rows, []string{fmt.Sprint(i + 1), orElse(c.Name, "–"), takes})
+		rows = append(rows, []string{fmt.Sprint(i + 1), cmp.Or(c.Name, "–"), takes})
 	}
-	table(w, "INPUT COLUMN TAKES", rows)
+	display.Table(w, "INPUT COLUMN TAKES", rows)
 }
 
 // firstOf lists the first texts, and how many more there are.

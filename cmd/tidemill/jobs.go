@@ -1,16 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 func newJobs(a *app) *cobra.Command {
-	var p peer
+	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "jobs",
 		Short: "List all jobs",
@@ -21,28 +24,23 @@ are of the last 5,000 rows, each predicted just before it was trained on.`,
   tidemill jobs --json | jq -r .job`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := p.connect()
+			c, err := p.Connect()
 			if err != nil {
 				return err
 			}
-			defer c.close()
-			list, err := asked(cmd.Context(), c, c.jobs.List)
+			defer c.Close()
+			list, err := connect.Call(cmd.Context(), c, c.Jobs.List)
 			if err != nil {
 				return err
 			}
 			if a.json {
-				for _, j := range list {
-					if err := a.line(j); err != nil {
-						return err
-					}
-				}
-				return nil
+				return printEach(a, list)
 			}
 			listJobs(a.text(), list)
 			return nil
 		},
 	}
-	p.flags(cmd)
+	targetFlags(cmd, &p)
 	return cmd
 }
 
@@ -55,36 +53,28 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	early := false // some loss was not measured at its job's label delay
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
-			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, count(j.Examples), "–", "–", "–", "–", "–", orElse(j.Reason, j.Trouble)})
+			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", cmp.Or(j.Reason, j.Trouble)})
 			continue
 		}
 		accuracy := "–" // of regression
 		if j.Recent.Accuracy > 0 {
-			accuracy = number(j.Recent.Accuracy)
+			accuracy = display.Number(j.Recent.Accuracy)
 		}
 		loss, baseline := "–", "–"
 		if s := j.Served; s != nil {
-			if loss, baseline = short(s.Loss), short(s.Baseline); !s.AtDelay {
+			if loss, baseline = display.Short(s.Loss), display.Short(s.Baseline); !s.AtDelay {
 				loss, early = loss+"*", true
 			}
 		}
 		rows = append(rows, []string{
-			j.Job, j.State, j.Topic, count(j.Examples), version(j.Champion), loss, baseline,
-			measure(j.Recent.Examples, j.Recent.Loss), accuracy, orElse(j.Reason, j.Trouble),
+			j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline,
+			measure(j.Recent.Examples, j.Recent.Loss), accuracy, cmp.Or(j.Reason, j.Trouble),
 		})
 	}
-	table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)
+	display.Table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)
 	if early {
 		fmt.Fprintln(w, "* measured soon after training, not at the job's label delay")
 	}
-}
-
-// version writes a version's number, 0 being none.
-func version(n int64) string {
-	if n == 0 {
-		return "–"
-	}
-	return fmt.Sprintf("v%d", n)
 }
 
 // measure writes a number that n examples were measured for.
@@ -92,5 +82,5 @@ func measure(n int64, x float64) string {
 	if n == 0 {
 		return "–"
 	}
-	return number(x)
+	return display.Number(x)
 }

@@ -1,14 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
@@ -52,23 +49,4 @@ func (f *kafkaFlags) check() (*tidemill.KafkaSpec, error) {
 		return nil, fmt.Errorf("--kafka: %w", err)
 	}
 	return &f.spec, nil
-}
-
-// openProduce opens the stream that produce writes to.
-func openProduce(ctx context.Context, p *peer, url string, f *kafkaFlags) (stream source.Stream, closeStream func(), err error) {
-	settings, err := f.check()
-	if err != nil {
-		return nil, nil, err
-	}
-	if settings != nil {
-		if url != "" {
-			return nil, nil, tidemill.Invalid("--kafka and --stream-url at once", "give one or the other")
-		}
-		k, err := kafka.New(kafka.Config{Spec: settings, Replicas: f.replicas})
-		if err != nil {
-			return nil, nil, err
-		}
-		return k, func() { _ = k.Close() }, nil
-	}
-	return p.openTopics(ctx, url)
 }

@@ -1,29 +1,25 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/modelctl"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/judge"
 )
 
 func newLabel(a *app) *cobra.Command {
 	var (
-		p      peer
+		p      connect.Target
 		why    string
 		remove bool
 	)
@@ -40,7 +36,7 @@ serving, and its files are retained. The user who set the label is recorded.`,
   tidemill label clicks canary --remove`,
 		Args: args(2, 2, "MODEL@V", "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			model, version, err := parseModel(given[0])
+			model, version, err := parse.Model(given[0])
 			if err != nil {
 				return err
 			}
@@ -58,24 +54,9 @@ serving, and its files are retained. The user who set the label is recorded.`,
 			if err != nil {
 				return err
 			}
-			c, err := p.connect()
+			all, err := modelctl.SetLabel(cmd.Context(), &p, judge.Label{Model: model, Name: name, Version: n, By: connect.Operator(), Why: why})
 			if err != nil {
 				return err
-			}
-			defer c.close()
-			ctx, cancel := context.WithTimeout(cmd.Context(), callTimeout)
-			defer cancel()
-			all, err := whileNotReady(ctx, readyTimeout, func() (map[string]int64, error) {
-				return c.near.Label(ctx, judge.Label{Model: model, Name: name, Version: n, By: operator(), Why: why})
-			})
-			if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
-				return tidemill.Invalid("the node at %s is older than this program and knows no labels", "bring it up to date", c.addr)
-			}
-			if err != nil {
-				return c.explain(ctx, err)
-			}
-			if !remove {
-				p.answers(ctx, model, name)
 			}
 			return a.result(map[string]any{"model": model, "labels": all}, func(w io.Writer) {
 				var words []string
@@ -89,34 +70,9 @@ serving, and its files are retained. The user who set the label is recorded.`,
 			})
 		},
 	}
-	p.flags(cmd)
+	targetFlags(cmd, &p)
 	cmd.Flags().StringVar(&why, "why", "", "reason to record")
 	cmd.Flags().BoolVar(&remove, "remove", false, "remove the label")
-	cmd.ValidArgsFunction = p.completeModel
+	cmd.ValidArgsFunction = completeModel(&p)
 	return cmd
-}
-
-// answers waits until the node of the data directory answers to a label, so that the next command can use it. Other nodes hear of it as
-// soon; nobody waits where none can be asked.
-func (p *peer) answers(ctx context.Context, model, label string) {
-	if p.server != "" {
-		return
-	}
-	addr, err := p.serving()
-	if err != nil {
-		return
-	}
-	conn, err := p.dial(addr)
-	if err != nil {
-		return
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
-		_, err := oipclient.New(conn).Inputs(ctx, model, label)
-		if !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrNotReady) || !wait.Wait(ctx) {
-			return
-		}
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/gcpace"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
@@ -26,8 +27,8 @@ func main() {
 // run carries out one command line and returns the exit code. When ctx ends, nodes drain and
 // what was begun is ended in order.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	stdout, stderr = plain{stdout}, plain{stderr}
-	a := &app{in: stdin, out: stdout, err: stderr, commands: commands{program: calledAs(os.Args[0])}}
+	stdout, stderr = display.Escaper{W: stdout}, display.Escaper{W: stderr}
+	a := &app{in: stdin, out: stdout, err: stderr, commands: commands{program: programName(os.Args[0])}}
 	root := newRoot(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)

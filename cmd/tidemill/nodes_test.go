@@ -6,23 +6,14 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/wire"
-	"github.com/tidemill/tidemill/jobs"
 )
 
-// A node's load is that of the jobs that run, and who is gone has none.
 func TestNodes(t *testing.T) {
-	rate := 1500.0
-	members := []wire.Session{
-		{Member: tidemill.Member{ID: "a", Addr: "10.0.0.1:7947"}, Roles: []string{"worker", "ps"}, Version: "0.9", Unreached: []string{"b"}},
-		{Member: tidemill.Member{ID: "b", Addr: "10.0.0.2:7947"}, Roles: []string{"ps"}},
-	}
-	runs := jobs.Status{State: tidemill.JobRunning, Partitions: []string{"a", "a", "gone"}, Shards: map[string]int{"a": 3, "b": 5}, PSLoads: []jobs.PSLoad{{PS: "b", RowsPerSecond: &rate}, {PS: "a"}}}
-	over := runs
-	over.State = tidemill.JobFinished
-	all := nodesOf(members, []jobs.Status{runs, over})
-	if a, b := all[0], all[1]; a.Partitions != 2 || a.Shards != 3 || b.Partitions != 0 || b.Shards != 5 || b.Rows != 1500 {
-		t.Errorf("%+v", all)
+	all := []jobctl.Node{
+		{Session: wire.Session{Member: tidemill.Member{ID: "a"}, Roles: []string{"worker", "ps"}, Version: "0.9", Unreached: []string{"b"}}},
+		{Session: wire.Session{Member: tidemill.Member{ID: "b", Addr: "10.0.0.2:7947"}}, Rows: 1500},
 	}
 	var out bytes.Buffer
 	if err := showNodes(&out, all); err != nil {

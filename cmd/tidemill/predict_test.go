@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/cli/predict"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/spec"
 )
@@ -63,7 +64,7 @@ architecture: {kind: logistic}, train: {until_end: true, batch: 100, snapshot: {
 	}
 	rows := map[int64]int{}
 	for line := range bytes.Lines(out.text.Bytes()) {
-		var p predicted
+		var p predict.Prediction
 		if err := json.Unmarshal(line, &p); err != nil {
 			t.Fatal(err)
 		}

@@ -1,50 +1,31 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"strings"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/ingest"
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/source/file/parquet"
-	"github.com/tidemill/tidemill/internal/source/rows"
 )
-
-// column is one column of a topic, for people and JSON.
-type column struct {
-	Name string `json:"name"`
-	Type string `json:"type"`
-}
-
-// produced is what produce prints.
-type produced struct {
-	produce.Result
-	Schema     []column `json:"schema"`
-	Partitions int      `json:"partitions"`
-	Seconds    float64  `json:"seconds"`
-}
 
 func newProduce(a *app) *cobra.Command {
 	var (
-		p                               peer
-		cfg                             produce.Config
-		kafka                           kafkaFlags
-		url, schema, format, deadLetter string
-		noCheck, check                  bool
+		o              ingest.Options
+		cfg            = &o.Config
+		kafka          kafkaFlags
+		schema, format string
+		check          bool
 	)
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC FILE…",
@@ -87,10 +68,10 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 		},
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
 			cfg.Read.Format = file.Format(format)
-			cfg.Read.Parquet = parquet.Open
+
 			if check {
 				if schema != "" {
-					if cfg.Read.Columns, err = readSchema(schema); err != nil {
+					if cfg.Read.Columns, err = input.ReadSchema(schema); err != nil {
 						return err
 					}
 				}
@@ -102,46 +83,34 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 					return tidemill.Invalid("- and files at once", "give one or the other")
 				}
 				cfg.Stdin = a.in
-			} else if cfg.Files, err = inputFiles(given[1:]); err != nil {
+			} else if cfg.Files, err = input.Expand(given[1:]); err != nil {
 				return err
 			}
 			if schema != "" {
-				if cfg.Read.Columns, err = readSchema(schema); err != nil {
+				if cfg.Read.Columns, err = input.ReadSchema(schema); err != nil {
 					return err
 				}
 			}
-			if err := checkInputs(cfg.Files); err != nil {
+			o.Target.StreamWait = connect.DialTimeout
+			if cmd.Flags().Changed("timeout") {
+				o.Target.StreamWait = cmp.Or(cfg.Timeout, math.MaxInt64)
+			}
+			if o.Kafka, err = kafka.check(); err != nil {
 				return err
 			}
-			if deadLetter != "" {
-				f, err := os.OpenFile(deadLetter, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-				if err != nil {
-					return inputFile(deadLetter, err)
-				}
-				w := bufio.NewWriter(f)
-				cfg.DeadLetter = w
-				defer func() { err = errors.Join(err, w.Flush(), f.Close()) }()
-			}
-			if p.server != "" && (url != "" || len(p.onlyRights()) == 0) {
-				return tidemill.Invalid("--server is for certificates with rights, and replaces --stream-url", "with other certificates, or none, give --stream-url or --data-dir")
-			}
-			p.waits = dialTimeout
-			if cmd.Flags().Changed("timeout") {
-				p.waits = cmp.Or(cfg.Timeout, math.MaxInt64)
-			}
-			stream, closeStream, err := openProduce(cmd.Context(), &p, url, &kafka)
+			o.KafkaReplicas, o.Console = kafka.replicas, a.console()
+			r, err := ingest.Produce(cmd.Context(), o)
 			if err != nil {
 				return err
 			}
-			defer closeStream()
-			return a.produce(cmd.Context(), stream, cfg, !noCheck)
+			return a.printProduced(r, cfg)
 		},
 	}
 	fl := cmd.Flags()
-	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &p.security)
-	fl.StringVar(&p.server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
+	streamFlags(cmd, &o.Target, &o.StreamURL)
+	dataDirFlag(cmd, &o.Target.DataDir, "data directory of a local node, from which its stream's address is read")
+	securityFlags(cmd, &o.Target.Security)
+	fl.StringVar(&o.Target.Server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
 	kafka.add(cmd)
 	cmd.Flags().IntVar(&kafka.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
 	fl.IntVar(&cfg.Partitions, "partitions", 0, "partitions if the topic has to be created (default 1; tidemill topic adds partitions to an existing one)")
@@ -152,127 +121,30 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	readFlags(cmd, &cfg.Read)
 	fl.BoolVar(&cfg.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&cfg.ID, "id", "", "identity of the input, used to resume and to skip duplicates (default: a hash of the content)")
-	fl.StringVar(&deadLetter, "dead-letter", "", "append malformed rows to this file as JSON lines, and continue")
+	fl.StringVar(&o.DeadLetter, "dead-letter", "", "append malformed rows to this file as JSON lines, and continue")
 	fl.DurationVar(&cfg.Timeout, "timeout", time.Minute, "how long to wait for an unresponsive stream; 0 waits forever")
 	fl.BoolVar(&check, "check", false, "only print how the files are parsed and which rows would be refused: produce --check FILE…")
-	fl.BoolVar(&noCheck, "no-check", false, "do not validate files first; the rows before a malformed row are then appended")
+	fl.BoolVar(&o.NoCheck, "no-check", false, "do not validate files first; the rows before a malformed row are then appended")
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"csv", "tsv", "jsonl", "libsvm", "vw", "arrow", "parquet"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
 	return cmd
 }
 
-// produce runs cfg against the stream, after a check of its files, and prints what came of it.
-func (a *app) produce(ctx context.Context, stream source.Stream, cfg produce.Config, check bool) error {
-	if check && cfg.Stdin == nil {
-		if err := a.checkFiles(ctx, stream, cfg); err != nil {
-			return err
-		}
-	}
-	b := newBar(a.err)
-	began := time.Now()
-	cfg.Progress = func(p produce.Progress) {
-		part := -1.0
-		if p.Size > 0 && p.Read > 0 {
-			part = float64(p.Read) / float64(p.Size)
-		}
-		b.show(part, fmt.Sprintf("%s rows, %s/s", count(p.Rows+p.Skipped), count(int64(float64(p.Rows)/time.Since(began).Seconds()))))
-	}
-	cfg.Warn = func(file, what string) { a.say("%s: %s", file, what) }
-	cfg.Waiting = func() {
-		if cfg.Timeout > 0 {
-			a.say("the stream does not answer; waiting for %v at most", cfg.Timeout)
-		} else {
-			a.say("the stream does not answer; waiting")
-		}
-	}
-	res, err := untilStopped(ctx, func() (produce.Result, error) { return produce.Run(ctx, stream, cfg) })
-	b.done()
-	if err != nil {
-		if res.Rows > 0 {
-			a.say("%s rows are in %s; the same command goes on from there", count(res.Rows+res.Skipped), cfg.Topic)
-		}
-		return err
-	}
+// printProduced prints the result of produce, and notes on the rows that the topic already had.
+func (a *app) printProduced(res *ingest.Result, cfg *produce.Config) error {
 	if res.Skipped > 0 && !a.json {
-		a.say("%s rows were left out: they are in %s already, as the first rows of the same input; --id NAME adds them again", count(res.Skipped), cfg.Topic)
+		a.notef("%s rows were left out: they are in %s already, as the first rows of the same input; --id NAME adds them again", display.Count(res.Skipped), cfg.Topic)
 	}
-	if flags := valueFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
-		a.say("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
-			strings.Join(flags, ", "), count(res.Skipped))
+	if flags := ingest.ValueFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
+		a.notef("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
+			strings.Join(flags, ", "), display.Count(res.Skipped))
 	}
-	out := produced{Result: res, Seconds: time.Since(began).Seconds(), Partitions: len(res.Next)}
-	if t, err := stream.Open(ctx, cfg.Topic); err == nil {
-		if info, err := t.Info(ctx); err == nil {
-			out.Schema = columns(info.Schema)
+	return a.result(res, func(w io.Writer) {
+		fmt.Fprintf(w, "topic %s, partitions: %d\n", res.Topic, res.Partitions)
+		for _, c := range res.Schema {
+			fmt.Fprintf(w, "  %s: %s\n", display.Cell(c.Name), display.Cell(c.Type))
 		}
-		t.Close()
-	}
-	return a.result(out, func(w io.Writer) {
-		fmt.Fprintf(w, "topic %s, partitions: %d\n", out.Topic, out.Partitions)
-		for _, c := range out.Schema {
-			fmt.Fprintf(w, "  %s: %s\n", cell(c.Name), cell(c.Type))
-		}
-		fmt.Fprintf(w, "%s rows produced, %s were there already, %s malformed, in %.1f s\n", count(res.Rows), count(res.Skipped), count(res.Bad), out.Seconds)
+		fmt.Fprintf(w, "%s rows produced, %s were there already, %s malformed, in %.1f s\n", display.Count(res.Rows), display.Count(res.Skipped), display.Count(res.Bad), res.Seconds)
 	})
-}
-
-// untilStopped returns what run does, or ctx's error two seconds after ctx has ended: who reads from a pipe that nobody
-// writes to does not notice. Then run is left behind, and the process is about to end.
-func untilStopped(ctx context.Context, run func() (produce.Result, error)) (produce.Result, error) {
-	type outcome struct {
-		res produce.Result
-		err error
-	}
-	done := make(chan outcome, 1)
-	go func() {
-		res, err := run()
-		done <- outcome{res, err}
-	}()
-	select {
-	case o := <-done:
-		return o.res, o.err
-	case <-ctx.Done():
-	}
-	const grace = 2 * time.Second
-	select {
-	case o := <-done:
-		return o.res, o.err
-	case <-time.After(grace):
-		return produce.Result{}, ctx.Err()
-	}
-}
-
-// columns lists a schema.
-func columns(s *arrow.Schema) []column {
-	out := []column{}
-	for _, f := range s.Fields() {
-		out = append(out, column{f.Name, rows.TypeName(f.Type)})
-	}
-	return out
-}
-
-// checkInputs finds files that cannot be read before anything is produced.
-func checkInputs(files []string) error {
-	for _, name := range files {
-		if name == "-" {
-			return tidemill.Invalid("- and files at once", "give one or the other")
-		}
-		st, err := os.Stat(name)
-		if err != nil {
-			return inputFile(name, err)
-		}
-		if st.IsDir() {
-			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "this is a directory", Remedy: "name files"}
-		}
-		if st.Mode().IsRegular() && st.Size() == 0 {
-			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is empty", Remedy: "give one with rows"}
-		}
-	}
-	return nil
-}
-
-// inputFile says why a file that was named on the command line cannot be used.
-func inputFile(name string, err error) error {
-	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.Cause(err).Error(), Remedy: "check the name"}
 }

@@ -9,12 +9,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/judge"
 )
 
 func newPromote(a *app) *cobra.Command {
-	return a.byHand(judge.VerbPromote, &cobra.Command{
+	return a.manualOverride(judge.VerbPromote, &cobra.Command{
 		Use:   "promote MODEL@V|MODEL --newest --why REASON",
 		Short: "Serve a specific version, overriding the gate",
 		Long: `Serve a version regardless of the gate's decision on it. The user and the reason are recorded
@@ -30,7 +32,7 @@ only until the gate publishes a newer one.`,
 }
 
 func newRollback(a *app) *cobra.Command {
-	return a.byHand(judge.VerbRollback, &cobra.Command{
+	return a.manualOverride(judge.VerbRollback, &cobra.Command{
 		Use:   "rollback MODEL[@V] --why REASON",
 		Short: "Roll back to an earlier version",
 		Long: `Serve an earlier version again: the given one, or by default the one that served before the current
@@ -43,15 +45,15 @@ If the job sets gate.prove to not_worse or harm, it serves until the gate publis
 	})
 }
 
-// byHand completes a command that changes what serves.
-func (a *app) byHand(verb string, cmd *cobra.Command) *cobra.Command {
+// manualOverride completes a command that changes what serves.
+func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
 	var (
-		p      peer
+		p      connect.Target
 		why    string
 		newest bool
 	)
 	cmd.RunE = func(cmd *cobra.Command, given []string) error {
-		model, version, err := parseModel(given[0])
+		model, version, err := parse.Model(given[0])
 		if err != nil {
 			return err
 		}
@@ -64,18 +66,18 @@ func (a *app) byHand(verb string, cmd *cobra.Command) *cobra.Command {
 		if strings.TrimSpace(why) == "" {
 			return tidemill.Invalid("--why is missing", "say why; it is kept with the record")
 		}
-		c, err := p.connect()
+		c, err := p.Connect()
 		if err != nil {
 			return err
 		}
-		defer c.close()
+		defer c.Close()
 		n, err := registry.ParseVersion(version)
 		if err != nil {
 			return err
 		}
-		order := judge.Order{Kind: verb, Model: model, Version: n, By: operator(), Why: why}
-		rec, err := judged(cmd.Context(), c, verb, map[string]string{"model": model, "version": version, "why": why},
-			func(ctx context.Context) (tidemill.Champion, error) { return c.near.ByHand(ctx, order) })
+		order := judge.Order{Kind: verb, Model: model, Version: n, By: connect.Operator(), Why: why}
+		rec, err := connect.CallJudge(cmd.Context(), c, verb, map[string]string{"model": model, "version": version, "why": why},
+			func(ctx context.Context) (tidemill.Champion, error) { return c.Judge.ByHand(ctx, order) })
 		if err != nil {
 			return err
 		}
@@ -83,11 +85,11 @@ func (a *app) byHand(verb string, cmd *cobra.Command) *cobra.Command {
 			fmt.Fprintf(w, "version %d of %s serves now: %s by %s, champion record %d\n", rec.Version, rec.Model, rec.Kind, rec.By, rec.Seq)
 		})
 	}
-	p.flags(cmd)
+	targetFlags(cmd, &p)
 	if verb == judge.VerbPromote {
 		cmd.Flags().BoolVar(&newest, "newest", false, "undo a manual choice: let the gate serve the newest version again")
 	}
 	cmd.Flags().StringVar(&why, "why", "", "reason to record (required)")
-	cmd.ValidArgsFunction = p.completeModel
+	cmd.ValidArgsFunction = completeModel(&p)
 	return cmd
 }

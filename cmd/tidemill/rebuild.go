@@ -1,29 +1,24 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/modelctl"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/rebuild"
-	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
-	"github.com/tidemill/tidemill/internal/source/kafka"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
 func newRebuild(a *app) *cobra.Command {
 	var (
-		p          peer
+		p          connect.Target
 		url, store string
 		since      string
 		slots      int
@@ -52,7 +47,7 @@ role stream.`,
   tidemill rebuild clicks@12 --since 0 --json | jq -r .outcome`,
 		Args: args(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			model, version, err := parseModel(given[0])
+			model, version, err := parse.Model(given[0])
 			if err != nil {
 				return err
 			}
@@ -67,51 +62,7 @@ role stream.`,
 					return tidemill.Invalid("--since %q", "give a snapshot's number, or 0 for the job's beginning", since)
 				}
 			}
-			ctx := cmd.Context()
-			if version == "" {
-				c, err := p.connect()
-				if err != nil {
-					return err
-				}
-				cfg.Version, err = c.current(ctx, model)
-				c.close()
-				if err != nil {
-					return err
-				}
-			}
-			closeStore, err := p.store(ctx, store, &cfg)
-			if err != nil {
-				return err
-			}
-			defer closeStore()
-			nc, err := p.dialStream(ctx, url)
-			if err != nil {
-				return err
-			}
-			defer nc.Close()
-			stream, err := natsource.New(nc, natsource.Config{Logger: cfg.Logger})
-			if err != nil {
-				return err
-			}
-			defer stream.Close()
-			router := kafka.NewRouter(stream, kafka.Config{Logger: cfg.Logger, Registry: p.defaultRegistry()})
-			defer router.Close()
-			cfg.Source = router
-			dir, err := os.MkdirTemp("", "tidemill-rebuild-")
-			if err != nil {
-				return fmt.Errorf("no room for what is made: %w", err)
-			}
-			defer os.RemoveAll(dir)
-			if cfg.Scratch, err = fileblob.Open(filepath.Join(dir, "store"), fileblob.Options{}); err != nil {
-				return err
-			}
-			defer cfg.Scratch.Close()
-			b := newBar(a.err)
-			cfg.Progress = func(done, all int64) {
-				b.show(float64(done)/float64(max(1, all)), fmt.Sprintf("%s of %s rows", count(done), count(all)))
-			}
-			r, err := rebuild.Run(ctx, cfg)
-			b.done()
+			r, err := modelctl.Rebuild(cmd.Context(), modelctl.RebuildOptions{Config: cfg, Target: p, StreamURL: url, StoreURL: store, Console: a.console()})
 			if err != nil {
 				return err
 			}
@@ -119,49 +70,19 @@ role stream.`,
 				return err
 			}
 			if r.Outcome != rebuild.Same {
-				a.say("version %d of %s: %s: %s", r.Version, r.Model, r.Outcome, r.Why)
+				a.notef("version %d of %s: %s: %s", r.Version, r.Model, r.Outcome, r.Why)
 				return fmt.Errorf("%s: %w", r.Outcome, errReported)
 			}
 			return nil
 		},
 	}
-	p.flags(cmd)
-	p.streamFlags(cmd, &url)
+	targetFlags(cmd, &p)
+	streamFlags(cmd, &p, &url)
 	cmd.Flags().StringVar(&store, "store", "", "URL of the object store (default: that of the node)")
 	cmd.Flags().StringVar(&since, "since", "", "number of the snapshot to start from, 0 for the start of the job (default: the nearest before the version)")
 	cmd.Flags().IntVar(&slots, "slots", 2, "batches computed at the same time")
-	cmd.ValidArgsFunction = p.completeModel
+	cmd.ValidArgsFunction = completeModel(&p)
 	return cmd
-}
-
-// store opens the object store at a URL, or the node's, for reading into cfg, and returns how to close it.
-func (p *peer) store(ctx context.Context, url string, cfg *rebuild.Config) (func(), error) {
-	if url != "" {
-		b, err := snapshot.OpenBucketFor(ctx, url, snapshot.ReadAccess)
-		cfg.Store = b
-		return func() { _ = b.Close() }, err
-	}
-	addr, err := p.address()
-	if err != nil {
-		return nil, err
-	}
-	conn, err := p.dial(addr)
-	if err != nil {
-		return nil, err
-	}
-	cfg.Store = remoteblob.Open(conn)
-	done := func() {
-		_ = cfg.Store.Close()
-		_ = conn.Close()
-	}
-	if _, err := cfg.Store.IsAccessible(ctx); err != nil {
-		done()
-		if errors.Is(err, tidemill.ErrInvalid) { // it does not know the question
-			return nil, fmt.Errorf("the node at %s offers no object store; name one with role stream, or the store with --store: %w", addr, tidemill.ErrUnavailable)
-		}
-		return nil, unreachable(ctx, err, "node", addr, "--server")
-	}
-	return done, nil
 }
 
 func showRebuilt(w io.Writer, r *rebuild.Result) {
@@ -181,7 +102,7 @@ func showRebuilt(w io.Writer, r *rebuild.Result) {
 		from = fmt.Sprintf("snapshot %d", r.Since)
 	}
 	if r.Rows > 0 {
-		row("trained", "%s rows in %s rounds, from %s of job %s up to snapshot %d", count(r.Rows), count(r.Rounds), from, r.Job, r.Snapshot)
+		row("trained", "%s rows in %s rounds, from %s of job %s up to snapshot %d", display.Count(r.Rows), display.Count(r.Rounds), from, r.Job, r.Snapshot)
 	}
 	row("digest", "%s", r.Digest)
 	if r.Rebuilt != "" && r.Rebuilt != r.Digest {

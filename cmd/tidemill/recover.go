@@ -1,18 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill/internal/node"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/cli/backupctl"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
 func newRecover(a *app) *cobra.Command {
-	var p peer
+	var p connect.Target
 	var url string
 	cmd := &cobra.Command{
 		Use:   "recover DIR",
@@ -29,35 +29,15 @@ another. Use tidemill doctor to list the rows first.`,
 		Example: `  tidemill recover /mnt/old-disk/tidemill`,
 		Args:    args(1, 1, "DIR"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			ctx := cmd.Context()
-			rival, _, err := node.ReadRival(given[0])
+			n, err := backupctl.Recover(cmd.Context(), &p, url, given[0])
 			if err != nil {
 				return err
 			}
-			own, done, err := node.OpenCopy(ctx, given[0])
-			if err != nil {
-				return err
-			}
-			defer done()
-			nc, err := p.dialStream(ctx, cmp.Or(url, rival.Stream))
-			if err != nil {
-				return err
-			}
-			defer nc.Close()
-			other, err := natsource.New(nc, natsource.Config{})
-			if err != nil {
-				return err
-			}
-			defer other.Close()
-			n, err := own.Bring(ctx, other)
-			if err != nil {
-				return err
-			}
-			return a.result(recovered{n}, func(w io.Writer) { fmt.Fprintf(w, "%s rows added\n", count(n)) })
+			return a.result(recovered{n}, func(w io.Writer) { fmt.Fprintf(w, "%s rows added\n", display.Count(n)) })
 		},
 	}
-	p.streamFlags(cmd, &url)
-	securityFlags(cmd, &p.security)
+	streamFlags(cmd, &p, &url)
+	securityFlags(cmd, &p.Security)
 	return cmd
 }
 

@@ -1,27 +1,19 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
-	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/broker"
-	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/cli/backupctl"
+	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
 func newRestore(a *app) *cobra.Command {
-	var (
-		p                      peer
-		dir, store, stream, at string
-		target                 = backup.Target{Records: node.RecordsBucket}
-	)
+	var o backupctl.RestoreOptions
 	cmd := &cobra.Command{
 		Use:   "restore PLACE",
 		Short: "Restore a backup into a new data directory",
@@ -37,78 +29,37 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
   tidemill restore /mnt/backup/tidemill --data-dir data/stream --at 2026-12-24T06:00:00Z
   tidemill restore /mnt/backup/tidemill --data-dir data/node --stream nats://10.0.0.5:4222`,
 		Args: args(1, 1, "PLACE"),
-		RunE: func(cmd *cobra.Command, given []string) (err error) {
-			ctx := cmd.Context()
-			if stream == "" && (target.Replicas != 0 || p.access != broker.Access{}) {
+		RunE: func(cmd *cobra.Command, given []string) error {
+			if o.StreamURL == "" && (o.Replicas != 0 || o.Target.Access != broker.Access{}) {
 				return tidemill.Invalid("the flags --stream-… are for an external NATS cluster", "name it with --stream")
 			}
-			dir = orDataDir(dir)
-			if err := node.CheckRestorable(dir); err != nil {
-				return err
-			}
-			from, err := openBackup(ctx, given[0])
-			if err != nil {
-				return err
-			}
-			defer from.Close()
-			var c *backup.Cut
-			if at != "" {
-				c, err = backupAt(ctx, from, at)
-			} else {
-				c, err = backup.At(ctx, from, time.Time{})
-			}
+			o.Place = given[0]
+			r, err := backupctl.Restore(cmd.Context(), o)
 			if err != nil {
 				return err
 			}
 			flags := "the flags that its node had, without --stream"
-			if stream != "" {
-				if target.Server, err = p.dialStream(ctx, stream); err != nil {
-					return err
-				}
-				defer target.Server.Close()
+			if o.StreamURL != "" {
 				flags = "the flags that its node had, and this --stream"
 			}
-			unlock, err := node.BeginRestore(dir)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = unlock() }()
-			if target.Store, err = openPlace(ctx, cmp.Or(store, filepath.Join(dir, "store")), snapshot.FullAccess); err != nil {
-				return err
-			}
-			defer target.Store.Close()
-			target.Stream, target.Epoch = filepath.Join(dir, "stream"), max(c.Epoch, uint64(time.Now().UnixMicro()))
-			r, err := backup.Restore(ctx, from, c, target)
-			if err != nil {
-				return err
-			}
-			if err := node.FinishRestore(dir, c.Cluster, target.Epoch); err != nil {
-				return err
-			}
 			for _, missing := range r.MissingRows {
-				a.say("cannot resume: %s", missing)
+				a.notef("cannot resume: %s", missing)
 			}
-			return a.result(restored{c.Cluster, c.At, r}, func(w io.Writer) {
+			return a.result(r, func(w io.Writer) {
 				fmt.Fprintf(w, "cluster %s as of %s: %s files, %s appends, %.1f MiB\nstart it with `tidemill start`, and %s\n",
-					c.Cluster, stamp(c.At), count(int64(r.Blobs)), count(r.Messages), float64(r.Bytes)/(1<<20), flags)
+					r.Cluster, display.Time(r.At), display.Count(int64(r.Blobs)), display.Count(r.Messages), float64(r.Bytes)/(1<<20), flags)
 			})
 		},
 	}
-	dataDirFlag(cmd, &dir, "data directory to create")
+	dataDirFlag(cmd, &o.DataDir, "data directory to create")
 	f := cmd.Flags()
-	f.StringVar(&store, "store", "", "URL of an empty object store for snapshots and versions (default: in the data directory)")
-	f.StringVar(&at, "at", "", "restore the last backup at or before this time, such as 2026-12-24T06:00:00Z (default: the newest)")
-	f.BoolVar(&target.AllowMissingRows, "allow-missing-rows", false, "restore even if the backup lacks rows that a job or pipe needs; that job or pipe then fails")
-	f.StringVar(&stream, "stream", "", "nats://HOST:PORT of an empty external NATS cluster to restore into (default: an embedded stream in the data directory)")
-	f.StringVar(&stream, "stream-url", "", "same as --stream")
-	f.IntVar(&target.Replicas, "stream-replicas", 0, "with --stream: replicas of each topic (default 3, or 1 if the cluster has fewer servers)")
-	accessFlags(cmd, &p.access)
-	securityFlags(cmd, &p.security)
+	f.StringVar(&o.StoreURL, "store", "", "URL of an empty object store for snapshots and versions (default: in the data directory)")
+	f.StringVar(&o.At, "at", "", "restore the last backup at or before this time, such as 2026-12-24T06:00:00Z (default: the newest)")
+	f.BoolVar(&o.AllowMissingRows, "allow-missing-rows", false, "restore even if the backup lacks rows that a job or pipe needs; that job or pipe then fails")
+	f.StringVar(&o.StreamURL, "stream", "", "nats://HOST:PORT of an empty external NATS cluster to restore into (default: an embedded stream in the data directory)")
+	f.StringVar(&o.StreamURL, "stream-url", "", "same as --stream")
+	f.IntVar(&o.Replicas, "stream-replicas", 0, "with --stream: replicas of each topic (default 3, or 1 if the cluster has fewer servers)")
+	accessFlags(cmd, &o.Target.Access)
+	securityFlags(cmd, &o.Target.Security)
 	return cmd
-}
-
-type restored struct {
-	Cluster string    `json:"cluster"`
-	At      time.Time `json:"at"`
-	backup.Restored
 }

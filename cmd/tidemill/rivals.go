@@ -7,13 +7,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge"
 )
 
 func newRivals(a *app) *cobra.Command {
-	var p peer
+	var p connect.Target
 	cmd := &cobra.Command{
 		Use:   "rivals MODEL",
 		Short: "Compare a model's job with its rivals, imports and labelled versions",
@@ -29,29 +31,24 @@ constant prediction for the same rows. The arrow marks the champion.`,
 			if err := snapshot.CheckName("model", model); err != nil {
 				return err
 			}
-			c, err := p.connect()
+			c, err := p.Connect()
 			if err != nil {
 				return err
 			}
-			defer c.close()
+			defer c.Close()
 			var all []wire.Contender
-			if err := c.do(cmd.Context(), "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil {
+			if err := c.Command(cmd.Context(), "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil {
 				return err
 			}
 			if !a.json {
 				listContenders(a.text(), model, all)
 				return nil
 			}
-			for _, c := range all {
-				if err := a.line(c); err != nil {
-					return err
-				}
-			}
-			return nil
+			return printEach(a, all)
 		},
 	}
-	p.flags(cmd)
-	cmd.ValidArgsFunction = p.completeModel
+	targetFlags(cmd, &p)
+	cmd.ValidArgsFunction = completeModel(&p)
 	return cmd
 }
 
@@ -65,9 +62,9 @@ func listContenders(w io.Writer, model string, all []wire.Contender) {
 		if c.Serves {
 			c.Name += " ←"
 		}
-		rows = append(rows, append(append([]string{c.Name, c.Kind, version(c.Version)}, qualityCells(c.Recent)...), c.State))
+		rows = append(rows, append(append([]string{c.Name, c.Kind, display.Version(c.Version)}, qualityCells(c.Recent)...), c.State))
 	}
-	table(w, "NAME KIND VERSION "+qualityHead+" STATE", rows)
+	display.Table(w, "NAME KIND VERSION "+qualityHead+" STATE", rows)
 }
 
 const qualityHead = "ROWS LOSS BASELINE ACCURACY AUC"
@@ -77,7 +74,7 @@ func qualityCells(q *wire.Quality) []string {
 	if q == nil {
 		return []string{"0", "–", "–", "–", "–"}
 	}
-	cells := []string{count(q.Rows)}
+	cells := []string{display.Count(q.Rows)}
 	for _, x := range []*float64{&q.Loss, &q.Baseline, q.Accuracy, q.AUC} {
 		if x == nil {
 			cells = append(cells, "–")

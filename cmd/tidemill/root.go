@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
-	"os/user"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -109,11 +107,11 @@ func (a *app) result(v any, text func(w io.Writer)) error {
 		text(a.text())
 		return nil
 	}
-	return a.line(v)
+	return a.printJSON(v)
 }
 
-// line prints v as one line of JSON.
-func (a *app) line(v any) error {
+// printJSON prints v as one line of JSON.
+func (a *app) printJSON(v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -122,18 +120,7 @@ func (a *app) line(v any) error {
 	return err
 }
 
-// say prints text for people that is not the result.
-func (a *app) say(format string, args ...any) {
-	fmt.Fprintln(a.err, a.commands.in(fmt.Sprintf(format, args...)))
-}
-
-// operator names who gives commands.
-func operator() string {
-	if u, err := user.Current(); err == nil && u.Username != "" {
-		return u.Username
-	}
-	if u := os.Getenv("USER"); u != "" {
-		return u
-	}
-	return "unknown"
+// notef prints text for people that is not the result.
+func (a *app) notef(format string, args ...any) {
+	fmt.Fprintln(a.err, a.commands.rewrite(fmt.Sprintf(format, args...)))
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -26,25 +28,20 @@ func labelOf(verb string, given []string) (string, error) {
 }
 
 // savepoint carries out the verbs about savepoints.
-func (a *app) savepoint(ctx context.Context, c *cluster, job, verb, label, why string) error {
+func (a *app) savepoint(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
 	switch verb {
 	case jobs.VerbSavepoints:
-		all, err := about(ctx, c, job, c.jobs.Savepoints)
+		all, err := connect.CallJob(ctx, c, job, c.Jobs.Savepoints)
 		if err != nil {
 			return err
 		}
 		if a.json {
-			for _, s := range all {
-				if err := a.line(s); err != nil {
-					return err
-				}
-			}
-			return nil
+			return printEach(a, all)
 		}
 		listSavepoints(a.text(), job, all)
 		return nil
 	case jobs.VerbDeleteSavepoint:
-		s, err := asked(ctx, c, func(ctx context.Context) (snapshot.Savepoint, error) { return c.jobs.DeleteSavepoint(ctx, job, label) })
+		s, err := connect.Call(ctx, c, func(ctx context.Context) (snapshot.Savepoint, error) { return c.Jobs.DeleteSavepoint(ctx, job, label) })
 		if err != nil {
 			return err
 		}
@@ -56,15 +53,15 @@ func (a *app) savepoint(ctx context.Context, c *cluster, job, verb, label, why s
 			fmt.Fprintf(w, "savepoint %s of job %s is deleted; snapshot %d may be collected\n", s.Name, s.Job, s.Snapshot)
 		})
 	}
-	st, err := asked(ctx, c, func(ctx context.Context) (jobs.SavepointStatus, error) {
-		return c.jobs.Savepoint(ctx, job, label, why)
+	st, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.SavepointStatus, error) {
+		return c.Jobs.Savepoint(ctx, job, label, why)
 	})
 	if err != nil {
 		return err
 	}
 	return a.result(st, func(w io.Writer) {
 		s := st.Savepoint
-		fmt.Fprintf(w, "savepoint %s keeps snapshot %d of job %s: %s examples, digest %s\n", s.Name, s.Snapshot, s.Job, count(s.Examples), s.Digest)
+		fmt.Fprintf(w, "savepoint %s keeps snapshot %d of job %s: %s examples, digest %s\n", s.Name, s.Snapshot, s.Job, display.Count(s.Examples), s.Digest)
 		fmt.Fprintf(w, "start from it with: tidemill submit --from %s/%s JOB.yaml\n", s.Job, s.Name)
 	})
 }
@@ -80,7 +77,7 @@ func listSavepoints(w io.Writer, job string, all []snapshot.Savepoint) {
 			rows = append(rows, []string{s.Name, "–", "–", "–", "–", "–", s.Problem})
 			continue
 		}
-		rows = append(rows, []string{s.Name, fmt.Sprint(s.Snapshot), count(s.Examples), stamp(s.Created), s.By, s.Digest.String(), s.Why})
+		rows = append(rows, []string{s.Name, fmt.Sprint(s.Snapshot), display.Count(s.Examples), display.Time(s.Created), s.By, s.Digest.String(), s.Why})
 	}
-	table(w, "LABEL SNAPSHOT EXAMPLES CREATED BY DIGEST WHY", rows)
+	display.Table(w, "LABEL SNAPSHOT EXAMPLES CREATED BY DIGEST WHY", rows)
 }

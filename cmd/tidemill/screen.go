@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/demo"
 )
 
@@ -69,8 +70,8 @@ func (s *screen) progress(p demo.Progress) {
 	} else if p.Elapsed-s.printed >= plainEvery {
 		s.printed = p.Elapsed
 		r := p.Status.Progress
-		fmt.Fprintf(s.w, "%5.1f s  %s events, %s/s  accuracy %s  log loss %s  live %s  answered %s, failed %d\n", p.Elapsed.Seconds(), count(p.Status.Examples),
-			count(int64(s.rate)), measure(r.Examples, r.Accuracy), measure(r.Examples, r.Loss), version(p.Live), count(p.Requests-p.Failed), p.Failed)
+		fmt.Fprintf(s.w, "%5.1f s  %s events, %s/s  accuracy %s  log loss %s  live %s  answered %s, failed %d\n", p.Elapsed.Seconds(), display.Count(p.Status.Examples),
+			display.Count(int64(s.rate)), measure(r.Examples, r.Accuracy), measure(r.Examples, r.Loss), display.Version(p.Live), display.Count(p.Requests-p.Failed), p.Failed)
 	}
 }
 
@@ -115,12 +116,12 @@ func (s *screen) draw() {
 		fmt.Sprintf("\x1b[1mtidemill demo %s\x1b[0m  %s", s.name, s.what),
 		"",
 		fmt.Sprintf("  %s%s %3.0f%%  %s of %s events  %s/s  %.0f s", strings.Repeat("█", full), strings.Repeat("░", cells-full),
-			100*done, count(p.Status.Examples), count(int64(s.total)), count(int64(s.rate)), p.Elapsed.Seconds()),
+			100*done, display.Count(p.Status.Examples), display.Count(int64(s.total)), display.Count(int64(s.rate)), p.Elapsed.Seconds()),
 		"",
 		fmt.Sprintf("  accuracy  %s   repeating the last label     %s", measure(r.Examples, r.Accuracy), measure(r.Examples, r.NoChangeAccuracy)),
 		fmt.Sprintf("  log loss  %s   knowing only label frequency %s", measure(r.Examples, r.Loss), measure(r.Examples, r.PriorLoss)),
-		fmt.Sprintf("  live      %-6s   newest event to served in    %s", version(p.Live), fresh),
-		fmt.Sprintf("  requests  %s answered, %d failed", count(p.Requests-p.Failed), p.Failed),
+		fmt.Sprintf("  live      %-6s   newest event to served in    %s", display.Version(p.Live), fresh),
+		fmt.Sprintf("  requests  %s answered, %d failed", display.Count(p.Requests-p.Failed), p.Failed),
 		"",
 		fmt.Sprintf("  versions  %d published, %d rejected, %d held, %d superseded", s.counts[tidemill.Published], s.counts[tidemill.Rejected], s.counts[tidemill.Held], s.counts[tidemill.Superseded]),
 	}
@@ -128,7 +129,7 @@ func (s *screen) draw() {
 		line := ""
 		if i < len(s.decisions) {
 			d := s.decisions[i]
-			line = fmt.Sprintf("    %-5s %-10s %s", version(d.Version), d.Decision, cell(d.Reason))
+			line = fmt.Sprintf("    %-5s %-10s %s", display.Version(d.Version), d.Decision, display.Cell(d.Reason))
 		}
 		lines = append(lines, line)
 	}
@@ -141,7 +142,7 @@ func (s *screen) draw() {
 		if i == 0 {
 			width += len("\x1b[1m\x1b[0m")
 		}
-		fmt.Fprintf(&b, "\r\x1b[2K%s\n", clip(l, width))
+		fmt.Fprintf(&b, "\r\x1b[2K%s\n", display.Clip(l, width))
 	}
 	s.lines = len(lines)
 	fmt.Fprint(s.w, b.String())

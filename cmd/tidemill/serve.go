@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
 )
 
@@ -20,7 +22,7 @@ type servedFile struct {
 }
 
 func newServe(a *app) *cobra.Command {
-	f := startFlags{cfg: node.Config{Gossip: "-", Stream: "-"}}
+	f := start.Options{Node: node.Config{Gossip: "-", Stream: "-"}}
 	cmd := &cobra.Command{
 		Use:   "serve FILE",
 		Short: "Serve an exported model, without a cluster",
@@ -33,34 +35,35 @@ Requests for a model with windows must contain the windowed aggregates.`,
   tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
 		Args: args(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			cfg, err := f.config(a.err)
+			a.completeNode(&f)
+			cfg, err := f.Config()
 			if err != nil {
 				return err
 			}
 			return node.ServeFile(cmd.Context(), cfg, given[0], func(v tidemill.Version, at node.Info) error {
 				return a.result(servedFile{v.Model, v.Number, at.GRPC, at.HTTP}, func(w io.Writer) {
-					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, orElse(at.HTTP, "off"), orElse(at.GRPC, "off"))
+					fmt.Fprintf(w, "version %d of model %s serves: HTTP %s, gRPC %s\n", v.Number, v.Model, cmp.Or(at.HTTP, "off"), cmp.Or(at.GRPC, "off"))
 				})
 			})
 		},
 	}
-	f.servingFlags(cmd)
-	securityFlags(cmd, &f.cfg.Security)
+	servingFlags(cmd, &f)
+	securityFlags(cmd, &f.Node.Security)
 	return cmd
 }
 
 // servingFlags adds the flags that start and serve share.
-func (f *startFlags) servingFlags(cmd *cobra.Command) {
-	fl, c := cmd.Flags(), &f.cfg
-	fl.StringVar(&f.listen, "listen", "", "host to listen on for every port without its own flag; :0 picks free ports for all (default 127.0.0.1)")
+func servingFlags(cmd *cobra.Command, f *start.Options) {
+	fl, c := cmd.Flags(), &f.Node
+	fl.StringVar(&f.Listen, "listen", "", "host to listen on for every port without its own flag; :0 picks free ports for all (default 127.0.0.1)")
 	fl.StringVar(&c.GRPC, "grpc", "", "address for predictions over gRPC, - for none (default "+node.DefaultGRPC+")")
 	fl.StringVar(&c.HTTP, "http", "", "address for predictions and metrics over HTTP, - for none (default "+node.DefaultHTTP+")")
 	fl.BoolVar(&c.Security.Insecure, "insecure", false, "allow unencrypted connections on non-loopback addresses")
 	fl.BoolVar(&c.OpenPredictions, "open-predictions", false, "with TLS: accept prediction requests without a client certificate")
 	fl.StringVar(&c.Access, "access", "", "file of access rules for predictions, metrics and the web page, written by tidemill token; requests that no rule allows are refused")
 	fl.StringSliceVar(&c.Origins, "cors", nil, "origins allowed to request predictions from a browser, such as https://shop.example; * for all (default none)")
-	fl.StringVar(&f.scorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
+	fl.StringVar(&f.ScorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
 	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
-	fl.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
-	fl.StringVar(&f.logFormat, "log-format", "text", "text or json")
+	fl.StringVar(&f.LogLevel, "log-level", "info", "debug, info, warn or error")
+	fl.StringVar(&f.LogFormat, "log-format", "text", "text or json")
 }

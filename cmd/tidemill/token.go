@@ -1,17 +1,13 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/access"
-	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/cli/start"
 )
 
 func newToken(a *app) *cobra.Command {
@@ -36,24 +32,9 @@ to all clients. For example, this rule admits the health checks of load balancer
 		Args: args(1, 1, "NAME"),
 		RunE: func(_ *cobra.Command, given []string) error {
 			rule.Name = given[0]
-			var token string
-			token, rule.Token = access.NewToken()
-			line, err := json.Marshal(rule)
+			token, err := start.AddToken(file, rule)
 			if err != nil {
 				return err
-			}
-			if _, err := access.Parse(line); err != nil {
-				return err
-			}
-			f, err := os.OpenFile(file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-			if err == nil {
-				_, err = f.Write(append(line, '\n'))
-				if cerr := f.Close(); err == nil {
-					err = cerr
-				}
-			}
-			if err != nil {
-				return tidemill.Invalid("the file %q cannot be written: %v", "give another one with --access", filepath.Base(file), patherr.Cause(err))
 			}
 			return a.result(map[string]string{"name": rule.Name, "token": token}, func(w io.Writer) { fmt.Fprintln(w, token) })
 		},

@@ -2,93 +2,28 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
-	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/cli/topicctl"
 	"github.com/tidemill/tidemill/internal/source"
-	natsource "github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/topics"
+	"github.com/tidemill/tidemill/internal/source/rows"
 )
-
-// topicInfo is what topic prints.
-type topicInfo struct {
-	Topic      string       `json:"topic"`
-	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // numbers of partitions before it grew
-	Identity   string       `json:"identity"`
-	First      tidemill.Cut `json:"first"`
-	Next       tidemill.Cut `json:"next"`
-	Schema     []column     `json:"schema"`
-	Keep       *keep        `json:"keep,omitempty"`
-}
-
-// keep is source.Keep as topic prints it.
-type keep struct {
-	Age   string `json:"age,omitempty"`
-	Bytes int64  `json:"bytes,omitempty"`
-	Room  bool   `json:"room,omitempty"`
-}
-
-func showKeep(k source.Keep) *keep {
-	if k == (source.Keep{}) {
-		return nil
-	}
-	out := &keep{Bytes: k.Bytes, Room: k.Room}
-	if k.Age > 0 {
-		out.Age = k.Age.String()
-	}
-	return out
-}
-
-// parseKeep reads what --keep says: an age, a size, room, or several with commas between them, or all.
-func parseKeep(s string) (source.Keep, error) {
-	var k source.Keep
-	if s == "all" {
-		return k, nil
-	}
-	for part := range strings.SplitSeq(s, ",") {
-		part = strings.TrimSpace(part)
-		age, ageErr := parseAge(part)
-		bytes, sizeErr := parseBytes(part)
-		switch {
-		case part == "room" && !k.Room:
-			k.Room = true
-		case ageErr == nil && age > 0 && k.Age == 0:
-			k.Age = age
-		case ageErr != nil && sizeErr == nil && k.Bytes == 0 && strings.Trim(part, "0123456789") != "":
-			k.Bytes = bytes
-		default:
-			return k, tidemill.Invalid("--keep %q", "give an age such as 7d or 12h, a size such as 10GiB, both as 7d,10GiB, room, or all", s)
-		}
-	}
-	return k, nil
-}
-
-// parseAge reads a duration that may be in days or weeks.
-func parseAge(s string) (time.Duration, error) {
-	for unit, hours := range map[string]int{"d": 24, "w": 7 * 24} {
-		if n, err := strconv.Atoi(strings.TrimSuffix(s, unit)); err == nil && strings.HasSuffix(s, unit) && n > 0 && n < 1e5 {
-			return time.Duration(n*hours) * time.Hour, nil
-		}
-	}
-	return time.ParseDuration(s)
-}
 
 func newTopic(a *app) *cobra.Command {
 	var (
-		p          peer
-		url        string
+		o          topicctl.Options
 		partitions int
 		head       int
 		kept       string
-		inKafka    kafkaTopicFlags
+		inKafka    kafkaFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "topic NAME",
@@ -127,88 +62,76 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 			if cmd.Flags().Changed("head") && (head < 1 || partitions > 0) {
 				return tidemill.Invalid("--head %d", "give how many rows to show, at least 1, and no --partitions beside it", head)
 			}
-			var keep *source.Keep
 			if cmd.Flags().Changed("keep") {
-				k, err := parseKeep(kept)
+				k, err := parse.Keep(kept)
 				if err != nil {
 					return err
 				}
-				keep = &k
+				o.Change.Keep = &k
 			}
-			ctx, changes := cmd.Context(), partitions > 0 || keep != nil
-			job, err := inKafka.reader(ctx, a, &p, given[0])
-			if job == nil && err == nil {
-				err = a.topic(ctx, &p, url, given[0], partitions, head, keep)
-				if errors.Is(err, tidemill.ErrNotFound) && url == "" {
-					job, err = a.kafkaReader(ctx, &p, given[0], err)
-				}
-			}
-			if job == nil {
+			var err error
+			if o.Kafka, err = inKafka.check(); err != nil {
 				return err
 			}
-			if changes {
-				return tidemill.Invalid("topic %q is in Kafka", "change its partitions and retention with Kafka's own tools", given[0])
-			}
-			job.Stream.From = "latest" // so that a topic without a usable row is shown too, with notes that say why
-			t, hangUp, err := a.openKafkaTopic(ctx, &p, job)
+			o.Name, o.Change.Partitions, o.Stdin, o.Console = given[0], partitions, a.in, a.console()
+			t, err := topicctl.Open(cmd.Context(), o)
 			if err != nil {
 				return err
 			}
-			defer hangUp()
-			return a.describeTopic(ctx, t, head, source.Keep{})
+			defer t.Close()
+			if head > 0 {
+				return a.printHead(cmd.Context(), t, head)
+			}
+			return a.result(t.Describe(), func(w io.Writer) { showTopic(w, t.Info, t.Keep) })
 		},
 	}
 	fl := cmd.Flags()
-	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &p.security)
+	streamFlags(cmd, &o.Target, &o.StreamURL)
+	dataDirFlag(cmd, &o.Target.DataDir, "data directory of a local node, from which its stream's address is read")
+	securityFlags(cmd, &o.Target.Security)
 	inKafka.add(cmd)
+	fl.StringVar(&o.Registry, "registry", "", "with --kafka, URL of the schema registry (default: that of the node in --data-dir)")
+	fl.StringVar(&o.Job, "job", "", "read the topic in Kafka as this job file, or this job of the cluster, does")
 	fl.IntVar(&partitions, "partitions", 0, "raise the number of partitions to this")
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
 	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
 	return cmd
 }
 
-// topic shows a topic, after growing it when partitions is above 0 and telling it what to keep unless
-// that is nil, or its first rows when head is above 0.
-func (a *app) topic(ctx context.Context, p *peer, url, name string, partitions, head int, keep *source.Keep) error {
-	stream, hangUp, err := p.openStream(ctx, url)
+// printHead prints the first n rows of a topic.
+func (a *app) printHead(ctx context.Context, t *topicctl.Topic, n int) error {
+	if a.json {
+		return t.Head(ctx, n, func(rec arrow.RecordBatch, i int) error {
+			_, err := a.out.Write(append(rows.AppendJSON(nil, rec, i), '\n'))
+			return err
+		})
+	}
+	var shown [][]string
+	err := t.Head(ctx, n, func(rec arrow.RecordBatch, i int) error {
+		shown = append(shown, cells(rec, i))
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	defer hangUp()
-	t, err := stream.Open(ctx, name)
-	if err != nil {
-		return err
+	var names []string
+	for _, f := range t.Info.Schema.Fields() {
+		names = append(names, strings.ReplaceAll(display.Cell(f.Name), " ", "\\u00a0")) // a table's header is cut at spaces
 	}
-	defer t.Close()
-	if partitions > 0 || keep != nil {
-		if err := p.configureTopic(ctx, stream, t, topics.Settings{Partitions: partitions, Keep: keep}); err != nil {
-			return err
-		}
+	display.Table(a.out, strings.Join(names, " "), shown)
+	if len(shown) == 0 {
+		fmt.Fprintln(a.out, "no rows")
 	}
-	var kept source.Keep
-	if k, ok := stream.(source.Keeper); ok {
-		if kept, err = k.Keep(ctx, name); err != nil {
-			return err
-		}
-	}
-	return a.describeTopic(ctx, t, head, kept)
+	return nil
 }
 
-// describeTopic shows a topic, or its first rows when head is above 0.
-func (a *app) describeTopic(ctx context.Context, t source.Topic, head int, kept source.Keep) error {
-	info, err := t.Info(ctx)
-	if err != nil {
-		return err
+// cells returns the values of row i for people.
+func cells(rec arrow.RecordBatch, i int) []string {
+	out := make([]string, 0, rec.NumCols())
+	for _, col := range rec.Columns() {
+		out = append(out, display.Value(col, i))
 	}
-	if head > 0 {
-		return a.head(ctx, t, info, head)
-	}
-	return a.result(topicInfo{
-		Topic: info.Name, Partitions: info.Partitions, Former: info.Former, Identity: info.Identity,
-		First: info.First, Next: info.Next, Schema: columns(info.Schema), Keep: showKeep(kept),
-	}, func(w io.Writer) { showTopic(w, info, kept) })
+	return out
 }
 
 func showTopic(w io.Writer, info source.Info, kept source.Keep) {
@@ -224,29 +147,12 @@ func showTopic(w io.Writer, info source.Info, kept source.Keep) {
 		fmt.Fprintf(w, "  keeps rows for %v\n", kept.Age)
 	}
 	if kept.Bytes > 0 {
-		fmt.Fprintf(w, "  keeps the newest %s bytes\n", count(kept.Bytes))
+		fmt.Fprintf(w, "  keeps the newest %s bytes\n", display.Count(kept.Bytes))
 	}
 	if kept.Room {
 		fmt.Fprintln(w, "  its oldest rows go when others need room")
 	}
-	for _, c := range columns(info.Schema) {
-		fmt.Fprintf(w, "  column %s: %s\n", cell(c.Name), cell(c.Type))
+	for _, c := range topicctl.Columns(info.Schema) {
+		fmt.Fprintf(w, "  column %s: %s\n", display.Cell(c.Name), display.Cell(c.Type))
 	}
-}
-
-// fullWait is how long rows wait for room in a full stream while a job has yet to train what is there: a
-// few snapshots.
-const fullWait = 30 * time.Second
-
-// openStream connects to the stream at url, or that of the node in the data directory. hangUp ends the connection.
-func (p *peer) openStream(ctx context.Context, url string) (stream source.Stream, hangUp func(), err error) {
-	nc, err := p.dialStream(ctx, url)
-	if err != nil {
-		return nil, nil, err
-	}
-	if stream, err = natsource.New(nc, natsource.Config{FullWait: fullWait}); err != nil {
-		nc.Close()
-		return nil, nil, err
-	}
-	return stream, func() { _ = stream.Close(); nc.Close() }, nil
 }

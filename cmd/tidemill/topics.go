@@ -1,19 +1,21 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/topicctl"
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 func newTopics(a *app) *cobra.Command {
 	var (
-		p   peer
+		p   connect.Target
 		url string
 	)
 	cmd := &cobra.Command{
@@ -29,33 +31,20 @@ NAME --keep room`,
   tidemill topics --json | jq 'select(.stay > 1e9) | .topic'`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			stream, hangUp, err := p.openStream(cmd.Context(), url)
+			all, err := topicctl.List(cmd.Context(), &p, url)
 			if err != nil {
 				return err
 			}
-			defer hangUp()
-			parts, err := stream.(interface {
-				Use(ctx context.Context, least int64) ([]diskspace.Part, error)
-			}).Use(cmd.Context(), 0)
-			if err != nil {
-				return err
-			}
-			all := diskspace.Topics(parts)
 			if a.json {
-				for _, t := range all {
-					if err := a.line(t); err != nil {
-						return err
-					}
-				}
-				return nil
+				return printEach(a, all)
 			}
 			listTopics(a.text(), all, time.Now())
 			return nil
 		},
 	}
-	p.streamFlags(cmd, &url)
-	dataDirFlag(cmd, &p.dataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &p.security)
+	streamFlags(cmd, &p, &url)
+	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
+	securityFlags(cmd, &p.Security)
 	return cmd
 }
 
@@ -71,8 +60,8 @@ func listTopics(w io.Writer, all []diskspace.Topic, now time.Time) {
 			since = now.Sub(t.Oldest).Round(time.Second).String()
 		}
 		rows = append(rows, []string{
-			t.Topic, fmt.Sprint(t.Partitions), count(t.Rows), size(t.Bytes), since, size(t.Stay), t.Why(),
+			t.Topic, fmt.Sprint(t.Partitions), display.Count(t.Rows), display.Size(t.Bytes), since, display.Size(t.Stay), t.Why(),
 		})
 	}
-	table(w, "TOPIC PARTITIONS ROWS SIZE OLDEST STAYS SINCE", rows)
+	display.Table(w, "TOPIC PARTITIONS ROWS SIZE OLDEST STAYS SINCE", rows)
 }

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/replay"
+)
+
+// showEvaluation prints the metrics as tables.
+func showEvaluation(w io.Writer, e *replay.Evaluation) {
+	who := "version " + strconv.FormatInt(e.Version, 10)
+	if e.Version == 0 {
+		who = "the constant that answers in its place"
+	}
+	fmt.Fprintf(w, "%s, %s, on %s rows\n", e.Model, who, display.Count(e.Rows))
+	for _, remark := range e.Remarks(display.Count) {
+		fmt.Fprintf(w, "  %s\n", display.Cell(remark))
+	}
+	var lines [][]string
+	line := func(what string, v, constant *float64) {
+		if v != nil {
+			lines = append(lines, []string{what, display.Figure(v), display.Figure(constant)})
+		}
+	}
+	line("log loss", e.LogLoss, e.ConstantLogLoss)
+	line("AUC", e.AUC, nil)
+	line("average precision", e.AveragePrecision, e.PositiveRate)
+	line("accuracy", e.Accuracy, nil)
+	line("precision of "+e.Positive, e.Precision, nil)
+	line("recall of "+e.Positive, e.Recall, nil)
+	line("RMSE", e.RMSE, e.ConstantRMSE)
+	line("mean absolute error", e.MAE, nil)
+	line("mean error", e.MeanError, nil)
+	line("R²", e.R2, nil)
+	display.Table(w, "WHAT MODEL CONSTANT", lines)
+	showThresholds(w, e)
+	if len(e.Calibration) > 0 {
+		lines = nil
+		for _, b := range e.Calibration {
+			lines = append(lines, []string{fmt.Sprintf("%.1f to %.1f", b.From, b.To), display.Count(b.Rows), display.Figure(&b.Mean), display.Figure(&b.True)})
+		}
+		fmt.Fprintf(w, "\nWhat was predicted, and how often it was %s\n", e.Positive)
+		display.Table(w, "PREDICTED ROWS MEAN TRUE", lines)
+	}
+	if len(e.Classes) > 0 {
+		lines = nil
+		for _, c := range e.Classes {
+			lines = append(lines, []string{display.Clip(c.Class, 40), display.Count(c.Rows), display.Figure(c.Precision), display.Figure(c.Recall), display.Figure(c.F1), display.Figure(c.AUC)})
+		}
+		fmt.Fprintln(w)
+		display.Table(w, "CLASS ROWS PRECISION RECALL F1 AUC", lines)
+	}
+	showGroups(w, e)
+	showImportance(w, e)
+}
+
+func showThresholds(w io.Writer, e *replay.Evaluation) {
+	if len(e.Thresholds) == 0 {
+		return
+	}
+	var lines [][]string
+	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
+		lines = append(lines, []string{display.Figure(&t.At), display.Figure(t.Precision), display.Figure(t.Recall), display.Figure(&t.Share)})
+	}
+	fmt.Fprintf(w, "\nPrecision and recall of %s by threshold (%s positive rows)\n", e.Positive, display.Count(*e.Positives))
+	display.Table(w, "FROM PRECISION RECALL SHARE-OF-ROWS", lines)
+	if len(e.Choices) == 0 {
+		return
+	}
+	lines = nil
+	for _, c := range e.Choices {
+		line := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
+		if t := c.Threshold; t != nil {
+			line = append(line[:1], strconv.FormatFloat(t.At, 'g', -1, 64), display.Figure(&t.Precision), display.Figure(&t.Recall), display.Figure(&t.Share))
+		}
+		lines = append(lines, line)
+	}
+	fmt.Fprintln(w)
+	display.Table(w, "WANTED THRESHOLD PRECISION RECALL SHARE-OF-ROWS", lines)
+}
+
+func showGroups(w io.Writer, e *replay.Evaluation) {
+	if len(e.Slices) == 0 {
+		return
+	}
+	shown := e.Slices
+	if shown[0].From == nil { // bins are all shown
+		shown = shown[:min(len(shown), groupsShown)]
+	}
+	var (
+		head  string
+		lines [][]string
+	)
+	for _, s := range shown {
+		line := []string{display.Clip(s.Value, 40), display.Count(s.Rows)}
+		switch {
+		case e.RMSE != nil:
+			head, line = "RMSE CONSTANT MAE MEAN-ERROR", append(line, display.Figure(s.RMSE), display.Figure(s.ConstantRMSE), display.Figure(s.MAE), display.Figure(s.MeanError))
+		case s.Positives != nil:
+			head = "POSITIVES LOG-LOSS CONSTANT AUC AVERAGE-PRECISION ACCURACY"
+			line = append(line, display.Count(*s.Positives), display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.AveragePrecision), display.Figure(s.Accuracy))
+		default:
+			head, line = "LOG-LOSS CONSTANT AUC ACCURACY", append(line, display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.Accuracy))
+		}
+		lines = append(lines, line)
+	}
+	fmt.Fprintln(w)
+	display.Table(w, strings.ReplaceAll(e.By, " ", "\u00a0")+" ROWS "+head, lines)
+	if more := len(e.Slices) - len(shown); more > 0 {
+		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
+	}
+	if e.MeanAUC != nil {
+		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.Figure(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
+	}
+}
+
+// groupsShown is how many slices people are shown.
+const groupsShown = 20

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/cli/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
+	"github.com/tidemill/tidemill/judge"
+)
+
+func newExplain(a *app) *cobra.Command {
+	var r predict.Options
+	cmd := &cobra.Command{
+		Use:   "explain MODEL[@V]",
+		Short: "Explain the gate's decision on a version, or a prediction",
+		Long: `Explain a version: the decision on it, who made the decision and on what evidence, the part of the
+stream it was trained on, and its parent version. Without @V this is the serving version, or the
+newest one if none serves.
+
+With --row or --file, explain a prediction instead. The rows are sent to serving, as with tidemill
+predict. For each row, the first table shows the columns that the model computed (such as a card's
+number of payments in the last hour), the time up to which windowed aggregates are current, and the
+prediction.
+
+The second table shows each column's contribution to the prediction (Shapley values). The base value
+is the mean output on a sample of the topic's recent rows. The base value and the contributions add
+up to the log-odds of the named class, or to the predicted number. A third table shows the words of
+a text that change the prediction the most.`,
+		Example: `  tidemill explain clicks
+  tidemill explain clicks@12 --json
+  tidemill explain fraud --row '{"card": "c0441", "shop": "s03", "country": "home", "amount": 80}'`,
+		Args: args(1, 1, "MODEL[@V]"),
+		RunE: func(cmd *cobra.Command, given []string) error {
+			if len(r.Rows) > 0 || r.Path != "" {
+				r.Model, r.Stdin, r.Console, r.Read.Parquet = given[0], a.in, a.console(), parquet.Open
+				return predict.Explain(cmd.Context(), r, a.printExplainedRow)
+			}
+			for _, name := range []string{"serving", "format"} {
+				if cmd.Flags().Changed(name) {
+					return tidemill.Invalid("--%s without rows", "add --row or --file to name the rows to explain", name)
+				}
+			}
+			model, version, err := parse.Model(given[0])
+			if err != nil {
+				return err
+			}
+			c, err := r.Target.Connect()
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			n, err := registry.ParseVersion(version)
+			if err != nil {
+				return err
+			}
+			if n == 0 {
+				if n, err = c.CurrentVersion(cmd.Context(), model); err != nil {
+					return err
+				}
+			}
+			e, err := c.Explain(cmd.Context(), model, n)
+			if err != nil {
+				return err
+			}
+			return a.result(e, func(w io.Writer) { showExplanation(w, e) })
+		},
+	}
+	targetFlags(cmd, &r.Target)
+	rowFlags(cmd, &r)
+	cmd.ValidArgsFunction = completeModel(&r.Target)
+	return cmd
+}
+
+// showExplanation writes a version's story.
+func showExplanation(w io.Writer, e judge.Explanation) {
+	fmt.Fprintf(w, "%s, version %d: ", e.Model, e.Number)
+	switch {
+	case e.Serves && e.Provisional:
+		fmt.Fprint(w, "it serves provisionally: it is not proven yet.\n")
+	case e.Serves:
+		fmt.Fprint(w, "it serves.\n")
+	case len(e.Constant) > 0:
+		fmt.Fprintf(w, "it was withdrawn, and %s answers in its place until a version does better.\n", baselineText(e.Constant))
+	case e.Withdrawn:
+		fmt.Fprint(w, "it was withdrawn, and another version serves now.\n")
+	case e.Decision == tidemill.Published:
+		fmt.Fprint(w, "it was published, and another version serves now.\n")
+	default:
+		fmt.Fprintf(w, "it does not serve; it is %s.\n", e.Decision)
+	}
+	if e.Served != nil {
+		fmt.Fprintf(w, "Served: %s.\n", e.Served)
+	}
+	if len(e.Labels) > 0 {
+		fmt.Fprintf(w, "Requests can select it by label: %s.\n", strings.Join(e.Labels, ", "))
+	}
+	fmt.Fprintf(w, "\nWhy\n  %s", e.Decision)
+	if e.By != "" {
+		fmt.Fprintf(w, " by %s", e.By)
+	}
+	if n := len(e.Decisions); n > 0 {
+		fmt.Fprintf(w, " on %s", display.Time(e.Decisions[n-1].At))
+	}
+	fmt.Fprintf(w, ": %s\n", e.Reason)
+	if e.Waits != "" {
+		fmt.Fprintf(w, "  %s\n", e.Waits)
+	}
+	if c := e.Champion; c != nil {
+		fmt.Fprintf(w, "  made live by %s (%s) on %s, champion record %d", c.By, c.Kind, display.Time(c.At), c.Seq)
+		if c.Why != "" && c.Why != e.Reason {
+			fmt.Fprintf(w, ": %s", c.Why)
+		}
+		fmt.Fprintln(w)
+	}
+	fmt.Fprint(w, "\nOrigin\n")
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(w, "  %-10s %s\n", name, fmt.Sprintf(format, args...))
+	}
+	row("examples", "%s, up to offsets %v", display.Count(e.Examples), []int64(e.Cut))
+	if e.Watermark > 0 {
+		row("watermark", "every event up to %s", display.Time(time.UnixMilli(e.Watermark)))
+	}
+	if e.Parent > 0 {
+		row("parent", "version %d was serving when this one was created", e.Parent)
+	} else {
+		row("parent", "no version was serving when this one was created")
+	}
+	if e.Imported() {
+		row("import", "a model file, imported %s", display.Time(e.Created))
+	} else {
+		row("snapshot", "%d of job %s, lineage %s, made %s", e.Snapshot, e.Job, e.Lineage, display.Time(e.Created))
+	}
+	row("spec", "%s", e.SpecHash)
+	row("digest", "%s", e.Digest)
+	if e.Profile != "" {
+		row("numerics", "%s", e.Profile)
+	}
+	showChoice(w, e.Choice)
+	if len(e.Evidence) > 0 {
+		fmt.Fprint(w, "\nEvidence\n")
+		var rows [][]string
+		for _, c := range e.Evidence {
+			rows = append(rows, []string{"  " + c.Name, c.Status, c.Detail})
+		}
+		display.Table(w, "  CHECK STATUS FINDING", rows)
+	}
+	if n := len(e.Decisions); n > 1 {
+		fmt.Fprint(w, "\nEarlier decisions\n")
+		for _, d := range e.Decisions[:n-1] {
+			fmt.Fprintf(w, "  %s  %s by %s: %s\n", display.Time(d.At), d.Decision, d.By, d.Reason)
+		}
+	}
+}
+
+// baselineText writes what answers where no version does better.
+func baselineText(values []float32) string {
+	words := make([]string, len(values))
+	for i, v := range values {
+		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)
+	}
+	return "the constant " + strings.Join(words, " ")
+}

@@ -1,0 +1,184 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+func showJob(w io.Writer, st jobs.Status) {
+	fmt.Fprintf(w, "job %s is %s", st.Job, st.State)
+	if st.Reason != "" {
+		fmt.Fprintf(w, ": %s", st.Reason)
+	}
+	fmt.Fprintln(w)
+	if st.State == tidemill.JobFailed {
+		fmt.Fprintf(w, "  Remove the cause, then continue with: tidemill job %s resume\n", st.Job)
+	}
+	row := func(name, format string, args ...any) {
+		fmt.Fprintf(w, "  %-11s %s\n", name, fmt.Sprintf(format, args...))
+	}
+	if st.Trouble != "" {
+		row("trouble", "%s", st.Trouble)
+	}
+	for _, n := range st.Notices {
+		row("notice", "%s", n.What)
+	}
+	if st.Pipe != nil {
+		showPipe(row, st)
+		return
+	}
+	if st.Waits != "" {
+		row("waits for", "%s", st.Waits)
+	}
+	for _, b := range st.Blocked {
+		row("blocked", "%s", b)
+	}
+	row("model", "%s, live %s", st.Model, display.Version(st.Champion))
+	if st.Served != nil {
+		row("served", "%s", st.Served)
+	}
+	showProgressive(row, st)
+	for _, s := range st.Gate {
+		row("gate", "%s", s)
+	}
+	row("topic", "%s, partitions: %d", st.Topic, max(len(st.Cut), len(st.Partitions))) // there is no cut before the first snapshot
+	if rows, seconds := totalLag(st.Lag); rows > 0 {
+		row("behind", "%s rows, the oldest for %.0f s", display.Count(rows), seconds)
+	}
+	if st.Gradients != "" {
+		row("gradients", "%s", st.Gradients)
+	}
+	row("examples", "%s, bad rows: %s", display.Count(st.Examples), display.Count(st.BadRows))
+	showBad(row, st)
+	taken := ""
+	if !st.SnapshotAt.IsZero() {
+		taken = ", taken " + display.Time(st.SnapshotAt)
+	}
+	row("snapshot", "%d of %s examples, generation %d%s", st.Snapshot, display.Count(st.SnapshotExamples), st.Generation, taken)
+	if st.Digest != "" {
+		row("digest", "%s", st.Digest)
+	}
+	var lanes, partitions []string
+	for i, m := range st.Lanes {
+		lanes = append(lanes, fmt.Sprintf("%d on %s", i, m))
+	}
+	for i, m := range st.Partitions {
+		if len(lanes) == 0 || i < len(st.Origins) && st.Origins[i].Topic != "" && st.Origins[i].Topic != st.Topic {
+			partitions = append(partitions, fmt.Sprintf("%d%s on %s", i, partitionSource(st, i), m))
+		}
+	}
+	if len(lanes) > 0 {
+		row("lanes", "%s", strings.Join(lanes, ", "))
+	}
+	if len(partitions) > 0 {
+		row("partitions", "%s", strings.Join(partitions, ", "))
+	}
+	if len(st.PSLoads) > 0 {
+		showLoad(w, st.PSLoads)
+		return
+	}
+	var on []string
+	for _, m := range slices.Sorted(maps.Keys(st.Shards)) {
+		on = append(on, fmt.Sprintf("%d on %s", st.Shards[m], m))
+	}
+	if len(on) > 0 {
+		row("shards", "%s", strings.Join(on, ", "))
+	}
+}
+
+// showProgressive shows the losses of progressive validation, in which each row is predicted just before it is trained on.
+func showProgressive(row func(name, format string, args ...any), st jobs.Status) {
+	if p := st.Progress; p.Examples > 0 {
+		s := fmt.Sprintf("loss %s (baseline %s)", display.Number(p.Loss), display.Number(p.PriorLoss))
+		if p.Accuracy > 0 {
+			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", display.Number(p.Accuracy), display.Number(p.NoChangeAccuracy))
+		}
+		row("progressive", "%s%s over all examples", s, auc(p))
+	}
+	if p := st.Recent; p.Examples > 0 {
+		s := "loss " + display.Number(p.Loss)
+		if p.Accuracy > 0 {
+			s += ", accuracy " + display.Number(p.Accuracy)
+		}
+		row("", "%s%s over the last %s", s, auc(p), display.Count(p.Examples))
+	}
+}
+
+// showLoad shows what each parameter server holds, and how many rows are pulled from it and pushed to
+// it.
+func showLoad(w io.Writer, all []jobs.PSLoad) {
+	var rows [][]string
+	for _, p := range all {
+		rate := "–"
+		if p.RowsPerSecond != nil {
+			rate = display.Count(int64(*p.RowsPerSecond))
+		}
+		rows = append(rows, []string{"  " + p.PS, fmt.Sprint(p.Shards), display.Count(p.Rows), rate})
+	}
+	display.Table(w, "  PS SHARDS ROWS ROWS/S", rows)
+}
+
+// jobLine is a job in one line.
+func jobLine(st jobs.Status) string {
+	if p := st.Pipe; p != nil {
+		s := fmt.Sprintf("%s %s  %s rows read, %s written to %s", st.Job, st.State, display.Count(st.Examples), display.Count(p.Written), p.Into)
+		for _, text := range wire.DescribeLeftOut(p.LeftOut) {
+			s += "; left out " + text
+		}
+		return s
+	}
+	s := fmt.Sprintf("%s %s  %s examples  snapshot %d  live %s", st.Job, st.State, display.Count(st.Examples), st.Snapshot, display.Version(st.Champion))
+	if f := st.Served; f != nil {
+		s += fmt.Sprintf("  served loss %s, baseline %s", display.Short(f.Loss), display.Short(f.Baseline))
+		if !f.AtDelay {
+			s += " (not at the label delay)"
+		}
+	}
+	if r := st.Recent; r.Examples > 0 {
+		s += "  progressive loss " + display.Number(r.Loss)
+		if r.Accuracy > 0 {
+			s += "  accuracy " + display.Number(r.Accuracy)
+		}
+	}
+	return s
+}
+
+// auc writes a report's AUC, which only binary labels have; accuracy is 0 for regression.
+func auc(p progress.Report) string {
+	if p.AUC == 0 {
+		return ""
+	}
+	return ", AUC " + display.Number(p.AUC)
+}
+
+// totalLag returns the rows that a job is behind, and for how long at most.
+func totalLag(all []wire.Lag) (rows int64, seconds float64) {
+	for _, l := range all {
+		rows, seconds = rows+l.Rows, max(seconds, l.Seconds)
+	}
+	return rows, seconds
+}
+
+// partitionSource says what a partition of a job reads, where that is not the topic's of the same number.
+func partitionSource(st jobs.Status, partition int) string {
+	if partition >= len(st.Origins) {
+		return ""
+	}
+	switch o := st.Origins[partition]; {
+	case o.Topic == "" || o.Topic == st.Topic && o.Partition == partition:
+		return ""
+	case o.Topic == st.Topic:
+		return fmt.Sprintf(" (the topic's %d)", o.Partition)
+	default:
+		return fmt.Sprintf(" (topic %s)", o.Topic)
+	}
+}

@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/ingest"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// checkOnly says how each file is read, and fails where a row of one would be refused.
+func (a *app) checkOnly(ctx context.Context, files []string, opts file.Options) error {
+	files, err := input.Expand(files)
+	if err != nil {
+		return err
+	}
+	if err := input.Check(files); err != nil {
+		return err
+	}
+	var bad error
+	for _, name := range files {
+		l, err := ingest.Preview(ctx, a.console(), name, opts)
+		if err != nil {
+			return err
+		}
+		if err := a.result(l, func(w io.Writer) { showFileReport(w, l) }); err != nil {
+			return err
+		}
+		if l.Bad > 0 && bad == nil {
+			bad = fmt.Errorf("%w: %w", errReported, tidemill.ErrInvalid)
+		}
+	}
+	return bad
+}
+
+func showFileReport(w io.Writer, l *ingest.FileReport) {
+	says := []string{string(l.Format)}
+	if l.Encoding != "" {
+		says = append(says, l.Encoding)
+	}
+	if d := l.Dialect; d != nil && l.Sheet != "" {
+		says = []string{fmt.Sprintf("sheet %q of a workbook", l.Sheet), "no header"}
+		if d.Header {
+			says[1] = fmt.Sprintf("header in row %d", d.Skip+1)
+		}
+	} else if d != nil {
+		says = append(says, "fields separated by "+map[string]string{",": "commas", ";": "semicolons", "\t": "tabs", "|": "|"}[l.Separator])
+		if d.Header {
+			says = append(says, fmt.Sprintf("header in line %d", d.Skip+1))
+		} else {
+			says = append(says, "no header")
+		}
+	}
+	fmt.Fprintf(w, "%s: %s\n", display.Cell(l.File), strings.Join(says, ", "))
+	lines := make([][]string, 0, len(l.Columns))
+	for _, c := range l.Columns {
+		lines = append(lines, []string{c.Name, c.Type, display.Clip(strings.Join(c.Samples, " · "), 48), c.Note})
+	}
+	display.Table(w, "COLUMN TYPE VALUES NOTE", lines)
+	for _, d := range l.Warnings {
+		fmt.Fprintln(w, "not sure:", display.Cell(d))
+	}
+	fmt.Fprintf(w, "%s rows would be produced, %s refused\n", display.Count(l.Rows), display.Count(l.Bad))
+	for _, r := range l.Refused {
+		if r.Line > 0 {
+			fmt.Fprintf(w, "  line %d: %s\n", r.Line, display.Cell(r.What))
+		} else {
+			fmt.Fprintf(w, "  %s\n", display.Cell(r.What))
+		}
+	}
+	if l.Bad > 0 && l.Refused[0].Remedy != "" {
+		fmt.Fprintf(w, "To produce the file, %s; or put such rows aside with --dead-letter.\n", l.Refused[0].Remedy)
+	}
+}

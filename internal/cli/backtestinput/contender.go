@@ -1,0 +1,156 @@
+package backtestinput
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backtest"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+)
+
+// jobText returns the file of a job in the cluster.
+func (in *resolver) jobText(ctx context.Context, job string) ([]byte, error) {
+	if in.cluster == nil {
+		c, err := in.Target.Connect()
+		if err != nil {
+			return nil, err
+		}
+		in.cluster, in.closers = c, append(in.closers, c.Close)
+	}
+	text, err := connect.CallJob(ctx, in.cluster, job, in.cluster.Jobs.Spec)
+	if errors.Is(err, tidemill.ErrUnavailable) {
+		err = fmt.Errorf("there is no file %s, so it is looked up in the cluster: %w", job, err)
+	}
+	return []byte(text), err
+}
+
+// contender returns the job or model file that an argument names.
+func (in *resolver) contender(ctx context.Context, name string) (*backtest.Contender, error) {
+	if !input.IsFile(name) {
+		return in.clusterJob(ctx, name)
+	}
+	if !isJobFile(name) {
+		data, err := input.ReadModel(name)
+		if err != nil {
+			return nil, err
+		}
+		_, err = foreign.Read(data)
+		if err == nil {
+			o := in.Import
+			o.File = filepath.Base(name)
+			return backtest.ModelFile(name, data, o), nil
+		}
+		if _, notYAML := spec.Parse(spec.Plain(data), name); notYAML != nil && !sql.Begins(data) {
+			return nil, fmt.Errorf("%s is neither a job file nor a model file (a file of rows comes last, after a JOB): %w", name, err)
+		}
+	}
+	text, err := input.ReadJob(in.Stdin, name)
+	if err != nil {
+		return nil, err
+	}
+	text = spec.Plain(text)
+	if sql.Is(name, text) && !sql.Fills(text) { // so that a malformed statement is not reported as malformed YAML
+		if _, err := sql.Translate(text, name); err != nil {
+			return nil, err
+		}
+	}
+	c, err := backtest.Job(name, name, text)
+	if err != nil {
+		return nil, err
+	}
+	return c, attachFiles(c, text, name)
+}
+
+// attachFiles gives a job the graph file and the model files that its file names.
+func attachFiles(c *backtest.Contender, text []byte, name string) error {
+	yaml, located, err := jobfile.AsYAML(text, name)
+	if err != nil {
+		return err
+	}
+	doc, err := spec.Parse(yaml, name)
+	if err != nil {
+		return located(err)
+	}
+	graph, err := jobfile.ReadGraph(doc, name)
+	if err != nil {
+		return located(err)
+	}
+	if graph != nil {
+		c.Attach("", graph)
+	}
+	models, err := jobfile.ReadModels(doc, name)
+	for _, m := range models {
+		c.Attach(m.Name, m.Data)
+	}
+	return located(err)
+}
+
+// clusterJob returns a job of the cluster. Its graph file and model files come from the object store.
+func (in *resolver) clusterJob(ctx context.Context, name string) (*backtest.Contender, error) {
+	text, err := in.jobText(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	c, err := backtest.Job(name, "job "+name, text)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := spec.Parse(text, "job "+name)
+	if err != nil || doc.Spec.Architecture.Kind != tidemill.Graph && len(expr.Scored(doc.Spec)) == 0 {
+		return c, err
+	}
+	stored, err := in.storedSpec(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("the files that job %s needs are found through its versions; name its job file instead: %w", name, err)
+	}
+	store, closeStore, err := in.Target.OpenStore(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	defer closeStore()
+	sums := map[string]string{"": stored.Architecture.Graph}
+	for file, sum := range stored.Files {
+		sums[file] = sum
+	}
+	for file, sum := range sums {
+		if sum == "" {
+			continue
+		}
+		data, err := snapshot.ReadGraph(ctx, store, sum)
+		if err != nil {
+			return nil, err
+		}
+		c.Attach(file, data)
+	}
+	return c, nil
+}
+
+// storedSpec returns the spec of the newest version that a job has trained.
+func (in *resolver) storedSpec(ctx context.Context, job string) (*tidemill.Spec, error) {
+	c := in.cluster
+	versions, err := c.Versions(ctx, job, false)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range slices.Backward(versions) {
+		if v.Outside() {
+			continue
+		}
+		e, err := c.Explain(ctx, job, v.Number)
+		if err != nil || e.Spec != nil {
+			return e.Spec, err
+		}
+	}
+	return nil, fmt.Errorf("it has no version yet: %w", tidemill.ErrNotFound)
+}

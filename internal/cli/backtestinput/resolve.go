@@ -1,0 +1,190 @@
+package backtestinput
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backtest"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// Options holds the arguments and flags of a backtest that name its jobs and rows.
+type Options struct {
+	// Args lists job files, names of jobs and model files. If Rows is empty, the last one may name the rows instead.
+	Args   []string
+	Rows   string // file or topic with the rows
+	Labels string // file or topic with the labels of a label join
+	Format string // overrides the format that the name of the file of rows implies
+	Read   file.Options
+	Import jobs.Import // settings for model files
+	Stdin  io.Reader
+
+	Target    connect.Target
+	StreamURL string // overrides Target's stream
+	Console   display.Console
+}
+
+// Resolve sets the contenders and the sources of cfg. Unless it fails, the caller calls done after the backtest to close the connections.
+func Resolve(ctx context.Context, o Options, cfg *backtest.Config) (done func(), err error) {
+	in := &resolver{Options: o}
+	if err := in.resolve(ctx, o.Args, cfg); err != nil {
+		in.close()
+		return nil, err
+	}
+	return in.close, nil
+}
+
+// resolver holds the connections of one call of Resolve. Each is opened when it is first needed.
+type resolver struct {
+	Options
+	cluster *connect.Cluster
+	stream  source.Stream
+	closers []func()
+}
+
+func (in *resolver) close() {
+	for _, f := range slices.Backward(in.closers) {
+		f()
+	}
+}
+
+// resolve fills in the contenders and the sources of cfg.
+func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.Config) error {
+	rows := in.Rows
+	if last := len(given) - 1; rows == "" && last > 0 {
+		if isRows, err := in.namesRows(ctx, given[last]); err != nil {
+			return err
+		} else if isRows {
+			given, rows = given[:last], given[last]
+		}
+	}
+	var first, joined *backtest.Contender
+	for i, name := range given {
+		if slices.Contains(given[:i], name) {
+			return tidemill.Invalid("%s is named twice", "name each job once; if it is the topic, name that in --rows", name)
+		}
+		c, err := in.contender(ctx, name)
+		if err != nil {
+			return err
+		}
+		if short := filepath.Base(name); !slices.ContainsFunc(given, func(other string) bool { return other != name && filepath.Base(other) == short }) {
+			c.Name = short
+		}
+		if cfg.Contenders = append(cfg.Contenders, c); c.Stream == nil {
+			continue
+		}
+		if first == nil {
+			first = c
+		} else if rows == "" && c.Stream.Topic != first.Stream.Topic {
+			return tidemill.Invalid("%s reads topic %s, and %s reads topic %s", "name the file or topic to replay as the last argument", first.Name, first.Stream.Topic, c.Name, c.Stream.Topic)
+		}
+		if c.Join != nil {
+			joined = c
+		}
+	}
+	var err error
+	switch label := in.Import.Label; {
+	case first == nil && (rows == "" || label == ""):
+		return tidemill.Invalid("model files alone do not say which rows and which label to replay", "add a file or topic as the last argument, and --label COLUMN")
+	case first != nil && label != "":
+		return tidemill.Invalid("--label is for model files alone; here they predict the label of %s", "leave it out", first.Name)
+	case joined == nil && in.Labels != "":
+		return tidemill.Invalid("--labels is for a statement with a label join, and no JOB is one", "leave it out")
+	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !input.IsFile(rows)):
+		cfg.Rows, err = in.kafkaTopic(ctx, first.Draft())
+	case rows == "":
+		cfg.Rows, err = in.topic(ctx, first.Stream)
+	default:
+		cfg.Rows, err = in.source(ctx, rows, file.Format(in.Format))
+	}
+	switch {
+	case err != nil || joined == nil:
+	case in.Labels != "":
+		cfg.Labels, err = in.source(ctx, in.Labels, "")
+	default:
+		if cfg.Labels, err = in.topic(ctx, &tidemill.StreamSpec{Topic: joined.Join.Labels}); err != nil {
+			err = fmt.Errorf("the labels of %s (--labels names a file with them): %w", joined.Name, err)
+		}
+	}
+	return err
+}
+
+// isJobFile reports whether a file's name is that of a job file.
+func isJobFile(name string) bool {
+	return slices.Contains([]string{".yaml", ".yml", ".sql"}, strings.ToLower(filepath.Ext(name)))
+}
+
+// namesRows reports whether the last argument names the rows, and not one more JOB. Of a job and a topic with the same name, the job counts.
+func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
+	if !input.IsFile(name) {
+		text, err := in.jobText(ctx, name)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			return true, nil
+		}
+		return sql.Fills(text), err // a pipe is named after the topic that it fills
+	}
+	if _, unknown := file.FormatOf(name); isJobFile(name) || unknown != nil && in.Format == "" {
+		return false, nil
+	}
+	if ext := strings.ToLower(filepath.Ext(name)); ext != ".json" && ext != ".txt" && in.Format == "" {
+		return true, nil
+	}
+	data, err := input.ReadModel(name) // LightGBM and XGBoost use the endings of tables
+	if err == nil {
+		_, err = foreign.Read(data)
+	}
+	return err != nil, nil
+}
+
+// source returns the rows of a file, or of a topic of the cluster.
+func (in *resolver) source(ctx context.Context, name string, format file.Format) (*backtest.Source, error) {
+	if !input.IsFile(name) {
+		return in.topic(ctx, &tidemill.StreamSpec{Topic: name})
+	}
+	opts := in.Read
+	opts.Format = format
+	return backtest.File(name, opts, func(warning string) { in.Console.Notef("%s: %s", name, warning) }), input.Check([]string{name})
+}
+
+// kafkaTopic returns the rows of a job's topic in Kafka.
+func (in *resolver) kafkaTopic(ctx context.Context, job *tidemill.Spec) (*backtest.Source, error) {
+	topic, disconnect, err := in.Target.OpenKafkaTopic(ctx, in.Console, job)
+	if err != nil {
+		return nil, err
+	}
+	in.closers = append(in.closers, disconnect)
+	return backtest.Topic(ctx, topic)
+}
+
+// topic returns the rows of a topic in the cluster's stream.
+func (in *resolver) topic(ctx context.Context, s *tidemill.StreamSpec) (*backtest.Source, error) {
+	if in.stream == nil {
+		stream, disconnect, err := in.Target.OpenStream(ctx, in.StreamURL)
+		if err != nil {
+			return nil, fmt.Errorf("read topic %s (to replay a file, name it as the last argument): %w", s.Topic, err)
+		}
+		in.stream, in.closers = stream, append(in.closers, disconnect)
+	}
+	topic, err := in.stream.Open(ctx, s.Topic)
+	if errors.Is(err, tidemill.ErrNotFound) {
+		return nil, &tidemill.InputError{What: err.Error(), Remedy: "name a file or a topic with labelled rows"}
+	}
+	if err != nil {
+		return nil, err
+	}
+	in.closers = append(in.closers, func() { _ = topic.Close() })
+	return backtest.Topic(ctx, topic)
+}

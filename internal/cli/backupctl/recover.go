@@ -1,0 +1,35 @@
+package backupctl
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/node"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+)
+
+// Recover appends the rows that only the stream in the data directory dir has to the active stream, and returns their number. If url is
+// empty, the active stream is the one in whose favour the cluster refused dir.
+func Recover(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
+	rival, _, err := node.ReadRival(dir)
+	if err != nil {
+		return 0, err
+	}
+	own, done, err := node.OpenCopy(ctx, dir)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	nc, err := p.DialStream(ctx, cmp.Or(url, rival.Stream))
+	if err != nil {
+		return 0, err
+	}
+	defer nc.Close()
+	other, err := natsource.New(nc, natsource.Config{})
+	if err != nil {
+		return 0, err
+	}
+	defer other.Close()
+	return own.Bring(ctx, other)
+}

@@ -1,0 +1,108 @@
+package benchrun
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench"
+	"github.com/tidemill/tidemill/internal/cli/display"
+)
+
+// Chaos runs one fault-injection test in a subdirectory of dir, or in a temporary directory if dir is empty. It removes that directory
+// if the run passes, unless keep is set.
+func Chaos(ctx context.Context, con display.Console, cfg bench.ChaosConfig, dir string, keep bool) (res *bench.ChaosResult, err error) {
+	if dir != "" {
+		dir = filepath.Join(dir, fmt.Sprint(cfg.Seed))
+	}
+	if cfg.Dir, cfg.Binary, err = prepare(dir, "chaos"); err != nil {
+		return nil, err
+	}
+	con.Notef("seed %d", cfg.Seed)
+	if res, err = bench.Chaos(ctx, cfg); err != nil {
+		return nil, kept(con, cfg.Dir, err)
+	}
+	if res.Passed() && !keep {
+		res.Dir, err = "", remove(cfg.Dir)
+	}
+	return res, err
+}
+
+// Recovery measures recovery times in dir. If dir is empty, it uses a temporary directory, which it removes unless the run had problems.
+func Recovery(ctx context.Context, con display.Console, cfg bench.RecoveryConfig, dir string) (res *bench.RecoveryResult, err error) {
+	if cfg.Dir, cfg.Binary, err = prepare(dir, "recovery"); err != nil {
+		return nil, err
+	}
+	if res, err = bench.Recovery(ctx, cfg); err != nil {
+		return nil, kept(con, cfg.Dir, err)
+	}
+	if dir == "" && len(res.Problems) == 0 {
+		res.Dir, err = "", remove(cfg.Dir)
+	}
+	return res, err
+}
+
+// SmallDisk tests a node on a nearly full disk in cfg.Dir, or in a temporary directory if that is empty. It removes the directory if the
+// run passes, unless keep is set.
+func SmallDisk(ctx context.Context, con display.Console, cfg bench.SmallDiskConfig, keep bool) (res *bench.SmallDiskResult, err error) {
+	if cfg.Dir, cfg.Binary, err = prepare(cfg.Dir, "disk"); err != nil {
+		return nil, err
+	}
+	if res, err = bench.SmallDisk(ctx, cfg); err != nil {
+		con.Notef("the log and data are kept in %s", cfg.Dir)
+		return nil, err
+	}
+	if res.Passed() && !keep {
+		res.Dir, err = "", remove(cfg.Dir)
+	}
+	return res, err
+}
+
+// ManyJobs measures a cluster with many jobs in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
+func ManyJobs(ctx context.Context, con display.Console, cfg bench.ManyJobsConfig, dir string) (res *bench.ManyJobsResult, err error) {
+	if cfg.Dir, cfg.Binary, err = prepare(dir, "jobs"); err != nil {
+		return nil, err
+	}
+	if res, err = bench.ManyJobs(ctx, cfg); err != nil {
+		return nil, kept(con, cfg.Dir, err)
+	}
+	if dir == "" {
+		_ = os.RemoveAll(cfg.Dir)
+	}
+	return res, nil
+}
+
+// Backup measures the cost of backups in dir. If dir is empty, it uses a temporary directory, which it removes unless the run fails.
+func Backup(ctx context.Context, con display.Console, cfg bench.BackupConfig, dir string) (res *bench.BackupResult, err error) {
+	if cfg.Dir, cfg.Binary, err = prepare(dir, "backup"); err != nil {
+		return nil, err
+	}
+	if res, err = bench.Backup(ctx, cfg); err == nil && !res.Run.Passed() {
+		err = fmt.Errorf("the run had %d problems, the first: %s: %w", len(res.Run.Problems), res.Run.Problems[0], tidemill.ErrCorrupt)
+	}
+	if err != nil {
+		return nil, kept(con, cfg.Dir, err)
+	}
+	if dir == "" {
+		res.Run.Dir = ""
+		_ = os.RemoveAll(cfg.Dir)
+	}
+	return res, nil
+}
+
+// prepare creates the directory of a run, and returns it with the path of the program that the run's processes execute.
+func prepare(dir, name string) (_, binary string, err error) {
+	if binary, err = Executable(); err != nil {
+		return "", "", err
+	}
+	dir, err = Dir(dir, name)
+	return dir, binary, err
+}
+
+// kept notes that the directory of a failed run is kept, and returns err.
+func kept(con display.Console, dir string, err error) error {
+	con.Notef("logs and data are kept in %s", dir)
+	return err
+}

@@ -1,0 +1,54 @@
+package benchrun
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/patherr"
+)
+
+// Dir makes the directory of a run: the one given, or a new temporary one.
+func Dir(dir, what string) (string, error) {
+	if dir == "" {
+		tmp, err := os.MkdirTemp("", "tidemill-"+what+"-")
+		if err != nil {
+			return "", fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", patherr.Cause(err))
+		}
+		return tmp, nil
+	}
+	if entries, err := os.ReadDir(dir); err == nil && len(entries) > 0 {
+		return "", tidemill.Invalid("the directory %q is not empty", "give a new one with --dir", filepath.Base(dir))
+	}
+	return dir, os.MkdirAll(dir, 0o755)
+}
+
+// Executable returns the path of this program, for processes that run it again.
+func Executable() (string, error) {
+	path, err := os.Executable()
+	if err != nil {
+		return "", fmt.Errorf("the program does not find itself: %w", patherr.Cause(err))
+	}
+	return path, nil
+}
+
+// PeersVenv returns the directory given by --venv, or its default.
+func PeersVenv(given string) (string, error) {
+	if given != "" {
+		return given, nil
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", tidemill.Invalid("this user has no cache directory", "give --venv DIR")
+	}
+	return filepath.Join(cache, "tidemill", "peers"), nil
+}
+
+// remove deletes the directory of a run.
+func remove(dir string) error {
+	if err := os.RemoveAll(dir); err != nil {
+		return fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(err))
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package benchrun
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/patherr"
+)
+
+// SuiteOptions are those that every benchmark of the suite has.
+type SuiteOptions struct {
+	Dir  string
+	HTML string
+	Runs int
+	Seed uint64
+}
+
+// Suite runs benchmarks in a temporary directory, which it removes afterwards. run passes each finished report to done, and Suite passes
+// it on to each. At the end Suite writes all reports to f.HTML, if that is set.
+func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error) error, each func(*report.Report) error) (err error) {
+	if f.Runs < 1 {
+		return tidemill.Invalid("--runs %d", "give at least 1", f.Runs)
+	}
+	var page *os.File
+	if f.HTML != "" {
+		// Before minutes are spent.
+		if page, err = os.Create(f.HTML); err != nil {
+			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its rights", filepath.Base(f.HTML), patherr.Cause(err))
+		}
+		defer page.Close()
+	}
+	if f.Dir != "" {
+		if err := os.MkdirAll(f.Dir, 0o755); err != nil {
+			return tidemill.Invalid("--dir: %v", "give a directory that can be written", patherr.Cause(err))
+		}
+	}
+	dir, err := os.MkdirTemp(f.Dir, "tidemill-bench-")
+	if err != nil {
+		return fmt.Errorf("no temporary directory can be made; free space or give --dir: %w", patherr.Cause(err))
+	}
+	defer func() {
+		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
+			err = fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(rerr))
+		}
+	}()
+	var all []*report.Report
+	err = run(dir, func(r *report.Report) error {
+		all = append(all, r)
+		return each(r)
+	})
+	if err != nil {
+		return err
+	}
+	if page != nil {
+		if err := report.HTML(page, all...); err != nil {
+			return fmt.Errorf("the report: %w", patherr.Cause(err))
+		}
+		return page.Close()
+	}
+	return nil
+}

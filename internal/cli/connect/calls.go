@@ -1,0 +1,105 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// Follow calls f with how a job stands, now and whenever that changes, until f has seen enough or fails.
+func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (enough bool, err error)) error {
+	heard := time.Now()
+	for {
+		err := c.Jobs.Watch(ctx, job, func(st jobs.Status) (bool, error) {
+			heard = time.Now()
+			return f(st)
+		})
+		// Who follows a job waits with it for a stream that is away, but not for a node.
+		gone, wire := c.AddRemedy(ctx, err), (*rpc.Error)(nil)
+		if !errors.Is(gone, tidemill.ErrUnavailable) || !errors.As(gone, &wire) || time.Since(heard) > CallTimeout || !retry.Sleep(ctx, time.Second) {
+			return gone
+		}
+	}
+}
+
+// Submit starts a job.
+func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
+	if sql.LabelsLater(job.YAML, job.File) { // no time limit: with an end, the job starts once its pipe has written all rows
+		st, err := WhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
+		if err != nil {
+			err = c.AddRemedy(ctx, err)
+		}
+		return st, err
+	}
+	return Call(ctx, c, func(ctx context.Context) (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
+}
+
+// Versions lists a model's versions.
+func (c *Cluster) Versions(ctx context.Context, model string, evidence bool) ([]judge.VersionStatus, error) {
+	return CallJudge(ctx, c, judge.VerbVersions, map[string]string{"model": model, "evidence": strconv.FormatBool(evidence)},
+		func(ctx context.Context) ([]judge.VersionStatus, error) {
+			return c.Judge.Versions(ctx, model, evidence)
+		})
+}
+
+// CurrentVersion returns the version of a model that serves, or the newest where none does.
+func (c *Cluster) CurrentVersion(ctx context.Context, model string) (int64, error) {
+	versions, err := c.Versions(ctx, model, false)
+	if err != nil {
+		return 0, err
+	}
+	for _, v := range versions {
+		if v.Serves {
+			return v.Number, nil
+		}
+	}
+	if len(versions) == 0 {
+		return 0, fmt.Errorf("model %q has no version: %w", model, tidemill.ErrNotFound)
+	}
+	return versions[len(versions)-1].Number, nil
+}
+
+func (p *Target) JobText(ctx context.Context, job string) ([]byte, error) {
+	c, err := p.Connect()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	text, err := CallJob(ctx, c, job, c.Jobs.Spec)
+	return []byte(text), err
+}
+
+// JobNames lists jobs for completion; nothing when no node answers at once.
+func (p *Target) JobNames(ctx context.Context) []string {
+	c, err := p.Connect()
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	list, err := Call(ctx, c, c.Jobs.List)
+	if err != nil {
+		return nil
+	}
+	var names []string
+	for _, j := range list {
+		names = append(names, j.Job)
+	}
+	return names
+}
+
+// Explain returns the record of a version and the gate's decisions on it.
+func (c *Cluster) Explain(ctx context.Context, model string, version int64) (judge.Explanation, error) {
+	return CallJudge(ctx, c, judge.VerbExplain, map[string]string{"model": model, "version": strconv.FormatInt(version, 10)},
+		func(ctx context.Context) (judge.Explanation, error) { return c.Judge.Explain(ctx, model, version) })
+}

@@ -1,0 +1,39 @@
+package connect
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/kafka"
+)
+
+// DefaultRegistry returns the schema registry of the node in the data directory, or "".
+func (p *Target) DefaultRegistry() string {
+	info, _ := p.Info()
+	return info.Registry
+}
+
+// KafkaRouter returns a stream that also opens the Kafka topics of jobs. own may be nil if it opens no others.
+func (p *Target) KafkaRouter(own source.Stream) *kafka.Router {
+	return kafka.NewRouter(own, kafka.Config{Registry: p.DefaultRegistry()})
+}
+
+// OpenKafkaTopic opens a job's topic in Kafka with the columns that submit would give it, and prints the notes on its records.
+// disconnect closes the connections.
+func (p *Target) OpenKafkaTopic(ctx context.Context, con display.Console, job *tidemill.Spec) (t source.Topic, disconnect func(), err error) {
+	router, stream := p.KafkaRouter(nil), job.Stream
+	var notes []string
+	if stream.Kafka, notes, err = router.Complete(ctx, job); err == nil {
+		t, err = router.OpenSpec(ctx, &stream)
+	}
+	if err != nil {
+		_ = router.Close()
+		return nil, nil, err
+	}
+	for _, note := range notes {
+		con.Notef("%s", note)
+	}
+	return t, func() { _ = router.Close() }, nil
+}

@@ -1,0 +1,43 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"gocloud.dev/blob"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+)
+
+// OpenStore opens the object store at url for reading, or the node's store if url is empty. The caller calls the returned function
+// to close it.
+func (p *Target) OpenStore(ctx context.Context, url string) (*blob.Bucket, func(), error) {
+	if url != "" {
+		b, err := snapshot.OpenBucketFor(ctx, url, snapshot.ReadAccess)
+		return b, func() { _ = b.Close() }, err
+	}
+	addr, err := p.address()
+	if err != nil {
+		return nil, nil, err
+	}
+	conn, err := p.Dial(addr)
+	if err != nil {
+		return nil, nil, err
+	}
+	store := remoteblob.Open(conn)
+	done := func() {
+		_ = store.Close()
+		_ = conn.Close()
+	}
+	if _, err := store.IsAccessible(ctx); err != nil {
+		done()
+		if errors.Is(err, tidemill.ErrInvalid) { // it does not know the question
+			return nil, nil, fmt.Errorf("the node at %s offers no object store; name one with role stream, or the store with --store: %w", addr, tidemill.ErrUnavailable)
+		}
+		return nil, nil, Unreachable(ctx, err, "node", addr, "--server")
+	}
+	return store, done, nil
+}

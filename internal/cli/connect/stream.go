@@ -1,0 +1,100 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/source"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+)
+
+// DialStream connects to the stream at url, or, when that is empty, to the one that the node
+// in the data directory uses.
+func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error) {
+	access := p.Access
+	var info node.Info
+	if url == "" {
+		var err error
+		if info, err = p.Info(); err != nil {
+			return nil, err
+		}
+		if info.ID != "" && info.Stream == "" {
+			return nil, tidemill.Invalid("the node in the data directory offers no stream to others", "start it without --stream-listen -, or give --stream-url")
+		}
+		url = info.Stream
+		if access == (broker.Access{}) {
+			if access, err = broker.ReadAccess(DataDir(p.DataDir)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if url == "" {
+		url = "nats://" + node.DefaultStream
+	}
+	own := url == info.Stream
+	url, access, err := broker.Address(url, access)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.Security.Validate(); err != nil {
+		return nil, err
+	}
+	cfg := broker.DialConfig{Name: "command", Access: access}
+	most := p.StreamWait
+	if most == 0 {
+		most, cfg.Refused = DialTimeout, refusedTimeout
+	}
+	if p.Security.TLS() {
+		tls, err := p.Security.ClientTLS()
+		if err != nil {
+			return nil, err
+		}
+		cfg.TLS = tls
+	}
+	dctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	nc, err := broker.Dial(dctx, url, cfg)
+	if errors.Is(err, tidemill.ErrInvalid) {
+		return nil, err
+	}
+	if own := p.OnlyRights(); errors.Is(err, tidemill.ErrDenied) && len(own) > 0 && access == (broker.Access{}) {
+		return nil, own.Lacks("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
+	}
+	if errors.Is(err, tidemill.ErrDenied) {
+		return nil, fmt.Errorf("%w; see --stream-user and the flags beside it", err)
+	}
+	if err != nil && ctx.Err() == nil {
+		return nil, fmt.Errorf("no stream answers at %s; start a node with `tidemill start`, or name one with --stream-url or --data-dir: %w", url, err)
+	}
+	if err == nil && own {
+		if err = node.CheckStream(dctx, nc, DataDir(p.DataDir)); err != nil {
+			nc.Close()
+			return nil, err
+		}
+	}
+	return nc, err
+}
+
+// fullWait is how long rows wait for room in a full stream while a job has yet to train what is there: a
+// few snapshots.
+const fullWait = 30 * time.Second
+
+// OpenStream connects to the stream at url, or that of the node in the data directory. disconnect ends the connection.
+func (p *Target) OpenStream(ctx context.Context, url string) (stream source.Stream, disconnect func(), err error) {
+	nc, err := p.DialStream(ctx, url)
+	if err != nil {
+		return nil, nil, err
+	}
+	if stream, err = natsource.New(nc, natsource.Config{FullWait: fullWait}); err != nil {
+		nc.Close()
+		return nil, nil, err
+	}
+	return stream, func() { _ = stream.Close(); nc.Close() }, nil
+}

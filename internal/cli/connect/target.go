@@ -1,0 +1,160 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
+)
+
+const (
+	// dialTimeout is how long a command tries to reach a node before it gives up.
+	DialTimeout = 10 * time.Second
+	// refusedTimeout is how long one that only looks does when nobody listens there.
+	refusedTimeout = 3 * time.Second
+	// readyTimeout is how long a command waits for a cluster that is electing its leader.
+	ReadyTimeout = 20 * time.Second
+	// callTimeout bounds one command; pausing and savepoints wait for a barrier.
+	CallTimeout = 2 * time.Minute
+)
+
+// defaultDataDir is where a node keeps its data unless told otherwise: $TIDEMILL_DATA_DIR, the
+// folder tidemill in the user's configuration folder, or ./tidemill-data where there is none.
+func defaultDataDir() string {
+	if dir := os.Getenv("TIDEMILL_DATA_DIR"); dir != "" {
+		return dir
+	}
+	if dir, err := os.UserConfigDir(); err == nil {
+		return filepath.Join(dir, "tidemill")
+	}
+	return "tidemill-data"
+}
+
+func DataDir(dir string) string {
+	if dir == "" {
+		return defaultDataDir()
+	}
+	return dir
+}
+
+// Target is how a command finds the nodes that it talks to.
+type Target struct {
+	Server   string
+	DataDir  string
+	Security rpc.Security
+	Access   broker.Access // to the stream
+	// waits is how long to wait for a stream that does not answer; 0: as long as somebody does who only looks.
+	StreamWait time.Duration
+}
+
+// Info reads where the node in the data directory can be reached; nothing, when no node ran
+// there.
+func (p *Target) Info() (node.Info, error) {
+	info, err := node.ReadInfo(DataDir(p.DataDir))
+	if errors.Is(err, tidemill.ErrNotFound) && p.DataDir == "" {
+		return node.Info{}, nil
+	}
+	if err != nil && p.DataDir != "" && errors.Is(err, tidemill.ErrNotFound) {
+		return info, &tidemill.InputError{What: err.Error(), Remedy: "check --data-dir, or start a node with it"}
+	}
+	return info, err
+}
+
+// address returns the RPC address of a node.
+func (p *Target) address() (string, error) {
+	if p.Server != "" {
+		return p.Server, nil
+	}
+	info, err := p.Info()
+	if err != nil {
+		return "", err
+	}
+	if info.RPC != "" {
+		return info.RPC, nil
+	}
+	return node.DefaultRPC, nil
+}
+
+// ServingAddress returns the gRPC address of the node in the data directory.
+func (p *Target) ServingAddress() (string, error) {
+	info, err := p.Info()
+	if err != nil {
+		return "", err
+	}
+	if info.ID != "" && info.GRPC == "" {
+		return "", tidemill.Invalid("the node in the data directory does not serve", "name one that does with --serving")
+	}
+	if info.GRPC == "" {
+		return node.DefaultGRPC, nil
+	}
+	return info.GRPC, nil
+}
+
+// Dial returns a connection to addr, which it does not reach for yet.
+func (p *Target) Dial(addr string) (*grpc.ClientConn, error) {
+	if err := p.Security.Validate(); err != nil {
+		return nil, err
+	}
+	cfg := rpc.ClientConfig{Protocols: node.DefaultProtocols()}
+	if p.Security.TLS() {
+		creds, err := p.Security.ClientCredentials()
+		if err != nil {
+			return nil, err
+		}
+		cfg.Credentials = creds
+	}
+	return rpc.Dial(addr, cfg)
+}
+
+// Operator names who gives commands.
+func Operator() string {
+	if u, err := user.Current(); err == nil && u.Username != "" {
+		return u.Username
+	}
+	if u := os.Getenv("USER"); u != "" {
+		return u
+	}
+	return "unknown"
+}
+
+// Unreachable turns an error of a connection that was never made into one that says what to
+// do; others stay as they are.
+func Unreachable(ctx context.Context, err error, who, addr, flag string) error {
+	var wire *rpc.Error
+	if ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) || !errors.As(err, &wire) {
+		return err
+	}
+	_, why, dialled := strings.Cut(wire.Message, "connection error: desc = ")
+	if !dialled {
+		return err
+	}
+	why = strings.Trim(why, `"`)
+	why = why[strings.LastIndex(why, "transport: ")+len("transport: "):]
+	if strings.HasPrefix(why, "Error while dialing") {
+		return fmt.Errorf("no %s answers at %s; start one with `tidemill start`, or name one with %s or --data-dir: %w", who, addr, flag, tidemill.ErrUnavailable)
+	}
+	return fmt.Errorf("the %s at %s cannot be talked to: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
+}
+
+// WhileNotReady calls f again, at most for as long as given, while it says that the moment is wrong.
+func WhileNotReady[T any](ctx context.Context, most time.Duration, f func() (T, error)) (T, error) {
+	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
+	for {
+		v, err := f()
+		if !errors.Is(err, tidemill.ErrNotReady) || time.Since(begin) > most || !wait.Wait(ctx) {
+			return v, err
+		}
+	}
+}

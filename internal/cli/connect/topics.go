@@ -1,0 +1,90 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/rights"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/topics"
+)
+
+// OnlyRights returns the rights of the command's certificate, unless it has a role that the embedded stream admits.
+func (p *Target) OnlyRights() rights.Set {
+	own, _, err := p.Security.Own()
+	if err != nil || slices.ContainsFunc(own.Roles, func(role string) bool { return role != rpc.RoleClient }) {
+		return nil // dialling reports an unusable certificate
+	}
+	return own.Rights
+}
+
+// OpenTopics is openStream for commands that only write. With a certificate that has rights instead of a role,
+// they go through a node.
+func (p *Target) OpenTopics(ctx context.Context, url string) (stream source.Stream, disconnect func(), err error) {
+	if url != "" || len(p.OnlyRights()) == 0 {
+		return p.OpenStream(ctx, url)
+	}
+	c, err := p.Connect()
+	if err != nil {
+		return nil, nil, err
+	}
+	return topics.NewClient(c.Conn), c.Close, nil
+}
+
+// changeTopic changes a topic of stream through the node, which records that in its audit log. It calls direct instead if the node cannot
+// make the change: it is down, uses another stream, has no role that may change topics, or is of an earlier release.
+func (p *Target) changeTopic(ctx context.Context, stream source.Stream, topic source.Info, byNode func(*topics.Client) error, direct func() error) error {
+	if node, ok := stream.(*topics.Client); ok {
+		return byNode(node)
+	}
+	c, err := p.Connect()
+	if err != nil { // --data-dir names no node
+		return direct()
+	}
+	defer c.Close()
+	node := topics.NewClient(c.Conn)
+	if !hasTopic(ctx, node, topic) {
+		return direct()
+	}
+	if err := byNode(node); !errors.Is(err, tidemill.ErrDenied) && status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	return direct()
+}
+
+// hasTopic reports whether a node answers, and has this very topic.
+func hasTopic(ctx context.Context, node *topics.Client, topic source.Info) bool {
+	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
+	defer cancel()
+	t, err := node.Open(ctx, topic.Name)
+	if err != nil {
+		return false
+	}
+	defer t.Close()
+	info, err := t.Info(ctx)
+	return err == nil && info.Identity == topic.Identity
+}
+
+// DeleteTopic deletes a topic of stream; see audited.
+func (p *Target) DeleteTopic(ctx context.Context, stream source.Stream, topic source.Info) error {
+	return p.changeTopic(ctx, stream, topic,
+		func(node *topics.Client) error { return node.Delete(ctx, topic.Name) },
+		func() error { return stream.Delete(ctx, topic.Name) })
+}
+
+// ConfigureTopic applies settings to a topic of stream; see audited.
+func (p *Target) ConfigureTopic(ctx context.Context, stream source.Stream, t source.Topic, s topics.Settings) error {
+	topic, err := t.Info(ctx)
+	if err != nil {
+		return err
+	}
+	return p.changeTopic(ctx, stream, topic,
+		func(node *topics.Client) error { return node.Configure(ctx, topic.Name, s) },
+		func() error { return s.Apply(ctx, stream, topic.Name) })
+}

@@ -1,0 +1,59 @@
+package display
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+)
+
+// Console receives the notes and the progress of a running command. The zero value discards both.
+type Console struct {
+	// Note receives each message that is not part of the command's result.
+	Note func(text string)
+	// Terminal is where progress bars are drawn; nil if the output is not a terminal.
+	Terminal io.Writer
+	// Width is the number of columns of Terminal.
+	Width int
+}
+
+// Notef formats a message and passes it to c.Note.
+func (c Console) Notef(format string, args ...any) {
+	if c.Note != nil {
+		c.Note(fmt.Sprintf(format, args...))
+	}
+}
+
+// NewBar returns a progress bar on c.Terminal.
+func (c Console) NewBar() *Bar { return &Bar{w: c.Terminal, width: c.Width} }
+
+// Bar is one line that is written again and again on a terminal, and nothing elsewhere.
+type Bar struct {
+	w     io.Writer
+	width int
+	last  time.Time
+	shown bool
+}
+
+// Show replaces the line, at most ten times a second. part is how much is done, in [0, 1], or
+// negative when that is unknown.
+func (b *Bar) Show(part float64, text string) {
+	if b.w == nil || time.Since(b.last) < 100*time.Millisecond {
+		return
+	}
+	b.last, b.shown, text = time.Now(), true, Cell(text)
+	if part >= 0 {
+		const cells = 24
+		full := int(min(part, 1) * cells)
+		text = strings.Repeat("█", full) + strings.Repeat("░", cells-full) + fmt.Sprintf(" %3.0f%%  ", 100*min(part, 1)) + text
+	}
+	fmt.Fprint(b.w, "\r\x1b[2K", Clip(text, b.width-1))
+}
+
+// Done removes the line.
+func (b *Bar) Done() {
+	if b.shown {
+		fmt.Fprint(b.w, "\r\x1b[2K")
+		b.shown = false
+	}
+}

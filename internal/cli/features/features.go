@@ -1,0 +1,173 @@
+package features
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// defaultMaxPages is how much features remembers of one key's windows where train.max_rows does not say: up to about a gigabyte.
+const defaultMaxPages = 4 << 20
+
+// Options names a job, its input and the table to write.
+type Options struct {
+	Job   string // path of the job file, or "-" for Stdin
+	Stdin io.Reader
+	// Input names a file or a topic. If it is empty, the job's own topic is read.
+	Input string
+	Read  file.Options // settings for reading Input if that is a file
+	// Output is the path of the table. Its extension selects the format.
+	Output     string
+	NewParquet input.NewParquet
+
+	Target    connect.Target
+	StreamURL string // overrides Target's stream
+	Console   display.Console
+}
+
+// Result is what features prints.
+type Result struct {
+	Output string   `json:"output"`
+	Rows   int64    `json:"rows"`
+	Made   []string `json:"made"` // columns that were made
+	// Rows without a time, which were left out, and with one that is still to come.
+	Untimed int64 `json:"untimed,omitempty"`
+	// Excluded counts rows for which the job's condition is not true; they are left out.
+	Excluded int64 `json:"excluded,omitempty"`
+	// Repeated counts the rows that the job's dedup leaves out.
+	Repeated int64 `json:"repeated,omitempty"`
+	// NotNumbers counts by column the values that are missing because what was computed is no number, or could not be read.
+	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
+	Future     int64            `json:"future,omitempty"`
+	// See windowed.Pages.
+	Forgotten int64 `json:"forgotten,omitempty"`
+	Late      int64 `json:"late,omitempty"`
+	Beyond    int64 `json:"beyond,omitempty"`
+	Long      int64 `json:"long,omitempty"`
+	// WholeFrom is when windows no longer reach back before the first row that the topic still holds.
+	WholeFrom *time.Time `json:"whole_from,omitempty"`
+	Notes     []string   `json:"notes,omitempty"`
+}
+
+// Run writes the rows of a topic or file, together with the columns that a job computes, to the table o.Output.
+func Run(ctx context.Context, o Options) (_ *Result, err error) {
+	to, err := input.OutputFormat(o.Output)
+	if err != nil {
+		return nil, err
+	}
+	data, err := input.ReadJob(o.Stdin, o.Job)
+	if err != nil {
+		return nil, err
+	}
+	data, located, err := jobfile.AsYAML(spec.Plain(data), o.Job)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = located(err) }()
+	doc, err := spec.Parse(data, o.Job)
+	if err != nil {
+		return nil, err
+	}
+	if err := jobfile.HoldModels(doc, o.Job); err != nil {
+		return nil, err
+	}
+	var l *rowLog
+	if _, err := file.FormatOf(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) {
+		l, err = fileLog(o.Input, o.Output, doc.Spec, o.Read)
+		if err != nil {
+			return nil, err
+		}
+	} else if l, err = topicLog(ctx, o.Console, &o.Target, o.StreamURL, o.Input, doc); err != nil {
+		return nil, err
+	}
+	defer l.close()
+	return write(ctx, &o, doc, l, to)
+}
+
+// write writes the table of l. What was there under its name is replaced once the new one is whole.
+func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, format file.Format) (_ *Result, err error) {
+	output := o.Output
+	made, err := doc.Columns(l.schema)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := windowed.Compile(doc.Spec, l.schema, doc.Place)
+	if err != nil {
+		return nil, err
+	}
+	spread := plan.Spread(l.name)
+	spread.Grown = l.grown
+	if l.partitions > 1 { // what cannot work is found before the first partition was read whole
+		for p := range l.partitions {
+			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
+				return nil, err
+			}
+		}
+	}
+	part := output + ".part"
+	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	if err != nil {
+		return nil, input.FileError(part, err)
+	}
+	defer func() {
+		if err != nil {
+			_ = f.Close()
+			_ = os.Remove(part)
+		}
+	}()
+	b := bufio.NewWriterSize(f, 1<<20)
+	w, err := file.NewWriter(b, format, made.Schema(feature.WithoutCopies(plan.Schema())), o.NewParquet)
+	if err != nil {
+		return nil, err
+	}
+	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: defaultMaxPages, now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
+	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
+	if m := doc.Spec.Train.MaxRows; m > 0 {
+		t.maxPages = int(min(m, 1<<31))
+	}
+	bar := o.Console.NewBar()
+	defer bar.Done()
+	for p := range l.partitions {
+		pages := plan.Pages(t.maxPages)
+		err := l.read(ctx, p, 1<<62, func(first int64, rows arrow.RecordBatch) error {
+			bar.Show(-1, fmt.Sprintf("%s rows", display.Count(t.out.Rows)))
+			if l.partitions > 1 {
+				if err := spread.See(p, rows); err != nil {
+					return err
+				}
+			}
+			return t.add(p, first, pages, rows)
+		})
+		if err != nil {
+			return nil, err
+		}
+		t.out.Forgotten, t.out.Late, t.out.Beyond = t.out.Forgotten+pages.Forgotten, t.out.Late+pages.Late, t.out.Beyond+pages.Beyond
+		t.out.Long += pages.Long
+	}
+	if err := errors.Join(w.Close(), b.Flush(), f.Close()); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(part, output); err != nil {
+		return nil, err
+	}
+	bar.Done()
+	t.addNotes(spread.Strays())
+	return &t.out, nil
+}

@@ -1,0 +1,186 @@
+package features
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// rowLog is a topic or a file as it is at one moment: partitions of rows, each in its order.
+type rowLog struct {
+	name       string
+	schema     *arrow.Schema
+	partitions int
+	grown      bool   // it had fewer partitions once
+	truncated  []bool // by partition: rows came before the first that it holds
+	// read gives f the first rows of a partition, at most so many, with the offset of each batch's first.
+	read  func(ctx context.Context, p int, most int64, f func(first int64, rows arrow.RecordBatch) error) error
+	place func(p int, offset int64) string // names a row
+	close func()
+}
+
+// fileLog opens a file, which is a log of one partition. output is another file.
+func fileLog(name, output string, s *tidemill.Spec, opts file.Options) (*rowLog, error) {
+	if err := input.Check([]string{name}); err != nil {
+		return nil, err
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, input.FileError(name, err)
+	}
+	in, err := f.Stat()
+	if out, oerr := os.Stat(output); err == nil && oerr == nil && os.SameFile(in, out) {
+		err = tidemill.Invalid("--output is the file that is read", "give the table another name")
+	}
+	var rs file.Rows
+	if err == nil {
+		opts.Names = jobfile.Columns(s)
+		rs, err = file.OpenRows(name, f, opts)
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return &rowLog{
+		name: name, schema: rs.Schema(), partitions: 1, truncated: make([]bool, 1),
+		read: func(ctx context.Context, _ int, most int64, give func(int64, arrow.RecordBatch) error) error {
+			for most > 0 && ctx.Err() == nil {
+				c, err := rs.Next(int(min(most, input.ChunkRows)))
+				if errors.Is(err, io.EOF) {
+					return nil
+				}
+				if err != nil {
+					return err
+				}
+				most -= c.Rows.NumRows()
+				err = give(c.First, c.Rows)
+				c.Rows.Release()
+				if err != nil {
+					return err
+				}
+			}
+			return ctx.Err()
+		},
+		place: func(_ int, offset int64) string { return fmt.Sprintf("row %d", offset+1) },
+		close: func() { rs.Close(); f.Close() },
+	}, nil
+}
+
+// topicLog opens a topic as far as it has come; "" is the job's own, which may be in Kafka.
+func topicLog(ctx context.Context, con display.Console, p *connect.Target, url, name string, doc *spec.Document) (*rowLog, error) {
+	var (
+		t          source.Topic
+		disconnect func()
+		err        error
+	)
+	if name = cmp.Or(name, doc.Spec.Stream.Topic); doc.Spec.Stream.Kafka != nil && name == doc.Spec.Stream.Topic {
+		t, disconnect, err = p.OpenKafkaTopic(ctx, con, doc.Spec)
+	} else {
+		var stream source.Stream
+		if stream, disconnect, err = p.OpenStream(ctx, url); err == nil {
+			if t, err = stream.Open(ctx, name); err != nil {
+				disconnect()
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	info, err := t.Info(ctx)
+	if err != nil {
+		t.Close()
+		disconnect()
+		return nil, err
+	}
+	l := &rowLog{
+		name: name, schema: info.Schema, partitions: info.Partitions, grown: len(info.Former) > 0,
+		read: func(ctx context.Context, p int, most int64, f func(int64, arrow.RecordBatch) error) error {
+			return readPartition(ctx, t, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, most, f)
+		},
+		place: func(p int, offset int64) string { return fmt.Sprintf("offset %d of partition %d", offset, p) },
+		close: func() { t.Close(); disconnect() },
+	}
+	for _, first := range info.First {
+		l.truncated = append(l.truncated, first > 0)
+	}
+	if s := doc.Spec; info.Partitions > 1 && windowed.Needed(s) && merged.InTimeOrder(s) {
+		l.merge(t, info, *s)
+	}
+	return l, nil
+}
+
+// merge makes l a log of one partition, with the rows of a topic in the order in which a job reads them.
+func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
+	var (
+		batch tidemill.Batch // that is being passed on
+		span  order.Span
+	)
+	place := l.place
+	l.partitions, l.truncated = 1, []bool{slices.Contains(l.truncated, true)}
+	l.read = func(ctx context.Context, _ int, _ int64, f func(int64, arrow.RecordBatch) error) (err error) {
+		if s.Train.OrderBy, err = merged.Column(ctx, &s, t, info); err != nil {
+			return err
+		}
+		return merged.Scan(ctx, t, info, &s, info.First, info.Next, func(b tidemill.Batch, of order.Span) (bool, error) {
+			defer b.Rows.Release()
+			batch, span = b, of
+			return true, f(0, b.Rows)
+		})
+	}
+	l.place = func(_ int, row int64) string {
+		for p, offset := range span.Locate([]int64{batch.Offset(int(row))}) {
+			return place(p, offset)
+		}
+		return ""
+	}
+}
+
+// readPartition gives f the rows of a range, at most so many.
+func readPartition(ctx context.Context, t source.Topic, p int, held tidemill.Range, most int64, f func(int64, arrow.RecordBatch) error) error {
+	if held.Empty() {
+		return nil
+	}
+	r, err := t.Reader(ctx, p, held.First)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	for most > 0 && r.Position() < held.Next {
+		b, err := r.Next(ctx, int(min(most, input.ChunkRows)))
+		if err != nil {
+			return err
+		}
+		if b.Range.Next > held.Next { // rows that came since
+			whole := b
+			b = whole.Slice(tidemill.Range{First: b.Range.First, Next: held.Next})
+			whole.Rows.Release()
+		}
+		if n := b.Rows.NumRows(); n > 0 {
+			most -= n
+			err = f(b.Offset(0), b.Rows)
+		}
+		b.Rows.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package features
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// tableWriter writes a table's rows and notes what was odd.
+type tableWriter struct {
+	plan     *windowed.Plan
+	made     *expr.Columns
+	maker    *expr.Maker
+	w        file.Writer
+	log      *rowLog
+	maxPages int
+	now      time.Time
+	out      Result
+	times    []int64
+	untimed  string // where the first such row is
+	future   string
+}
+
+// add writes rows of a partition, the first of which has that offset.
+func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
+	excluded, err := t.maker.Excluded(rows)
+	if err != nil {
+		return err
+	}
+	if len(excluded) > 0 {
+		t.out.Excluded += int64(len(excluded))
+		out := make([]feature.BadRow, len(excluded))
+		for i, row := range excluded {
+			out[i].Row = row
+		}
+		rows = feature.Drop(rows, out)
+		defer rows.Release()
+	}
+	t.times = t.plan.Times(t.times, rows)
+	soon, earliest := t.now.Add(time.Minute).UnixMilli(), int64(feature.NoTime)
+	for i, ms := range t.times {
+		if earliest == feature.NoTime {
+			earliest = ms
+		}
+		if ms > soon {
+			if t.out.Future++; t.future == "" {
+				t.future = t.log.place(p, first+originalIndex(excluded, i))
+			}
+		}
+	}
+	if t.log.truncated[p] && earliest != feature.NoTime {
+		t.log.truncated[p] = false
+		whole := time.UnixMilli(earliest).Add(t.plan.Longest()).UTC()
+		if t.out.WholeFrom == nil || whole.After(*t.out.WholeFrom) {
+			t.out.WholeFrom = &whole
+		}
+	}
+	bad := t.plan.Check(rows)
+	if len(bad) > 0 && t.untimed == "" {
+		t.untimed = t.log.place(p, first+originalIndex(excluded, bad[0].Row))
+	}
+	t.out.Untimed += int64(len(bad))
+	timed := feature.Drop(rows, bad)
+	defer timed.Release()
+	if timed.NumRows() == 0 {
+		return nil
+	}
+	remembered, err := t.plan.Batch(pages, timed)
+	if err != nil {
+		return err
+	}
+	defer remembered.Release()
+	columns, none, err := t.maker.Made(timed)
+	if err != nil {
+		return err
+	}
+	for i, n := range none {
+		if n > 0 {
+			if t.out.NotNumbers == nil {
+				t.out.NotNumbers = map[string]int64{}
+			}
+			t.out.NotNumbers[t.made.Names()[i]] += int64(n)
+		}
+	}
+	joined := t.made.Join(remembered, columns)
+	defer joined.Release()
+	out := feature.DropRepeats(joined)
+	defer out.Release()
+	t.out.Repeated += joined.NumRows() - out.NumRows()
+	t.out.Rows += out.NumRows()
+	return t.w.Write(out)
+}
+
+// originalIndex returns which row was number i among those that are left without some, which rise.
+func originalIndex(without []int, i int) int64 {
+	for _, row := range without {
+		if row > i {
+			break
+		}
+		i++
+	}
+	return int64(i)
+}
+
+// addNotes says what was odd in words.
+func (t *tableWriter) addNotes(strays int64) {
+	o := &t.out
+	say := func(some bool, text string, args ...any) {
+		if some {
+			o.Notes = append(o.Notes, fmt.Sprintf(text, args...))
+		}
+	}
+	say(o.Excluded > 0, "%s rows are left out, as the job's condition is not true for them", display.Count(o.Excluded))
+	say(o.Repeated > 0, "%s rows are left out, as they repeat the id of an earlier row", display.Count(o.Repeated))
+	for _, name := range slices.Sorted(maps.Keys(o.NotNumbers)) {
+		say(true, "%s: %s values are missing, as they are no numbers or cannot be read", name, display.Count(o.NotNumbers[name]))
+	}
+	say(o.Untimed > 0, "%s rows without a time are left out, the first is %s", display.Count(o.Untimed), t.untimed)
+	say(o.Future > 0, "%s rows have times that are still to come, the first is %s: only rows of such times see them", display.Count(o.Future), t.future)
+	say(o.WholeFrom != nil, "the topic no longer holds its first rows: values are whole from %s on", orTime(o.WholeFrom))
+	say(o.Forgotten > 0, "%s values are missing, as there was no room for their keys: raise train.max_rows above %s", display.Count(o.Forgotten), display.Count(int64(t.maxPages)))
+	say(o.Late > 0, "%s rows came late, after some of what they look back at had made room: raise time.max_out_of_order", display.Count(o.Late))
+	say(o.Beyond > 0, "%s numbers are not finite or too large for a sum, and left out of it", display.Count(o.Beyond))
+	say(o.Long > 0, "%s texts are too long for the column that keeps them, and count as null: raise its max_bytes, which is %d by default", display.Count(o.Long), windowed.DefaultBytes)
+	say(strays > 0, "about %d rows in a thousand lie in another partition than others of their key, and do not see those", strays)
+}
+
+func orTime(t *time.Time) string {
+	if t == nil {
+		return ""
+	}
+	return display.Time(*t)
+}

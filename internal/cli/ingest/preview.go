@@ -1,0 +1,86 @@
+package ingest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// FileReport is what produce --check says of a file.
+type FileReport struct {
+	File string `json:"file"`
+	file.Decision
+	Rows int64 `json:"rows"` // that would be produced
+	Bad  int64 `json:"bad"`  // that would be refused
+	// Refused are the first of them.
+	Refused []Refusal `json:"refused,omitempty"`
+	// Sure: nothing could have been read otherwise.
+	Sure bool `json:"sure"`
+}
+
+type Refusal struct {
+	Line   int    `json:"line"`
+	Column int    `json:"column,omitempty"`
+	What   string `json:"what"`
+	Remedy string `json:"remedy,omitempty"`
+}
+
+// Preview reads a file to its end.
+func Preview(ctx context.Context, con display.Console, name string, opts file.Options) (*FileReport, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, input.FileError(name, err)
+	}
+	defer f.Close()
+	const most = 5
+	l := &FileReport{File: name}
+	opts.Bad = func(b file.BadRow) error {
+		if l.Bad++; l.Bad <= most {
+			l.Refused = append(l.Refused, Refusal{b.Err.Place.Line, b.Err.Place.Column, b.Err.What, b.Err.Remedy})
+		}
+		return nil
+	}
+	opts.Widen = len(opts.Types) == 0
+	rs, err := file.OpenRows(name, f, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer rs.Close()
+	l.Decision = file.Describe(rs)
+	l.Sure = len(l.Warnings) == 0
+	b := con.NewBar()
+	defer b.Done()
+	for {
+		c, err := rs.Next(input.ChunkRows)
+		if errors.Is(err, io.EOF) {
+			return l, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		for k := range l.Columns { // formats that store types have no texts to show
+			for i := 0; (l.Encoding == "" || l.Format == file.VW || l.Format == file.LibSVM) && i < int(c.Rows.NumRows()) && len(l.Columns[k].Samples) < 3; i++ {
+				l.Columns[k].Samples = append(l.Columns[k].Samples, string(rows.AppendJSONValue(nil, c.Rows.Column(k), i)))
+			}
+		}
+		err = file.Within(name, c, rows.MaxAppend, func(c file.Chunk) error {
+			l.Rows += c.Rows.NumRows()
+			return nil
+		}, opts.Bad)
+		c.Rows.Release()
+		if err != nil {
+			return nil, err
+		}
+		b.Show(-1, fmt.Sprintf("reading %s: %s rows", name, display.Count(l.Rows)))
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,168 @@
+package ingest
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/topicctl"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/kafka"
+)
+
+// Result is what produce prints.
+type Result struct {
+	produce.Result
+	Schema     []topicctl.Column `json:"schema"`
+	Partitions int               `json:"partitions"`
+	Seconds    float64           `json:"seconds"`
+}
+
+// Options describes rows to append, and the stream to append them to.
+type Options struct {
+	Config produce.Config
+	// DeadLetter names a file to which malformed rows are appended. If it is empty, a malformed row is an error.
+	DeadLetter string
+	// NoCheck skips the validation of files before the first append.
+	NoCheck bool
+
+	Target    connect.Target
+	StreamURL string // overrides Target's stream
+	// Kafka, if set, names the brokers to write to instead. KafkaReplicas is the replication factor of a new topic, or 0 for the brokers' default.
+	Kafka         *tidemill.KafkaSpec
+	KafkaReplicas int
+
+	Console display.Console
+}
+
+// Produce appends the rows of files or of standard input to a topic.
+func Produce(ctx context.Context, o Options) (_ *Result, err error) {
+	if err := input.Check(o.Config.Files); err != nil {
+		return nil, err
+	}
+	if o.DeadLetter != "" {
+		f, err := os.OpenFile(o.DeadLetter, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+		if err != nil {
+			return nil, input.FileError(o.DeadLetter, err)
+		}
+		w := bufio.NewWriter(f)
+		o.Config.DeadLetter = w
+		defer func() { err = errors.Join(err, w.Flush(), f.Close()) }()
+	}
+	if o.Target.Server != "" && (o.StreamURL != "" || len(o.Target.OnlyRights()) == 0) {
+		return nil, tidemill.Invalid("--server is for certificates with rights, and replaces --stream-url", "with other certificates, or none, give --stream-url or --data-dir")
+	}
+	stream, closeStream, err := openStream(ctx, &o)
+	if err != nil {
+		return nil, err
+	}
+	defer closeStream()
+	return appendRows(ctx, o.Console, stream, o.Config, !o.NoCheck)
+}
+
+// appendRows runs cfg against the stream. If check is set, it validates all files first.
+func appendRows(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config, check bool) (*Result, error) {
+	if check && cfg.Stdin == nil {
+		if err := checkFiles(ctx, con, stream, cfg); err != nil {
+			return nil, err
+		}
+	}
+	b := con.NewBar()
+	began := time.Now()
+	cfg.Progress = func(p produce.Progress) {
+		part := -1.0
+		if p.Size > 0 && p.Read > 0 {
+			part = float64(p.Read) / float64(p.Size)
+		}
+		b.Show(part, fmt.Sprintf("%s rows, %s/s", display.Count(p.Rows+p.Skipped), display.Count(int64(float64(p.Rows)/time.Since(began).Seconds()))))
+	}
+	cfg.Warn = func(file, what string) { con.Notef("%s: %s", file, what) }
+	cfg.Waiting = func() {
+		if cfg.Timeout > 0 {
+			con.Notef("the stream does not answer; waiting for %v at most", cfg.Timeout)
+		} else {
+			con.Notef("the stream does not answer; waiting")
+		}
+	}
+	res, err := untilStopped(ctx, func() (produce.Result, error) { return produce.Run(ctx, stream, cfg) })
+	b.Done()
+	if err != nil {
+		if res.Rows > 0 {
+			con.Notef("%s rows are in %s; the same command goes on from there", display.Count(res.Rows+res.Skipped), cfg.Topic)
+		}
+		return nil, err
+	}
+	out := Result{Result: res, Seconds: time.Since(began).Seconds(), Partitions: len(res.Next)}
+	if t, err := stream.Open(ctx, cfg.Topic); err == nil {
+		if info, err := t.Info(ctx); err == nil {
+			out.Schema = topicctl.Columns(info.Schema)
+		}
+		t.Close()
+	}
+	return &out, nil
+}
+
+// openStream opens the stream that produce writes to.
+func openStream(ctx context.Context, o *Options) (stream source.Stream, closeStream func(), err error) {
+	p, url, settings := &o.Target, o.StreamURL, o.Kafka
+	if settings != nil {
+		if url != "" {
+			return nil, nil, tidemill.Invalid("--kafka and --stream-url at once", "give one or the other")
+		}
+		k, err := kafka.New(kafka.Config{Spec: settings, Replicas: o.KafkaReplicas})
+		if err != nil {
+			return nil, nil, err
+		}
+		return k, func() { _ = k.Close() }, nil
+	}
+	return p.OpenTopics(ctx, url)
+}
+
+// untilStopped returns what run does, or ctx's error two seconds after ctx has ended: who reads from a pipe that nobody
+// writes to does not notice. Then run is left behind, and the process is about to end.
+func untilStopped(ctx context.Context, run func() (produce.Result, error)) (produce.Result, error) {
+	type outcome struct {
+		res produce.Result
+		err error
+	}
+	done := make(chan outcome, 1)
+	go func() {
+		res, err := run()
+		done <- outcome{res, err}
+	}()
+	select {
+	case o := <-done:
+		return o.res, o.err
+	case <-ctx.Done():
+	}
+	const grace = 2 * time.Second
+	select {
+	case o := <-done:
+		return o.res, o.err
+	case <-time.After(grace):
+		return produce.Result{}, ctx.Err()
+	}
+}
+
+// ValueFlags returns the flags in o that change the values of rows, but not the identity of the input.
+func ValueFlags(o *file.Options) (flags []string) {
+	for name, set := range map[string]bool{
+		"--dates": o.Dates != "", "--decimal": o.Decimal != 0, "--encoding": o.Encoding != "", "--missing": len(o.Missing) > 0, "--schema": len(o.Columns) > 0,
+	} {
+		if set {
+			flags = append(flags, name)
+		}
+	}
+	slices.Sort(flags)
+	return flags
+}

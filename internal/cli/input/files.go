@@ -1,0 +1,110 @@
+package input
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// Expand returns the files that arguments stand for, in order: a folder stands for the tables in it and below, by name, and a pattern such as
+// 'day-*.csv' for those that it matches, where no shell has seen to that.
+func Expand(given []string) ([]string, error) {
+	var all []string
+	for _, name := range given {
+		st, err := os.Stat(name)
+		if err != nil && strings.ContainsAny(name, "*?[") {
+			found, globErr := filepath.Glob(name)
+			if !strings.HasPrefix(filepath.Base(name), ".") { // as shells do
+				found = slices.DeleteFunc(found, func(f string) bool { return strings.HasPrefix(filepath.Base(f), ".") })
+			}
+			if globErr != nil || len(found) == 0 {
+				return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no file is called so", Remedy: "check the pattern"}
+			}
+			more, err := Expand(found)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, more...)
+			continue
+		}
+		if err != nil || !st.IsDir() {
+			all = append(all, name)
+			continue
+		}
+		found, err := tablesIn(name)
+		if err != nil {
+			return nil, FileError(name, err)
+		}
+		if len(found) == 0 {
+			return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the folder has no tables", Remedy: "name the files, with --format where their names do not tell"}
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// tablesIn returns the files of a folder whose names tell a format, but for those that programs hide or keep for themselves, and empty ones.
+func tablesIn(dir string) (all []string, err error) {
+	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		own := path != dir && strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_") || strings.HasPrefix(d.Name(), "~$")
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && own:
+			return fs.SkipDir
+		case d.IsDir() || own:
+			return nil
+		}
+		if _, err := file.FormatOf(path); err != nil {
+			return nil //nolint:nilerr // a README, say
+		}
+		if st, err := os.Stat(path); err != nil || st.Size() == 0 {
+			return err
+		}
+		all = append(all, path)
+		return nil
+	})
+	return all, err
+}
+
+// Check finds files that cannot be read before anything is produced.
+func Check(files []string) error {
+	for _, name := range files {
+		if name == "-" {
+			return tidemill.Invalid("- and files at once", "give one or the other")
+		}
+		st, err := os.Stat(name)
+		if err != nil {
+			return FileError(name, err)
+		}
+		if st.IsDir() {
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "this is a directory", Remedy: "name files"}
+		}
+		if st.Mode().IsRegular() && st.Size() == 0 {
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is empty", Remedy: "give one with rows"}
+		}
+	}
+	return nil
+}
+
+// FileError says why a file that was named on the command line cannot be used.
+func FileError(name string, err error) error {
+	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.Cause(err).Error(), Remedy: "check the name"}
+}
+
+// IsFile reports whether an argument means a file: one that exists, or a name that cannot be that of a job or topic, or has a file's ending.
+func IsFile(name string) bool {
+	if info, err := os.Stat(name); err == nil && !info.IsDir() {
+		return true
+	}
+	_, unknown := file.FormatOf(name)
+	return unknown == nil || source.CheckName("topic", name) != nil ||
+		slices.Contains([]string{".yaml", ".yml", ".sql", ".onnx", ".txt", ".ubj"}, strings.ToLower(filepath.Ext(name)))
+}

@@ -1,0 +1,49 @@
+package jobctl
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// Control pauses, resumes, finishes or cancels a job, and returns its status. Any other verb only returns the status. For resume, budget
+// is the new limit on bad rows; if it is empty, the limit is unchanged.
+func Control(ctx context.Context, c *connect.Cluster, name, verb, budget string) (jobs.Status, error) {
+	call := c.Jobs.Get
+	switch verb {
+	case jobs.VerbPause:
+		call = c.Jobs.Pause
+	case jobs.VerbResume:
+		call = func(ctx context.Context, job string) (jobs.Status, error) {
+			return c.Jobs.Resume(ctx, job, budget)
+		}
+	case jobs.VerbFinish:
+		call = c.Jobs.Finish
+	case jobs.VerbCancel:
+		call = c.Jobs.Cancel
+	}
+	return connect.CallJob(ctx, c, name, call)
+}
+
+// Source returns a job as a file that can be submitted again: in YAML, or in SQL if inSQL is set. A pipe has only a SQL form.
+func Source(ctx context.Context, c *connect.Cluster, name string, inSQL bool) (string, error) {
+	text, err := connect.CallJob(ctx, c, name, c.Jobs.Spec)
+	if err != nil {
+		return "", err
+	}
+	switch isPipe := sql.Fills([]byte(text)); {
+	case isPipe && !inSQL:
+		return "", tidemill.Invalid("%s is a pipe, which has no spelling in YAML", "print it by `tidemill job "+name+" --sql`", name)
+	case isPipe || !inSQL:
+		return text, nil
+	}
+	doc, err := spec.Parse([]byte(text), name)
+	if err != nil {
+		return "", err
+	}
+	return sql.Write(doc.Spec)
+}

@@ -1,0 +1,137 @@
+package jobctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// Condition is what job NAME wait waits for.
+type Condition struct {
+	State    string
+	Examples int64
+	Champion int64
+	Timeout  time.Duration
+}
+
+var States = []string{
+	tidemill.JobSubmitted, tidemill.JobValidating, tidemill.JobRunning, tidemill.JobPaused,
+	tidemill.JobFinished, tidemill.JobFailed, tidemill.JobCancelled,
+}
+
+func (u *Condition) Validate() error {
+	if u.State != "" && !slices.Contains(States, u.State) {
+		remedy := "use " + strings.Join(States, ", ")
+		if near := tidemill.Nearest(u.State, States); near != "" {
+			remedy = fmt.Sprintf("did you mean %q?", near)
+		}
+		return tidemill.Invalid("unknown state %q", remedy, u.State)
+	}
+	if u.Examples < 0 || u.Champion < 0 || u.Timeout < 0 {
+		return tidemill.Invalid("--examples, --champion and --timeout are not negative", "leave them out")
+	}
+	if u.State == "" && u.Examples == 0 && u.Champion == 0 {
+		u.State = tidemill.JobFinished
+	}
+	return nil
+}
+
+// met reports whether st is what was waited for, and never when it cannot become so. A job that has finished meets no condition until
+// its last version is judged.
+func (u *Condition) met(st jobs.Status) (ok, never bool) {
+	trained := (u.State == "" || st.State == u.State) && st.Examples >= u.Examples
+	ok = trained && st.Champion >= u.Champion
+	if st.State == tidemill.JobFinished { // the champion may still change; the state and the examples cannot
+		return ok && (!st.Judging || st.Trouble != ""), !trained
+	}
+	return ok, tidemill.JobOver(st.State) && !ok
+}
+
+// mayChange reports whether a model whose job has ended may still get a champion of at least this number: a version is under test, or
+// the model has a rival. It also reports true if that cannot be found out.
+func mayChange(ctx context.Context, c *connect.Cluster, model string, champion int64) bool {
+	versions, err := c.Versions(ctx, model, false)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return true
+	}
+	if slices.ContainsFunc(versions, func(v judge.VersionStatus) bool {
+		return v.Number >= champion && (v.Serves || v.Waits != "" || v.Outside() && v.Decision == tidemill.Held)
+	}) {
+		return true
+	}
+	var all []wire.Contender
+	if err := c.Command(ctx, "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return true
+	}
+	return slices.ContainsFunc(all, func(c wire.Contender) bool { return c.Kind == wire.ContenderRival })
+}
+
+// Wait follows the job until it is what u says.
+func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, progress func(jobs.Status)) (jobs.Status, error) {
+	wctx := ctx
+	if u.Timeout > 0 {
+		// Not a deadline, which would travel with the call: the server could end it before the time is over here, and its
+		// answer would be taken for a failure.
+		var cancel context.CancelFunc
+		wctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer time.AfterFunc(u.Timeout, cancel).Stop()
+	}
+
+	var st jobs.Status
+	err := c.Follow(wctx, name, func(now jobs.Status) (bool, error) {
+		st = now
+		ok, never := u.met(st)
+		switch {
+		case ok:
+			return true, nil
+		case st.State == tidemill.JobFinished && !st.Judging && !never:
+			if never = !mayChange(wctx, c, st.Model, u.Champion); never {
+				// A decision may have come since st was taken.
+				now, err := connect.CallJob(wctx, c, name, c.Jobs.Get)
+				if err != nil {
+					return false, err
+				}
+				st = now
+				if ok, _ := u.met(st); ok {
+					return true, nil
+				}
+			}
+		}
+		switch {
+		case st.State == tidemill.JobPaused && u.State != tidemill.JobPaused:
+			return false, fmt.Errorf("job %q is paused after %d examples, and goes on only when it is resumed: %s", name, st.Examples, cmp.Or(st.Reason, "nobody said why"))
+		case never:
+			why := ""
+			if st.Reason != "" {
+				why = ": " + st.Reason
+			}
+			return false, fmt.Errorf("job %q is %s after %d examples, champion %s, and will not be what was waited for%s", name, st.State, st.Examples, display.Version(st.Champion), why)
+		}
+		progress(st)
+		return false, nil
+	})
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		err = ctx.Err()
+	case wctx.Err() != nil && st.State == "":
+		err = fmt.Errorf("nobody said within %s how job %q is: %w", u.Timeout, name, context.DeadlineExceeded)
+	case wctx.Err() != nil && st.State == tidemill.JobFinished && st.Judging:
+		err = fmt.Errorf("job %q is finished, and its last version is still being judged after %s: %w", name, u.Timeout, context.DeadlineExceeded)
+	case wctx.Err() != nil:
+		err = fmt.Errorf("job %q is %s after %s, with %d examples, champion %s: %w", name, st.State, u.Timeout, st.Examples, display.Version(st.Champion), context.DeadlineExceeded)
+	}
+	return st, err
+}

@@ -1,0 +1,44 @@
+package jobctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// Watch follows a job until it ends or ctx ends, and returns its last status. It calls update with every status, and then trouble
+// if the job has a new reason for not making progress. A job that pauses or fails is an error; the end of ctx is not.
+func Watch(ctx context.Context, c *connect.Cluster, name string, update func(jobs.Status) error, trouble func(st jobs.Status, reason string)) (jobs.Status, error) {
+	var (
+		last     jobs.Status
+		reported string
+	)
+	err := c.Follow(ctx, name, func(st jobs.Status) (bool, error) {
+		if err := update(st); err != nil {
+			return false, err
+		}
+		last = st
+		switch reason := cmp.Or(st.Reason, st.Trouble); {
+		case st.State == tidemill.JobPaused:
+			return false, fmt.Errorf("job %s is paused: %s. It goes on with `tidemill job %s resume`", st.Job, cmp.Or(st.Reason, "nobody said why"), st.Job)
+		case st.State == tidemill.JobFailed:
+			return false, errors.New("the job failed: " + st.Reason)
+		case tidemill.JobOver(st.State):
+			return true, nil
+		case reason != reported:
+			if reported = reason; reason != "" {
+				trouble(st, reason)
+			}
+		}
+		return false, nil
+	})
+	if ctx.Err() != nil {
+		return last, nil
+	}
+	return last, err
+}

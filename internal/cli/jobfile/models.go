@@ -1,0 +1,70 @@
+package jobfile
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/spec"
+)
+
+// Model is one that a job's columns compute with.
+type Model struct {
+	Name string // as the job says it
+	Data []byte
+}
+
+// ReadModels reads and checks those of a job, relative to its own folder.
+func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
+	var out []Model
+	for _, name := range expr.Scored(doc.Spec) {
+		path := name
+		if specFile != "-" && !filepath.IsAbs(name) {
+			path = filepath.Join(filepath.Dir(specFile), name)
+		}
+		bad := func(what, remedy string) error {
+			return &tidemill.InputError{Place: doc.Place("columns"), What: what, Remedy: remedy}
+		}
+		info, err := os.Stat(path)
+		switch {
+		case err != nil:
+			return nil, bad(fmt.Sprintf("model file %s: %v", path, patherr.Cause(err)), "give its path relative to the job's file")
+		case !info.Mode().IsRegular() || info.Size() > foreign.MaxBytes:
+			return nil, bad(fmt.Sprintf("%s is no file of at most %d MiB", path, foreign.MaxBytes>>20), "")
+		}
+		data, err := input.ReadModel(path)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := foreign.Read(data); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		out = append(out, Model{name, data})
+	}
+	return out, nil
+}
+
+// HoldModels has this process compute the columns of a job that need model files.
+func HoldModels(doc *spec.Document, specFile string) error {
+	files, err := ReadModels(doc, specFile)
+	if err != nil {
+		return err
+	}
+	sums := map[string]string{}
+	for _, f := range files {
+		sum := sha256.Sum256(f.Data)
+		sums[f.Name] = hex.EncodeToString(sum[:])
+		if _, err := foreign.Hold(sums[f.Name], func() ([]byte, error) { return f.Data, nil }); err != nil {
+			return err
+		}
+	}
+	doc.Change(func(s *tidemill.Spec) { s.Files = sums })
+	return nil
+}

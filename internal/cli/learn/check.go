@@ -1,0 +1,65 @@
+package learn
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// check finds what no model can learn, before anything is stored.
+func (l *learner) check() error {
+	t := l.table
+	if err := l.checkFlags(); err != nil {
+		return err
+	}
+	label := tidemill.LabelSpec{Column: l.Job.Label, Type: l.Job.Task}
+	if err := t.Check(&label); err != nil {
+		return err
+	}
+	l.task = cmp.Or(label.Type, tidemill.Binary)
+	if t.Order.By == "" {
+		return nil
+	}
+	stood := fmt.Sprintf("the table was sorted by %q, which new rows are not", t.Order.By)
+	switch t.Order.By {
+	case t.Order.Time:
+		stood = fmt.Sprintf("the table had the newest row first, by %q", t.Order.By)
+	case l.Job.Label:
+		stood = fmt.Sprintf("the table stood in blocks of %q, or was sorted by it, which new rows are not", t.Order.By)
+	}
+	switch {
+	case t.TooLarge:
+		l.notes = append(l.notes, stood+": it is too large to be put into another order here: shuffle its lines for a better model, or sort them by time")
+		return nil
+	case t.Shuffled:
+		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were shuffled, by seed %d", stood, l.Table.Seed))
+	default:
+		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were put into the order of %q", stood, t.Order.Time))
+	}
+	for _, c := range t.Counting {
+		if c != l.Job.Label && !slices.Contains(l.Job.Ignore, c) {
+			l.Job.Ignore = append(l.Job.Ignore, c)
+			l.notes = append(l.notes, fmt.Sprintf("column %q counts the rows as they stood in the table: it is left out", c))
+		}
+	}
+	return nil
+}
+
+// checkFlags refuses the flags that the node would refuse only after the table is stored.
+func (l *learner) checkFlags() error {
+	if tasks := []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}; l.Job.Task != "" && !slices.Contains(tasks, l.Job.Task) {
+		return tidemill.Invalid("unknown task %q", "use binary, regression or multiclass", l.Job.Task)
+	}
+	for _, column := range l.Job.Ignore {
+		if err := l.table.CheckColumn(column); err != nil {
+			return err
+		}
+	}
+	if l.Job.Model == "" {
+		return nil
+	}
+	return snapshot.CheckName("model", l.Job.Model)
+}

@@ -1,0 +1,120 @@
+package learn
+
+import (
+	"context"
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
+)
+
+// maxExampleColumns is how many columns are written out in a question; a wider table is asked about by its file.
+const maxExampleColumns = 40
+
+// examples returns lines for a shell that ask the served model about a row of the table. curl is "" where nothing answers
+// over HTTP.
+func (l *learner) examples(ctx context.Context, model string) (predict, curlLine string, err error) {
+	addr, err := l.Target.ServingAddress()
+	if err != nil {
+		return "", "", err
+	}
+	conn, err := l.Target.Dial(addr)
+	if err != nil {
+		return "", "", err
+	}
+	defer conn.Close()
+	inputs, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() ([]oipclient.Input, error) { return oipclient.New(conn).Inputs(ctx, model, "") })
+	if err != nil {
+		return "", "", err
+	}
+	row := l.table.Example()
+	var fields []string
+	type tensor struct {
+		Name     string `json:"name"`
+		Datatype string `json:"datatype"`
+		Shape    []int  `json:"shape"`
+		Data     []any  `json:"data"`
+	}
+	var tensors []tensor
+	for _, in := range inputs {
+		v, ok := row[in.Name]
+		if !ok || in.List {
+			continue
+		}
+		fields = append(fields, in.Name+"="+v)
+		if datatype, x, ok := jsonValue(in.Datatype, v); ok {
+			tensors = append(tensors, tensor{in.Name, datatype, []int{1}, []any{x}})
+		}
+	}
+	predict = fmt.Sprintf("tidemill predict %s --file %s", model, display.ShellWord(l.Table.Files[0]))
+	if len(fields) == len(inputs) && len(fields) <= maxExampleColumns {
+		var b strings.Builder
+		cw := csv.NewWriter(&b)
+		_ = cw.Write(fields)
+		cw.Flush()
+		if line := strings.TrimSuffix(b.String(), "\n"); !strings.Contains(line, "\n") {
+			predict = fmt.Sprintf("tidemill predict %s --row %s", model, display.ShellWord(line))
+		}
+	}
+	info, err := l.Target.Info()
+	if err != nil || len(tensors) != len(inputs) || len(tensors) > maxExampleColumns || info.ID != "" && info.HTTP == "" {
+		return predict, "", nil
+	}
+	http := info.HTTP
+	if http == "" {
+		http = node.DefaultHTTP
+	}
+	body, err := json.Marshal(map[string]any{"inputs": tensors})
+	if err != nil {
+		return predict, "", nil
+	}
+	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curl(&l.Target, http), model, display.ShellQuote(string(body))), nil
+}
+
+// jsonValue is a value written as text, as the protocol's JSON has it, and the datatype to send it as.
+func jsonValue(datatype, v string) (as string, x any, ok bool) {
+	switch datatype {
+	case "BYTES":
+		return datatype, v, true
+	case "BOOL":
+		b, err := strconv.ParseBool(v)
+		return datatype, b, err == nil
+	case "FP64", "FP32", "FP16":
+		x, err := strconv.ParseFloat(v, 64)
+		return datatype, x, err == nil
+	}
+	if n, err := strconv.ParseInt(v, 10, 64); err == nil {
+		return datatype, n, true
+	}
+	// As a number a time would need the unit of the topic's column.
+	_, err := tidemill.ParseTime(v)
+	return "BYTES", v, err == nil
+}
+
+// curl returns the beginning of a line that asks a node over HTTP.
+func curl(p *connect.Target, url string) string {
+	if !p.Security.TLS() {
+		return "curl http://" + url
+	}
+	line := "curl"
+	for _, f := range []struct{ flag, file string }{{"cacert", p.Security.CA}, {"cert", p.Security.Cert}, {"key", p.Security.Key}} {
+		if f.file != "" {
+			line += " --" + f.flag + " " + display.ShellWord(f.file)
+		}
+	}
+	return line + " https://" + url
+}
+
+// Example holds shell commands that request a prediction for a row of the table.
+type Example struct {
+	Predict string
+	Curl    string // empty if the row cannot be sent over HTTP
+	Err     error  // set instead of the commands if the model does not answer yet
+}

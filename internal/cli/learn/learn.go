@@ -1,0 +1,218 @@
+package learn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/cli/start"
+	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/tableload"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// Options describes a table to learn from, and the node to learn on.
+type Options struct {
+	// Table names the files and says how to read them. Run sets its label and its task from Job.
+	Table tableload.Config
+	// Job holds the label and the optional settings. Run chooses its topic, and its model name if that is empty.
+	Job jobfile.Minimal
+	// NoJobFile suppresses the job file that is otherwise written next to the first input file.
+	NoJobFile bool
+	// Examples makes Run wait until the champion answers, and fill in Result.Example.
+	Examples bool
+
+	Target    connect.Target
+	StreamURL string // overrides Target's stream
+	// Node configures the node that Run starts if none is running. Run sets its data directory and TLS files from Target.
+	Node start.Options
+	// Exit stops that node after training. Otherwise it serves until the context ends.
+	Exit bool
+
+	Console display.Console
+}
+
+// learner is the state of one call of Run.
+type learner struct {
+	Options
+	report func(*Result) error
+	table  *tableload.Table
+	task   string // Job.Task, or else the task inferred from the label's values
+	notes  []string
+
+	embedded    bool  // whether the node runs in this process
+	submitted   bool  // whether this call started the job, rather than finding it running
+	named       bool  // whether the user chose the model's name
+	earlierRows int64 // number of rows of other tables that the model was trained on before
+}
+
+// Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then
+// keeps serving until ctx ends, unless o.Exit is set.
+func Run(ctx context.Context, o Options, report func(*Result) error) error {
+	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
+	o.Table.Read.Names = append([]string{o.Job.Label}, o.Job.Ignore...)
+	l := &learner{Options: o, report: report}
+	return l.run(ctx)
+}
+
+// run reads the files, finds or starts a node, and has the model learned there.
+func (l *learner) run(ctx context.Context) error {
+	b := l.Console.NewBar()
+	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
+	table, err := tableload.Open(ctx, l.Table)
+	b.Done()
+	if err != nil {
+		return err
+	}
+	defer table.Close()
+	l.table, l.notes = table, append(l.notes, table.Warnings...)
+	if err := l.check(); err != nil {
+		return err
+	}
+	if l.nodeRunning(ctx) {
+		return l.learn(ctx)
+	}
+	return l.runEmbedded(ctx)
+}
+
+// learn has a node learn the table, and tells how it went.
+func (l *learner) learn(ctx context.Context) error {
+	c, err := l.Target.Connect()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if _, err := connect.Call(ctx, c, c.Jobs.List); err != nil { // waits for a trainer that leads
+		return err
+	}
+	stream, closeStream, err := l.Target.OpenTopics(ctx, l.StreamURL)
+	if err != nil {
+		return err
+	}
+	defer closeStream()
+	have, err := l.chooseTopic(ctx, stream)
+	if err != nil {
+		return err
+	}
+	topics, err := stream.Topics(ctx)
+	if err != nil {
+		return err
+	}
+	b := l.Console.NewBar()
+	err = l.table.Put(ctx, stream, l.Job.Topic, have, func(p produce.Progress) {
+		b.Show(-1, fmt.Sprintf("storing: %s rows", display.Count(have+p.Rows+p.Skipped)))
+	})
+	b.Done()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	st, before, err := l.submit(ctx, c, stream, have)
+	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job
+		if derr := stream.Delete(ctx, l.Job.Topic); derr != nil {
+			l.Console.Notef("topic %s could not be deleted again: %v", l.Job.Topic, derr)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if st, err = l.follow(ctx, c, st); err != nil {
+		if ctx.Err() != nil && l.submitted && !l.embedded { // a node of this command ends with it
+			l.stopJob(ctx, c, st.Job)
+		}
+		return err
+	}
+	r, err := l.result(ctx, c, st, float64(st.Examples-before)/time.Since(began).Seconds())
+	if err != nil {
+		return err
+	}
+	return l.report(r)
+}
+
+// stopJob ends the job of an interrupted command with a last snapshot, from which the same command continues.
+func (l *learner) stopJob(ctx context.Context, c *connect.Cluster, job string) {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), connect.ReadyTimeout)
+	defer stop()
+	if _, err := c.Jobs.Finish(ctx, job); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid: it has ended already
+		l.Console.Notef("job %s may still be training (%v); end it with: tidemill job %s cancel", job, err, job)
+		return
+	}
+	l.Console.Notef("job %s is stopped; what was learned is kept, and the same command continues", job)
+}
+
+// chooseTopic finds the topic that holds the table, or the beginning of it, and returns how many of its rows are there. A topic of
+// the table's name that holds anything else is left alone.
+func (l *learner) chooseTopic(ctx context.Context, stream source.Stream) (have int64, err error) {
+	base := filepath.Base(l.Table.Files[0])
+	for _, ext := range []string{".gz", filepath.Ext(strings.TrimSuffix(base, ".gz"))} {
+		base = strings.TrimSuffix(base, ext)
+	}
+	name := jobfile.Name(base)
+	if l.named = l.Job.Model != ""; !l.named {
+		l.Job.Model = name
+	} else {
+		name = jobfile.Name(l.Job.Model)
+	}
+	for i := 1; ; i++ {
+		l.Job.Topic = name
+		if i > 1 {
+			l.Job.Topic = fmt.Sprintf("%s-%d", name, i)
+		}
+		have, same, err := l.table.Compare(ctx, stream, l.Job.Topic)
+		if err != nil || same {
+			if same && i > 1 {
+				l.notes = append(l.notes, fmt.Sprintf("topic %s holds other rows: these are in %s", name, l.Job.Topic))
+			}
+			return have, err
+		}
+	}
+}
+
+// follow shows how the job goes, until it is over and its last version is decided on.
+func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status) (jobs.Status, error) {
+	b := l.Console.NewBar()
+	defer b.Done()
+	next, job := int64(1000), st.Job
+	err := c.Follow(ctx, job, func(now jobs.Status) (bool, error) {
+		st = now
+		if st.State == tidemill.JobPaused || tidemill.JobOver(st.State) && st.State != tidemill.JobFinished {
+			return false, fmt.Errorf("job %q is %s: %s", job, st.State, cmp.Or(st.Reason, "nobody said why"))
+		}
+		if st.State == tidemill.JobFinished && !st.Judging {
+			return true, nil
+		}
+		line := progressLine(st)
+		if st.State == tidemill.JobFinished {
+			line = "learned; the last version is being judged"
+		}
+		b.Show(float64(st.Examples)/float64(max(1, l.table.Rows())), line)
+		if l.Console.Terminal == nil && st.Examples >= next && st.State != tidemill.JobFinished {
+			l.Console.Notef("%s", line)
+			for next <= st.Examples {
+				next *= 4
+			}
+		}
+		return false, nil
+	})
+	return st, err
+}
+
+// progressLine is how far a job is, beside what needs no model.
+func progressLine(st jobs.Status) string {
+	p := st.Progress
+	s := fmt.Sprintf("%s rows: progressive loss %s, a constant's %s", display.Count(st.Examples), display.Number(p.Loss), display.Number(p.PriorLoss))
+	if p.Accuracy > 0 {
+		s += fmt.Sprintf("; right %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
+	}
+	return s
+}

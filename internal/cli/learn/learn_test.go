@@ -1,0 +1,135 @@
+package learn
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/clitest"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/tableload"
+)
+
+// options returns the options for learning y from a file with the given text.
+func options(t *testing.T, target connect.Target, dir, table string) Options {
+	return Options{
+		Target: target, Node: clitest.NodeOptions(t), Exit: true,
+		Table: tableload.Config{Files: []string{clitest.WriteFile(t, dir, "rows.csv", table)}, Seed: 1},
+		Job:   jobfile.Minimal{Label: "y", Delay: jobfile.Delay{Delay: tidemill.Delay{Forever: true}}},
+	}
+}
+
+func mustLearn(t *testing.T, o Options) (result *Result) {
+	t.Helper()
+	if err := Run(t.Context(), o, func(r *Result) error { result = r; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+func hasNote(r *Result, text string) bool {
+	return slices.ContainsFunc(r.Notes, func(note string) bool { return strings.Contains(note, text) })
+}
+
+func TestStartsANodeIfNoneRuns(t *testing.T) {
+	dir := t.TempDir()
+	o := options(t, connect.Target{DataDir: filepath.Join(dir, "data")}, dir, clitest.Table(1500))
+	o.Examples = true
+	r := mustLearn(t, o)
+	if r.Model != "rows" || r.Rows != 1500 || r.Task != tidemill.Binary || r.Columns["y"] != tidemill.AsLabel || !r.NodeStops {
+		t.Errorf("result: %+v", r)
+	}
+	if r.Loss >= r.ConstantLoss || r.ServedVersion == 0 || r.Version == nil || !r.Version.Serves {
+		t.Errorf("loss %v, baseline %v, champion %d", r.Loss, r.ConstantLoss, r.ServedVersion)
+	}
+	if e := r.Example; e.Err != nil || !strings.HasPrefix(e.Predict, "tidemill predict rows --row ") || !strings.Contains(e.Curl, "/v2/models/rows/infer") {
+		t.Errorf("example: %+v", e)
+	}
+	if text, err := os.ReadFile(r.JobFile); err != nil || !strings.HasPrefix(string(text), jobFileHead) {
+		t.Errorf("job file %q: %v\n%s", r.JobFile, err, text)
+	}
+}
+
+func TestReusesAnEarlierJob(t *testing.T) {
+	target, dir := clitest.StartNode(t), t.TempDir()
+	o := options(t, target, dir, clitest.Table(300))
+	o.NoJobFile = true
+	first := mustLearn(t, o)
+	if first.Rows != 300 || first.NodeStops || first.JobFile != "" {
+		t.Errorf("first run: %+v", first)
+	}
+	if r := mustLearn(t, o); r.Status.Digest != first.Status.Digest || !hasNote(r, "nothing is new") {
+		t.Errorf("the same table was trained again: %q", r.Notes)
+	}
+	o = options(t, target, dir, clitest.Table(400))
+	if r := mustLearn(t, o); r.Model != "rows" || r.Rows != 400 || !hasNote(r, "the table has grown") {
+		t.Errorf("grown table: model %s, %d rows, %q", r.Model, r.Rows, r.Notes)
+	}
+	o.Job.Label = "x"
+	if r := mustLearn(t, o); r.Model != "rows-x" || r.Task != tidemill.Regression || r.Accuracy != nil || r.RelativeError == nil {
+		t.Errorf("another label: %+v", r)
+	}
+}
+
+func TestRefusesBadOptionsBeforeStartingANode(t *testing.T) {
+	for want, job := range map[string]jobfile.Minimal{
+		"price":        {Label: "price"},
+		"unknown task": {Label: "y", Task: "ranking"},
+		"town":         {Label: "y", Ignore: []string{"town"}},
+		"../m":         {Label: "y", Model: "../m"},
+	} {
+		dir := t.TempDir()
+		o := options(t, connect.Target{DataDir: filepath.Join(dir, "data")}, dir, clitest.Table(50))
+		o.Job = job
+		if err := Run(t.Context(), o, nil); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v", job, err)
+		}
+		if _, err := os.Stat(o.Target.DataDir); err == nil {
+			t.Errorf("%+v: the data directory was created", job)
+		}
+	}
+}
+
+func TestVerdict(t *testing.T) {
+	for want, r := range map[string]Result{
+		"50.0 % smaller":   {Loss: 0.3, ConstantLoss: 0.6},
+		"25.0 % smaller":   {Loss: 0.3, ConstantLoss: 0.6, Served: &tidemill.ServedLoss{Loss: 0.45, Baseline: 0.6}},
+		"change over time": {Loss: 0.3, ConstantLoss: 0.6, Served: &tidemill.ServedLoss{Loss: 0.6, Baseline: 0.6}},
+		"no better":        {Loss: 0.6, ConstantLoss: 0.6},
+		"worse":            {Loss: 0.7, ConstantLoss: 0.6},
+		"one label":        {},
+	} {
+		if got := new(learner).verdict(r); !strings.Contains(got, want) {
+			t.Errorf("verdict %q lacks %q", got, want)
+		}
+	}
+}
+
+func TestLeakWarningKeepsIgnoredColumns(t *testing.T) {
+	l := &learner{Options: Options{Table: tableload.Config{Files: []string{"my rows.csv"}}, Job: jobfile.Minimal{Label: "y", Ignore: []string{"id"}}}}
+	choice := &tidemill.Choice{Columns: []tidemill.ColumnUse{{Name: "x"}}}
+	if got := l.leakWarning(choice); got != "" {
+		t.Errorf("warning without a leak: %s", got)
+	}
+	choice.Columns = append(choice.Columns, tidemill.ColumnUse{Name: "refund", Tells: 0.98})
+	if got := l.leakWarning(choice); !strings.Contains(got, "98 %") || !strings.HasSuffix(got, "tidemill learn 'my rows.csv' --label y --ignore id,refund\n") {
+		t.Errorf("warning: %s", got)
+	}
+}
+
+func TestJobFileNeverReplacesAnEditedOne(t *testing.T) {
+	dir := t.TempDir()
+	data := filepath.Join(dir, "rows.csv")
+	if generated := clitest.WriteFile(t, dir, "m.job.yaml", jobFileHead); jobFileName(data, "m") != generated {
+		t.Error("a generated job file is not reused")
+	}
+	clitest.WriteFile(t, dir, "m.job.yaml", "model: m\n")
+	if got := filepath.Base(jobFileName(data, "m")); got != "m.job-2.yaml" {
+		t.Errorf("the job is written to %s", got)
+	}
+}

@@ -1,0 +1,75 @@
+package learn
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/start"
+	"github.com/tidemill/tidemill/internal/node"
+)
+
+// nodeRunning reports whether a node answers.
+func (l *learner) nodeRunning(ctx context.Context) bool {
+	if l.Target.Server != "" || l.StreamURL != "" {
+		return true
+	}
+	if l.Target.DataDir != "" || os.Getenv("TIDEMILL_DATA_DIR") != "" {
+		if info, err := node.ReadInfo(connect.DataDir(l.Target.DataDir)); err != nil || info.RPC == "" {
+			return false // the default address would be somebody else's
+		}
+	}
+	c, err := l.Target.Connect()
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, connect.DialTimeout)
+	defer cancel()
+	_, err = c.Jobs.List(ctx)
+	return err == nil || !errors.Is(err, tidemill.ErrUnavailable)
+}
+
+// runEmbedded runs a node in this process, learns there, and serves until ctx ends.
+func (l *learner) runEmbedded(ctx context.Context) error {
+	l.Node.Node.DataDir, l.Node.Node.Security, l.Node.Node.DrainTimeout = l.Target.DataDir, l.Target.Security, 20*time.Second
+	cfg, err := l.Node.Config()
+	if err != nil {
+		return err
+	}
+	cfg.ServePoll = 200 * time.Millisecond
+	n, err := node.New(cfg)
+	if err != nil {
+		return err
+	}
+	l.Target.DataDir, l.embedded = cfg.DataDir, true
+	nctx, stop := context.WithCancel(ctx)
+	defer stop()
+	done := make(chan error, 1)
+	go func() { done <- n.Run(nctx) }()
+	select {
+	case <-n.Ready():
+	case err := <-done:
+		return start.StartupError(err)
+	}
+	err = l.learn(nctx)
+	if err == nil && !l.Exit {
+		l.Console.Notef("\nThe model is served until Ctrl-C; its data stay in %s.", cfg.DataDir)
+		select {
+		case <-ctx.Done():
+		case err := <-done:
+			return err
+		}
+	}
+	stop()
+	if nerr := <-done; nerr != nil && !errors.Is(nerr, context.Canceled) && err == nil {
+		err = nerr
+	}
+	if errors.Is(err, context.Canceled) {
+		l.Console.Notef("stopped; what was learned is kept in %s, and the same command goes on", cfg.DataDir)
+	}
+	return err
+}

@@ -1,0 +1,217 @@
+package learn
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/upload"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// Result is the JSON that learn prints. Served is the headline figure. The other figures are progressive: means over all rows, each
+// predicted before it was learned. A figure without meaning for the label is null.
+type Result struct {
+	Model         string            `json:"model"`
+	Rows          int64             `json:"rows"`
+	Loss          float64           `json:"loss"`
+	ConstantLoss  float64           `json:"constant_loss"`
+	Accuracy      *float64          `json:"accuracy"`
+	AUC           *float64          `json:"auc"`
+	RelativeError *float64          `json:"relative_error"`
+	ServedVersion int64             `json:"served_version"` // 0: none
+	Decision      string            `json:"decision"`       // on the version that serves, or else on the newest; "" without any
+	Reason        string            `json:"reason"`         // of the decision
+	Columns       map[string]string `json:"columns"`        // name → what it was taken for
+	Notes         []string          `json:"notes"`
+	RowsPerSecond float64           `json:"rows_per_second"`
+	Task          string            `json:"task"`    // what the label was taken for
+	Classes       []string          `json:"classes"` // the label's values in the order of predictions; of two, the second one's probability is predicted
+
+	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
+
+	Status jobs.Status `json:"-"` // final status of the job
+	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.
+	Version     *judge.VersionStatus `json:"-"`
+	RunNotes    []string             `json:"-"` // the notes on how the table was read and which earlier job was reused
+	JobFile     string               `json:"-"` // path of the job file; empty if none was written
+	Verdict     string               `json:"-"` // a sentence that compares the model with the baseline
+	LeakWarning string               `json:"-"` // warning about columns that may leak the label; empty if there are none
+	NodeStops   bool                 `json:"-"` // whether the node stops when Run returns
+	Example     Example              `json:"-"` // set if Options.Examples is true and a version serves
+}
+
+// result prints what came of it.
+func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status, speed float64) (*Result, error) {
+	p := st.Progress
+	r := Result{
+		Model: st.Model, Rows: st.Examples - l.earlierRows, Loss: p.Loss, ConstantLoss: p.PriorLoss, ServedVersion: st.Champion, Served: st.Served,
+		Columns: map[string]string{}, Notes: []string{}, RowsPerSecond: speed,
+	}
+	text, err := connect.CallJob(ctx, c, st.Job, c.Jobs.Spec)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := spec.Parse([]byte(text), "the job")
+	if err != nil {
+		return nil, err
+	}
+	task := cmp.Or(doc.Spec.Label.Type, tidemill.Binary)
+	r.Task, r.Classes = task, classes(doc.Spec.Label)
+	switch task {
+	case tidemill.Regression:
+		r.RelativeError = &p.NE
+	case tidemill.Binary:
+		r.AUC, r.Accuracy = &p.AUC, &p.Accuracy
+	default:
+		r.Accuracy = &p.Accuracy
+	}
+	if st.Choice != nil {
+		for _, u := range st.Choice.Columns {
+			r.Columns[u.Name] = u.As
+		}
+		r.Notes = append(r.Notes, st.Choice.Notes...)
+	}
+	r.Notes = append(r.Notes, l.notes...)
+	if n := st.Bad.Counts[tidemill.Unlabelled]; n > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s rows without a label were passed over", display.Count(n)))
+	}
+	if st.BadRows > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s rows could not be used: tidemill job %s", display.Count(st.BadRows), st.Job))
+	}
+	versions, err := c.Versions(ctx, st.Model, true)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return nil, err
+	}
+	var judged *judge.VersionStatus
+	for i := range versions {
+		if v := &versions[i]; judged == nil || !judged.Serves || v.Serves {
+			judged = v
+		}
+	}
+	if judged != nil {
+		r.Decision, r.Reason = judged.Decision, judged.Reason
+		if last := &versions[len(versions)-1]; last != judged && last.Decision == tidemill.Held {
+			l.notes = append(l.notes, fmt.Sprintf("version %d has learned all rows and does not serve: %s", last.Number, last.Reason))
+			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
+		}
+	}
+	file := ""
+	if !l.NoJobFile {
+		file = jobFileName(l.Table.Files[0], st.Model)
+		if werr := os.WriteFile(file, []byte(jobFileHead+text), 0o644); werr != nil {
+			r.Notes = append(r.Notes, fmt.Sprintf("the job file could not be written: %v; tidemill job %s --yaml prints it", patherr.Cause(werr), st.Job))
+			file = ""
+		}
+	}
+	r.Status, r.Version, r.RunNotes, r.JobFile = st, judged, l.notes, file
+	r.Verdict, r.LeakWarning, r.NodeStops = l.verdict(r), l.leakWarning(st.Choice), l.embedded && l.Exit
+	if l.Examples && judged != nil && judged.Serves {
+		r.Example.Predict, r.Example.Curl, r.Example.Err = l.examples(ctx, st.Model)
+	}
+
+	return &r, nil
+}
+
+// classes are the label's values in the order of predictions, where the job names them.
+func classes(l tidemill.LabelSpec) []string {
+	if len(l.Positive) > 0 && len(l.Negative) > 0 {
+		return []string{l.Negative[0], l.Positive[0]}
+	}
+	return l.Classes
+}
+
+// ModelLoss returns the loss of a job's versions, whether they serve or not.
+func ModelLoss(s *tidemill.ServedLoss) float64 {
+	if s.Of == tidemill.OfConstant {
+		return s.VersionsLoss
+	}
+	return s.Loss
+}
+
+// leakWarning names columns that may have made a model look too good, and how to learn without them; "" where there are none.
+func (l *learner) leakWarning(c *tidemill.Choice) string {
+	if c == nil {
+		return ""
+	}
+	var names []string
+	most := 0.0
+	for _, u := range c.Columns {
+		if u.Tells > 0 {
+			names, most = append(names, u.Name), max(most, u.Tells)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	var ignore strings.Builder
+	w := csv.NewWriter(&ignore)
+	_ = w.Write(append(slices.Clone(l.Job.Ignore), names...))
+	w.Flush()
+	verb := "tells"
+	if len(names) > 1 {
+		verb = "tell"
+	}
+	return fmt.Sprintf("But %s alone %s up to %.0f %% of the label. If that is known only once the label is, learn without it:\n  tidemill learn %s --label %s --ignore %s\n",
+		strings.Join(names, ", "), verb, 100*most, l.files(), display.ShellWord(l.Job.Label), display.ShellWord(strings.TrimSuffix(ignore.String(), "\n")))
+}
+
+// files are the files as words of a shell.
+func (l *learner) files() string {
+	var words []string
+	for _, f := range l.Table.Files {
+		words = append(words, display.ShellWord(f))
+	}
+	return strings.Join(words, " ")
+}
+
+// verdict compares the model with the baseline in a sentence. It uses the progressive loss only if there is no headline figure.
+func (l *learner) verdict(r Result) string {
+	const worth = 0.005 // less is no difference to speak of
+	loss, baseline := r.Loss, r.ConstantLoss
+	if s := r.Served; s != nil {
+		loss, baseline = ModelLoss(s), s.Baseline
+	}
+	switch gain := 1 - loss/baseline; {
+	case !(r.ConstantLoss > 0 && baseline > 0):
+		return "A constant makes no error here: there was one label only."
+	case gain >= worth:
+		return fmt.Sprintf("The model is better than a constant: its loss is %s smaller.", display.Percent(gain))
+	case r.Loss < 0.8*r.ConstantLoss: // the columns do predict the label of the next row
+		return "The model is no better than a constant on later rows, although it is on the very next ones: the data change over time. A job that keeps learning may do better."
+	case gain > -worth:
+		return fmt.Sprintf("The model is as good as a constant and no better: the columns say little about %q, or the rows are too few.", l.Job.Label)
+	default:
+		return fmt.Sprintf("The model is worse than a constant, by %s of its loss: the columns say little about %q, or the rows are too few.", display.Percent(-gain), l.Job.Label)
+	}
+}
+
+// jobFileName is where the job is written: beside the first file, under a name that is free or was ours.
+func jobFileName(data, model string) string {
+	dir := filepath.Dir(data)
+	for i := 1; ; i++ {
+		name := filepath.Join(dir, model+".job.yaml")
+		if i > 1 {
+			name = filepath.Join(dir, fmt.Sprintf("%s.job-%d.yaml", model, i))
+		}
+		was, err := input.ReadWhole(name, "a job file", upload.MaxJobBytes)
+		if _, serr := os.Stat(name); serr != nil || err == nil && strings.HasPrefix(string(was), jobFileHead) {
+			return name
+		}
+	}
+}
+
+const jobFileHead = "# Written by tidemill learn; it is written anew each time. To keep changes, save it under another name.\n"

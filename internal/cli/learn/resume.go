@@ -1,0 +1,177 @@
+package learn
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// submit starts the job, or takes up the one that has learned from these rows before. before is how many rows it had learned.
+func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
+	job := &jobs.Submission{File: "the job", UntilEnd: true}
+	asked := l.Job.Model
+	for i := 0; ; i++ {
+		name := asked
+		if i > 0 {
+			name = jobfile.Name(asked + "-" + l.Job.Label)
+		}
+		if i > 1 {
+			name = fmt.Sprintf("%s-%d", name, i)
+		}
+		l.Job.Model = name
+		was, err := connect.CallJob(ctx, c, name, c.Jobs.Get)
+		if errors.Is(err, tidemill.ErrNotFound) {
+			break
+		}
+		if err != nil {
+			return st, 0, err
+		}
+		predicts, err := l.sameTarget(ctx, c, was)
+		if err != nil {
+			return st, 0, err
+		}
+		if !predicts {
+			continue
+		}
+		sameDelay, err := l.sameDelay(ctx, c, was)
+		if err != nil {
+			return st, 0, err
+		}
+		if was.Topic != l.Job.Topic || !l.sameIgnored(was.Choice) || !sameDelay {
+			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.Job.Topic {
+				continue // still learning from elsewhere, or of the same rows with other columns or another delay
+			}
+			if !sameDelay {
+				l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, with another label delay than before: its versions go on", name))
+				break
+			}
+			l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, from other rows or columns than before: its versions go on", name))
+			reads, err := l.sameColumns(ctx, stream, was)
+			if err != nil {
+				return st, 0, err
+			}
+			if was.Snapshot > 0 && reads {
+				job.From.Name, job.From.Yes = fmt.Sprintf("%s/%d", name, was.Snapshot), true
+				l.Job.From, before, l.earlierRows = "earliest", was.Examples, was.Examples
+			}
+			break
+		}
+		learned := was.Cut.Rows()
+		switch {
+		case !tidemill.JobOver(was.State):
+			return was, was.Examples, nil
+		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == have:
+			l.notes = append(l.notes, "nothing is new: this is what was learned from these rows before")
+			return was, was.Examples, nil
+		case was.State == tidemill.JobFinished && was.Snapshot > 0 && learned <= have:
+			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
+			why := "the table has grown"
+			if learned < have {
+				why = "training was interrupted"
+			}
+			l.notes = append(l.notes, fmt.Sprintf("%s: %s rows were learned before, and %s are new", why, display.Count(learned), display.Count(l.table.Rows()-learned)))
+		}
+		break
+	}
+	if l.named && l.Job.Model != asked {
+		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or still learns: this one is %s", asked, l.Job.Model))
+	}
+	st, err = l.start(ctx, c, job)
+	l.submitted = err == nil
+	return st, before, err
+}
+
+// start submits the job. The default delay is left out where it is refused: by older programs in the cluster, or for a job that continues
+// one of an older edition. A trainer of an older program reports that only as an unknown key.
+func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
+	job.YAML = l.Job.YAML()
+	sub, err := c.Submit(ctx, job)
+	if l.Job.Delay.Given || !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "delay") {
+		return sub.Status, err
+	}
+	l.Job.Delay = jobfile.Delay{}
+	job.YAML = l.Job.YAML()
+	if sub, err = c.Submit(ctx, job); err == nil {
+		l.notes = append(l.notes, "the job has an older edition of the rules, in which each label counts as known at once: the model may do worse on later rows than its loss says")
+	}
+	return sub.Status, err
+}
+
+// sameDelay reports whether a job has the label delay that this command asks for. Without --delay, so does any job of an edition without delays.
+func (l *learner) sameDelay(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
+	s, err := submittedSpec(ctx, c, st.Job)
+	if err != nil {
+		return false, err
+	}
+	return s.Label.Delay == l.Job.Delay.Delay || !l.Job.Delay.Given && s.Rules < tidemill.RulesLanes, nil
+}
+
+// submittedSpec returns the spec of a job.
+func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemill.Spec, error) {
+	text, err := connect.CallJob(ctx, c, job, c.Jobs.Spec)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := spec.Parse([]byte(text), "the job")
+	if err != nil {
+		return nil, err
+	}
+	return doc.Spec, nil
+}
+
+// sameTarget reports whether a job has the label and the task that this command asks for. Without --task, a job whose task was inferred too
+// keeps it, even if the table now suggests another one.
+func (l *learner) sameTarget(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
+	if st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
+		return false, nil
+	}
+	if l.Job.Task == "" && !autospec.TaskGiven(st.Choice) {
+		return true, nil
+	}
+	s, err := submittedSpec(ctx, c, st.Job)
+	if err != nil {
+		return false, err
+	}
+	return cmp.Or(s.Label.Type, tidemill.Binary) == l.task, nil
+}
+
+// sameIgnored reports whether a job leaves out the columns that this command ignores, and was told to ignore no others.
+func (l *learner) sameIgnored(c *tidemill.Choice) bool {
+	return !slices.ContainsFunc(c.Columns, func(u tidemill.ColumnUse) bool {
+		if slices.Contains(l.Job.Ignore, u.Name) {
+			return u.As != tidemill.AsLeftOut && u.As != tidemill.AsLabel
+		}
+		return autospec.Ignored(u)
+	})
+}
+
+// sameColumns reports whether the table has exactly the columns that a job learned from, with the same types and the same ones ignored.
+func (l *learner) sameColumns(ctx context.Context, stream source.Stream, st jobs.Status) (bool, error) {
+	columns := slices.DeleteFunc(slices.Clone(st.Choice.Columns), func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsCount || u.As == tidemill.AsEarlier })
+	schema := l.table.Schema()
+	if !l.sameIgnored(st.Choice) || len(columns) != schema.NumFields() || slices.ContainsFunc(columns, func(u tidemill.ColumnUse) bool { return !schema.HasField(u.Name) }) {
+		return false, nil
+	}
+	topic, err := stream.Open(ctx, st.Topic)
+	if errors.Is(err, tidemill.ErrNotFound) { // the old types are unknown, so types that a schema file sets may be new
+		return len(l.Table.Read.Columns) == 0, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	return err == nil && l.table.SameTypes(info.Schema), err
+}

@@ -1,0 +1,81 @@
+package modelctl
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"gocloud.dev/blob"
+	"google.golang.org/grpc/codes"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+)
+
+// Exported is the result of export.
+type Exported struct {
+	Model   string   `json:"model"`
+	Version int64    `json:"version"`
+	File    string   `json:"file"`
+	Bytes   int64    `json:"bytes"`
+	Probes  bool     `json:"probes"`
+	Windows []string `json:"windows,omitempty"`
+}
+
+// ExportOptions selects a version and the file to write it to.
+type ExportOptions struct {
+	Model    string // MODEL, MODEL@V or MODEL@LABEL
+	Path     string
+	Target   connect.Target
+	Store    string // URL of the object store; empty to read it through the node
+	NoProbes bool   // whether to leave out the version's probe rows
+}
+
+// Export writes a version to one self-contained file.
+func Export(ctx context.Context, o ExportOptions) (*Exported, error) {
+	c, err := o.Target.Connect()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	out, err := export(ctx, c, &o)
+	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
+		return nil, tidemill.Invalid("the node at %s does not host the object store", "name the node that does with --server, or the bucket with --store", c.Addr)
+	}
+	return out, c.AddRemedy(ctx, err)
+}
+
+func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exported, error) {
+	model, version, err := parse.ModelOrLabel(f.Model)
+	if err != nil {
+		return nil, err
+	}
+	var store *blob.Bucket
+	if f.Store == "" {
+		store = remoteblob.Open(c.Conn)
+	} else if store, err = snapshot.OpenBucketFor(ctx, f.Store, snapshot.ReadAccess); err != nil {
+		return nil, err
+	}
+	defer store.Close()
+	m, err := exported.Find(ctx, store, model, version)
+	if err != nil {
+		return nil, err
+	}
+	if f.NoProbes {
+		exported.DropProbes(m)
+	}
+	out := &Exported{Model: model, Version: m.Version.Number, File: f.Path}
+	out.Probes = slices.ContainsFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes })
+	for _, column := range m.Spec.Columns {
+		if column.Expr == "" {
+			out.Windows = append(out.Windows, column.Name)
+		}
+	}
+	out.Bytes, err = exported.WriteFile(ctx, f.Path, store, m)
+	return out, err
+}

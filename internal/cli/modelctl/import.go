@@ -1,0 +1,105 @@
+package modelctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/cli/jobctl"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// ImportOptions describes a model file to import.
+type ImportOptions struct {
+	jobs.Import
+	Target connect.Target
+	Path   string // path of the model file
+	// CheckPath names a file of rows with the predictions of the model's own library; empty for no such check.
+	CheckPath string
+	Parquet   file.Opener
+	Console   display.Console
+}
+
+// Import uploads a model file, and creates a version from it.
+func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
+	o, path := &opts.Import, opts.Path
+	data, err := input.ReadModel(path)
+	if err != nil {
+		return jobs.Imported{}, err
+	}
+	if _, err := foreign.Read(data); err != nil && !exported.Known(data) { // before anything is sent
+		return jobs.Imported{}, fmt.Errorf("%s: %w", path, err)
+	}
+	c, err := opts.Target.Connect()
+	if err != nil {
+		return jobs.Imported{}, err
+	}
+	defer c.Close()
+	sums, err := jobctl.UploadModels(ctx, c, []jobfile.Model{{Name: o.File, Data: data}})
+	if err != nil {
+		return jobs.Imported{}, err
+	}
+	o.Sum = sums[o.File]
+	if opts.CheckPath != "" {
+		if o.Check, err = rowsToCheck(ctx, c, &opts); err != nil {
+			return jobs.Imported{}, err
+		}
+	}
+	return connect.Call(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.Jobs.Import(ctx, o) })
+}
+
+// checkedRows is how many rows of the file of --check are read.
+const checkedRows = 1000
+
+// rowsToCheck encodes the first rows of a file. The model's inputs get the types that they have in the topic.
+func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([]byte, error) {
+	o, name := &imp.Import, imp.CheckPath
+	preview, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.Jobs.PreviewImport(ctx, o, "") })
+	if err != nil {
+		return nil, err
+	}
+	topic, err := predict.DecodeRows(preview.Rows)
+	if err != nil {
+		return nil, err
+	}
+	defer topic.Release()
+	opts := file.Options{Parquet: imp.Parquet, Names: colname.Of(topic.Schema()), Types: map[string]arrow.DataType{}}
+	for _, j := range preview.Joins {
+		if f, _ := colname.Field(topic.Schema(), j.Column); f.Type != nil && !arrow.IsInteger(f.Type.ID()) { // pandas writes integers with gaps as 7.0
+			opts.Types[f.Name] = f.Type
+		}
+	}
+	in, err := os.Open(name)
+	if err != nil {
+		return nil, input.FileError(name, err)
+	}
+	defer in.Close()
+	rows, err := input.OpenRows(imp.Console, name, in, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	chunk, err := rows.Next(checkedRows)
+	if errors.Is(err, io.EOF) {
+		return nil, tidemill.Invalid("%s has no rows", "give some hundred rows with the library's predictions", name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer chunk.Rows.Release()
+	return predict.EncodeRows(chunk.Rows)
+}

@@ -1,0 +1,65 @@
+package modelctl
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// awaitLabel waits until the node of the data directory answers to a label, so that the next command can use it. Other nodes hear of it as
+// soon; nobody waits where none can be asked.
+func awaitLabel(ctx context.Context, p *connect.Target, model, label string) {
+	if p.Server != "" {
+		return
+	}
+	addr, err := p.ServingAddress()
+	if err != nil {
+		return
+	}
+	conn, err := p.Dial(addr)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, connect.DialTimeout)
+	defer cancel()
+	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
+		_, err := oipclient.New(conn).Inputs(ctx, model, label)
+		if !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrNotReady) || !wait.Wait(ctx) {
+			return
+		}
+	}
+}
+
+// SetLabel gives a version a label, or removes the label if l.Version is 0. It returns all labels of the model with their versions.
+func SetLabel(ctx context.Context, p *connect.Target, l judge.Label) (map[string]int64, error) {
+	c, err := p.Connect()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	defer cancel()
+	all, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (map[string]int64, error) {
+		return c.Judge.Label(ctx, l)
+	})
+	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
+		return nil, tidemill.Invalid("the node at %s is older than this program and knows no labels", "bring it up to date", c.Addr)
+	}
+	if err != nil {
+		return nil, c.AddRemedy(ctx, err)
+	}
+	if l.Version != 0 {
+		awaitLabel(ctx, p, l.Model, l.Name)
+	}
+	return all, nil
+}

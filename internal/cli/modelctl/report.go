@@ -1,0 +1,115 @@
+package modelctl
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/chart"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/cli/predict"
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// Report is what a report is made of.
+type Report struct {
+	Model      string             `json:"model"`
+	Serves     string             `json:"serves"`
+	History    *history.Model     `json:"history"`
+	Evaluation *replay.Evaluation `json:"evaluation,omitempty"`
+	Figures    []chart.Figure     `json:"figures"`        // what the page draws
+	HTML       string             `json:"html,omitempty"` // the file that was written
+	Page       *chart.Report      `json:"-"`
+}
+
+// NewReport collects the history of the model o.Model. If o.Path is set, it also evaluates the model on those rows.
+func NewReport(ctx context.Context, o predict.Options, metrics replay.Options) (*Report, error) {
+	model, _, err := parse.ModelOrLabel(o.Model)
+	if err != nil {
+		return nil, err
+	}
+	c, err := o.Target.Connect()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	out := Report{Model: model}
+	if out.History, out.Serves, err = modelHistory(ctx, c, model); err != nil {
+		return nil, err
+	}
+	if o.Path != "" {
+		if out.Evaluation, err = predict.Evaluate(ctx, o, metrics); err != nil {
+			return nil, err
+		}
+	}
+	drawn := out.page(o.Path)
+	rows, past := drawn.Figures()
+	out.Figures = slices.Concat(rows, past)
+	out.Page = drawn
+	return &out, nil
+}
+
+// modelHistory asks how a model has done so far, and what serves.
+func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
+	judged, err := history.Ask(ctx, commander{c}, model, nil)
+	if err != nil {
+		return nil, "", err
+	}
+	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	var list []jobs.Status
+	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
+		return nil, "", err
+	}
+	serves := "No version serves"
+	for i := range list {
+		j := &list[i]
+		if j.Model != model || j.Pipe != nil {
+			continue
+		}
+		switch {
+		case len(j.Constant) > 0:
+			serves = "A constant answers, since no version does better"
+		case j.Champion > 0:
+			serves = fmt.Sprintf("Version %d serves", j.Champion)
+		}
+		m.Now = jobs.Now(j)
+		m.Learned, err = history.AskLearned(ctx, commander{c}, j.Job)
+		return m, serves, err
+	}
+	if len(m.Versions) == 0 {
+		return nil, "", fmt.Errorf("there is no model %q: %w", model, tidemill.ErrNotFound)
+	}
+	return m, "No job trains it", nil
+}
+
+// commander gives commands, and explains what nobody answers.
+type commander struct{ c *connect.Cluster }
+
+func (a commander) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
+	var raw json.RawMessage
+	err := a.c.Command(ctx, job, verb, args, &raw)
+	return raw, err
+}
+
+// page returns what is drawn; rows is where labelled ones are from.
+func (r *Report) page(rows string) *chart.Report {
+	page := &chart.Report{Model: r.History, Serves: r.Serves, Zone: time.Local}
+	if e := r.Evaluation; e != nil {
+		page.Evaluation = &chart.Evaluation{
+			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
+			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.Remarks(display.Count),
+		}
+	}
+	return page
+}
+
+// maxGroups is how many values of a column a report has.
+const maxGroups = 50

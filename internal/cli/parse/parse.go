@@ -1,0 +1,114 @@
+package parse
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// Model reads MODEL or MODEL@V; version is "" for the champion.
+func Model(s string) (model, version string, err error) {
+	model, version, has := strings.Cut(s, "@")
+	if err := snapshot.CheckName("model", model); err != nil {
+		return "", "", err
+	}
+	if !has {
+		return model, "", nil
+	}
+	version = strings.TrimPrefix(version, "v")
+	if version == "champion" {
+		return model, "", nil
+	}
+	if n, err := strconv.ParseInt(version, 10, 64); err != nil || n < 1 {
+		return "", "", tidemill.Invalid("%q names no version", "write MODEL@N with N from 1 on", s)
+	}
+	return model, version, nil
+}
+
+// ModelOrLabel reads MODEL, MODEL@V or MODEL@LABEL, for requests.
+func ModelOrLabel(s string) (model, version string, err error) {
+	if model, name, has := strings.Cut(s, "@"); has && (name == "previous" || registry.CheckLabel(name) == nil) {
+		return model, name, snapshot.CheckName("model", model)
+	}
+	return Model(s)
+}
+
+// Bytes reads a size such as 500MB or 20GiB.
+func Bytes(s string) (int64, error) {
+	digits := strings.TrimRight(s, "BKMGTIbkmgti ")
+	unit := strings.ToLower(strings.TrimSpace(s[len(digits):]))
+	scale, ok := map[string]int64{
+		"": 1, "b": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
+		"k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40,
+		"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
+	}[unit]
+	var n int64
+	if _, err := fmt.Sscanf(digits+"\n", "%d\n", &n); err != nil || !ok || n < 1 || n > (1<<62)/scale {
+		return 0, tidemill.Invalid("%q is not a size", "give bytes, or a number with KiB, MiB, GiB or TiB", s)
+	}
+	return n * scale, nil
+}
+
+// Age reads a duration that may be in days or weeks.
+func Age(s string) (time.Duration, error) {
+	for unit, hours := range map[string]int{"d": 24, "w": 7 * 24} {
+		if n, err := strconv.Atoi(strings.TrimSuffix(s, unit)); err == nil && strings.HasSuffix(s, unit) && n > 0 && n < 1e5 {
+			return time.Duration(n*hours) * time.Hour, nil
+		}
+	}
+	return time.ParseDuration(s)
+}
+
+// Keep reads what --keep says: an age, a size, room, or several with commas between them, or all.
+func Keep(s string) (source.Keep, error) {
+	var k source.Keep
+	if s == "all" {
+		return k, nil
+	}
+	for part := range strings.SplitSeq(s, ",") {
+		part = strings.TrimSpace(part)
+		age, ageErr := Age(part)
+		bytes, sizeErr := Bytes(part)
+		switch {
+		case part == "room" && !k.Room:
+			k.Room = true
+		case ageErr == nil && age > 0 && k.Age == 0:
+			k.Age = age
+		case ageErr != nil && sizeErr == nil && k.Bytes == 0 && strings.Trim(part, "0123456789") != "":
+			k.Bytes = bytes
+		default:
+			return k, tidemill.Invalid("--keep %q", "give an age such as 7d or 12h, a size such as 10GiB, both as 7d,10GiB, room, or all", s)
+		}
+	}
+	return k, nil
+}
+
+// GossipKey reads a gossip key: hex, base64, or the name of a file that holds one.
+func GossipKey(s string) ([]byte, error) {
+	if s == "" {
+		return nil, nil
+	}
+	if b, err := os.ReadFile(s); err == nil {
+		s = strings.TrimSpace(string(b))
+	}
+	valid := func(b []byte, err error) bool {
+		return err == nil && (len(b) == 16 || len(b) == 24 || len(b) == 32)
+	}
+	if b, err := hex.DecodeString(s); valid(b, err) {
+		return b, nil
+	}
+	if b, err := base64.StdEncoding.DecodeString(s); valid(b, err) {
+		return b, nil
+	}
+	// The key itself is not repeated: it may end up in a log.
+	return nil, tidemill.Invalid("the gossip key is neither 16, 24 or 32 bytes in hex or base64, nor a file with them", "make one with: openssl rand -hex 32")
+}

@@ -1,0 +1,55 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// Evaluate measures a version on the labelled rows of the file o.Path, or of the topic with that name if there is no such file.
+func Evaluate(ctx context.Context, o Options, metrics replay.Options) (*replay.Evaluation, error) {
+	requests, q, err := newSession(ctx, &o)
+	if err != nil {
+		return nil, err
+	}
+	defer q.close()
+	_, err = os.Stat(o.Path)
+	onTopic := q.file == nil && o.Path != "-" && errors.Is(err, os.ErrNotExist) && source.CheckName("topic", o.Path) == nil
+	if !onTopic {
+		if err := q.openInput(); err != nil {
+			return nil, err
+		}
+	}
+	q.pins = true
+	if err := q.describe(requests); err != nil {
+		return nil, err
+	}
+	v, r, disconnect, err := q.openReplay(ctx, onTopic)
+	if err != nil {
+		return nil, err
+	}
+	defer disconnect()
+	e := replay.Evaluator{
+		Replay: r, Options: metrics, Version: v, Constant: q.pinned.Version == 0, Inputs: q.signature.Columns, Format: display.Value,
+		Predict: func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
+			ans, err := q.pinned.Predict(ctx, rows)
+			return ans.Less(r.Spec.Label.Offset), q.addRemedy(ctx, err)
+		},
+	}
+	if onTopic {
+		return e.OnTopic(requests, o.Path)
+	}
+	t, done, err := openTable(o.Console, q.name, q.in, q.replayOptions(ctx, &r), windowed.Needed(r.Spec))
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	return e.OnTable(requests, t)
+}

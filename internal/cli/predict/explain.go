@@ -1,0 +1,206 @@
+package predict
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// Explanation is what explain prints of a row.
+type Explanation struct {
+	Row     int64 `json:"row"` // from 0
+	Version int64 `json:"version"`
+	// Columns are those that the model made of the row, in the job's order.
+	Columns json.RawMessage `json:"columns"`
+	// MemoryThrough is when the newest row was appended that columns remember; null where none do.
+	MemoryThrough *time.Time `json:"memory_through"`
+	// Stale says that what they remember is no longer kept up, or that the version is older than the node wants.
+	Stale      bool `json:"stale,omitempty"`
+	Prediction any  `json:"prediction"` // as predict prints it
+	// Contributions and the base value add up to the score that the prediction is made of: the log-odds of a probability, those of each class
+	// relative to the mean over classes, or the number itself.
+	Contributions []Contribution `json:"contributions,omitempty"` // the largest first
+	Base          any            `json:"base_value,omitempty"`
+	// Class is the positive class of a binary model, or the likeliest of several. Classes names the entries of a multiclass model's lists.
+	Class   string   `json:"class,omitempty"`
+	Classes []string `json:"classes,omitempty"`
+	// Background is "recent", or "probes" if the serving node could not read the topic.
+	Background string           `json:"background,omitempty"`
+	Words      []oipclient.Word `json:"words,omitempty"` // the words of each text, largest contribution first
+
+	// Summary has the same facts in the form in which they are printed for people.
+	Summary Summary `json:"-"`
+}
+
+// Contribution is what a column adds to the score that a prediction is made of.
+type Contribution struct {
+	Column string `json:"column"`
+	Value  any    `json:"contribution"` // a number, or one per class
+}
+
+// explainedRows is how many rows a request for contributions has: each takes as long as thousands of predictions.
+const explainedRows = 16
+
+// Explain requests an explanation of each row's prediction, and passes the explanations to each in the order of the rows.
+func Explain(ctx context.Context, o Options, each func(*Explanation) error) error {
+	ctx, q, err := open(ctx, &o)
+	if err != nil {
+		return err
+	}
+	defer q.close()
+	q.explains = true
+	var explain func([]string, file.Chunk) error
+	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
+		if explain == nil { // the version's signature is known from the first chunk on
+			explain = q.explainer(ctx, each)
+		}
+		return explain(columns, c)
+	})
+}
+
+// explainer returns a function that explains a chunk of rows. If the node refuses a request, the function retries with less detail.
+func (q *session) explainer(ctx context.Context, each func(*Explanation) error) func([]string, file.Chunk) error {
+	var made []string
+	for _, c := range q.signature.Makes {
+		made = append(made, c.Name)
+	}
+	detail := oipclient.OfWords
+	if slices.Contains(made, oipclient.Contributing) { // a column of the model has that name
+		detail = oipclient.NoDetail
+	}
+	request := func(columns []string, part arrow.RecordBatch) (*oipclient.Explained, error) {
+		ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+		defer cancel()
+		version := q.version
+		if q.pins {
+			version = q.pinned.Name()
+		}
+		e, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (*oipclient.Explained, error) {
+			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
+		})
+		if err == nil && q.pins {
+			err = q.pinned.Answered(e.Version)
+		}
+		return e, err
+	}
+	noted := false
+	return func(columns []string, c file.Chunk) error {
+		for from := int64(0); from < c.Rows.NumRows(); from += explainedRows {
+			part := file.Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, min(from+explainedRows, c.Rows.NumRows()))}
+			e, err := request(columns, part.Rows)
+			for detail > oipclient.NoDetail && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) { // the node or the version is older, or the row is wrong
+				why := err
+				detail--
+				if e, err = request(columns, part.Rows); err == nil && detail == oipclient.NoDetail {
+					q.Console.Notef("the contributions of the columns are not available: %v", rpc.FromStatus(why))
+				}
+			}
+			if err == nil && !noted && e.Contributions != nil && e.Contributions.Background == "probes" {
+				noted = true
+				q.Console.Notef("the serving node cannot read recent rows of the topic, so contributions compare with its first rows")
+			}
+			if err == nil {
+				err = explainAll(e, part, each)
+			} else {
+				err = q.addRemedy(ctx, err)
+			}
+			part.Rows.Release()
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// likeliest returns the output of row i with the highest prediction.
+func likeliest(e *oipclient.Explained, i int) int {
+	row := e.Predictions[i*e.Outputs : (i+1)*e.Outputs]
+	return slices.Index(row, slices.Max(row))
+}
+
+// className returns the class that the tables of row i are about: the positive one, or the likeliest of several. It is "" for regression.
+func className(e *oipclient.Explained, i int) string {
+	switch {
+	case e.Contributions == nil || e.Contributions.Classes == nil:
+		return ""
+	case e.Outputs == 1:
+		return e.Contributions.Classes[1]
+	}
+	return e.Contributions.Classes[likeliest(e, i)]
+}
+
+// contributionsOf returns those to the prediction of row i, the largest first, and the base value.
+func contributionsOf(e *oipclient.Explained, i int) (all []Contribution, base any) {
+	if e.Contributions == nil {
+		return nil, nil
+	}
+	n, k := len(e.Contributions.Columns), e.Outputs
+	values := e.Contributions.Values[i*(n+1)*k : (i+1)*(n+1)*k]
+	one := func(c int) any {
+		if k == 1 {
+			return values[c]
+		}
+		return values[c*k : (c+1)*k]
+	}
+	order := make([]int, n)
+	size := make([]float64, n)
+	for c := range order {
+		order[c] = c
+		for _, x := range values[c*k : (c+1)*k] {
+			size[c] = max(size[c], math.Abs(x))
+		}
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(size[b], size[a]) })
+	for _, c := range order {
+		all = append(all, Contribution{e.Contributions.Columns[c], one(c)})
+	}
+	return all, one(n)
+}
+
+// explainAll passes the explanation of each row of a chunk to each, and releases e.
+func explainAll(e *oipclient.Explained, c file.Chunk, each func(*Explanation) error) error {
+	defer e.Made.Release()
+	if err := checkAnswer(e.Answer, c); err != nil {
+		return err
+	}
+	for i := range int(c.Rows.NumRows()) {
+		if err := each(explainRow(e, c, i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// explainRow returns the explanation of row i of a chunk.
+func explainRow(e *oipclient.Explained, c file.Chunk, i int) *Explanation {
+	out := Explanation{Row: c.First + int64(i), Version: e.Version, Columns: rows.AppendJSON(nil, e.Made, i), Stale: e.Stale, Prediction: jsonValue(e.Answer, i)}
+	if !e.MemoryThrough.IsZero() {
+		at := e.MemoryThrough.UTC()
+		out.MemoryThrough = &at
+	}
+	out.Contributions, out.Base = contributionsOf(e, i)
+	if out.Class = className(e, i); e.Contributions != nil {
+		if out.Background = e.Contributions.Background; e.Outputs > 1 {
+			out.Classes = e.Contributions.Classes
+		}
+	}
+	if e.Words != nil {
+		out.Words = e.Words[i]
+	}
+	out.Summary = summarize(e, c, i)
+	return &out
+}

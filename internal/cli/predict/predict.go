@@ -1,0 +1,148 @@
+package predict
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// Options selects a model and the rows to predict.
+type Options struct {
+	// Model is MODEL, MODEL@V, MODEL@LABEL, or the path of an exported model.
+	Model  string
+	Target connect.Target
+	// Serving is the gRPC address of a serving node. If it is empty, Target finds one.
+	Serving string
+	// StreamURL overrides Target's stream, from which a replay reads the job's topic.
+	StreamURL string
+
+	// Rows holds rows written as COLUMN=VALUE,… or as JSON objects. If there are none, rows are read from Path.
+	Rows []string
+	// Path names a file of rows. If it is empty or "-", rows are read from Stdin.
+	Path  string
+	Stdin io.Reader
+	// Format overrides the format that the file's name implies.
+	Format string
+	Read   file.Options
+	// Replay computes windowed aggregates along the input, so that each row counts the earlier ones.
+	Replay bool
+
+	// Begin, if set, is called once before the first request.
+	Begin   func()
+	Console display.Console
+}
+
+// Prediction is the answer to one row.
+type Prediction struct {
+	Row     int64 `json:"row"` // from 0
+	Version int64 `json:"version"`
+	// Cut is what was learned, as offsets by partition, where that is more than the version of that number knows.
+	Cut string `json:"cut,omitempty"`
+	// Prediction is a probability or value, or one per class.
+	Prediction any `json:"prediction"`
+	// Text is Prediction formatted for people.
+	Text string `json:"-"`
+}
+
+// Run requests a prediction for each row, and passes the predictions to each in the order of the rows.
+func Run(ctx context.Context, o Options, each func(Prediction) error) error {
+	ctx, q, err := open(ctx, &o)
+	if err != nil {
+		return err
+	}
+	defer q.close()
+	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
+		ans, err := q.request(ctx, columns, c)
+		if err != nil {
+			return err
+		}
+		for i := range int(c.Rows.NumRows()) {
+			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: jsonValue(ans, i), Text: formatPrediction(ans, i)}
+			if err := each(p); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// open connects to the model and opens the input. It returns the context for requests. The caller closes the session.
+func open(ctx context.Context, o *Options) (context.Context, *session, error) {
+	if len(o.Rows) > 0 && o.Path != "" {
+		return ctx, nil, tidemill.Invalid("--row and --file at once", "give one or the other")
+	}
+	ctx, q, err := newSession(ctx, o)
+	if err != nil {
+		return ctx, nil, err
+	}
+	if err := q.openInput(); err != nil {
+		q.close()
+		return ctx, nil, err
+	}
+	q.pins = o.Replay || o.Path != "" && o.Path != "-"
+	return ctx, q, nil
+}
+
+// eachChunk reads the input, and calls send with each chunk of rows and the names of the columns that the model takes.
+func (q *session) eachChunk(ctx context.Context, send func(columns []string, c file.Chunk) error) error {
+	if err := q.describe(ctx); err != nil {
+		return err
+	}
+	begin := func() {}
+	if q.Begin != nil {
+		begin = sync.OnceFunc(q.Begin)
+	}
+	each := func(c file.Chunk) error {
+		begin()
+		return send(q.signature.Columns(c.Rows.Schema()), c)
+	}
+	if q.Replay {
+		return q.replayInput(ctx, each)
+	}
+	con, name := q.Console, q.name
+	rows, err := input.OpenRows(con, name, q.in, q.opts)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	if windows := q.signature.Windows(rows.Schema()); len(windows) > 0 && name != "--row" && !q.explains && q.file == nil {
+		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.Clip(strings.Join(windows, ", "), 80))
+	}
+	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
+		con.Notef("%s has no column %s, so its rows get the present time", name, at)
+	}
+	begin()
+	return input.EachChunk(ctx, rows, q.signature.RequestRows(), each)
+}
+
+// jsonValue is the prediction of row i for JSON.
+func jsonValue(ans oipclient.Answer, i int) any {
+	if ans.Wide != nil {
+		return ans.Wide[i]
+	}
+	if ans.Outputs == 1 {
+		return ans.Predictions[i]
+	}
+	return ans.Predictions[i*ans.Outputs : (i+1)*ans.Outputs]
+}
+
+// formatPrediction is the prediction of row i for people.
+func formatPrediction(ans oipclient.Answer, i int) string {
+	if ans.Wide != nil {
+		return fmt.Sprintf("%.15g", ans.Wide[i])
+	}
+	var words []string
+	for _, x := range ans.Predictions[i*ans.Outputs : (i+1)*ans.Outputs] {
+		words = append(words, fmt.Sprintf("%.4g", x))
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,183 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// session is a connection to one model, together with the input whose rows are sent to it.
+type session struct {
+	*Options
+	client  *oipclient.Client
+	file    *exported.File // the exported model; nil if a node answers
+	model   string
+	version string // version number or label; empty for the champion
+	addr    string // gRPC address of the serving node
+	// diagnose explains why no version answers. It returns ErrNotReady if waiting helps, and nil if the reason is unknown.
+	diagnose func(ctx context.Context) error
+	closers  []func()
+
+	name string // name of the input in messages
+	in   io.Reader
+	opts file.Options // Options.Read, completed with the input's format and the types of the model's columns
+
+	explains  bool                  // whether the requests are for explanations
+	pins      bool                  // whether one stored version answers all rows
+	pinned    *oipclient.Pinned     // the version that answers if pins is true; set by describe
+	signature oipclient.Description // the version's inputs and computed columns; set by describe
+}
+
+// close releases the pinned version, the input and the connection.
+func (q *session) close() {
+	for _, f := range slices.Backward(q.closers) {
+		f()
+	}
+}
+
+// newSession connects to a serving node, and returns the context for requests to it. The caller closes the question.
+func newSession(ctx context.Context, r *Options) (context.Context, *session, error) {
+	p, of := &r.Target, r.Model
+	if exported.IsFile(of) {
+		q, err := fileSession(ctx, r, of)
+		return ctx, q, err
+	}
+	model, version, err := parse.ModelOrLabel(of)
+	if err != nil {
+		return ctx, nil, err
+	}
+	addr := r.Serving
+	if addr == "" {
+		if addr, err = p.ServingAddress(); err != nil {
+			return ctx, nil, err
+		}
+	}
+	conn, err := p.Dial(addr)
+	if err != nil {
+		return ctx, nil, err
+	}
+	q := &session{Options: r, client: oipclient.New(conn), closers: []func(){func() { _ = conn.Close() }}, model: model, version: version, addr: addr, opts: r.Read}
+	q.opts.Format = file.Format(r.Format)
+	if r.Serving == "" {
+		q.diagnose = func(ctx context.Context) error { return diagnoseUnserved(ctx, p, model) }
+	}
+	if token := os.Getenv("TIDEMILL_TOKEN"); token != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
+	}
+	return ctx, q, nil
+}
+
+// fileSession is newQuestion for an exported model, which this process serves to itself.
+func fileSession(ctx context.Context, r *Options, path string) (*session, error) {
+	f, err := exported.Open(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	conn, disconnect, err := node.DialFile(ctx, f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	q := &session{Options: r, client: oipclient.New(conn), closers: []func(){disconnect}, file: f, model: f.Version.Model, opts: r.Read}
+	q.opts.Format = file.Format(r.Format)
+	return q, nil
+}
+
+// arrowTypes maps datatypes of tensors to the columns that are read for them. The others are
+// inferred: a whole number may also be a moment, written as a date.
+var arrowTypes = map[string]arrow.DataType{
+	"FP64": arrow.PrimitiveTypes.Float64, "FP32": arrow.PrimitiveTypes.Float32, "FP16": arrow.PrimitiveTypes.Float32,
+	"BOOL": arrow.FixedWidthTypes.Boolean, "BYTES": arrow.BinaryTypes.String,
+}
+
+// describe finds the columns that a version takes, and sets their types in q.opts. If q.pins is set, it pins the version.
+func (q *session) describe(ctx context.Context) error {
+	noted := false
+	takes, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.Description, err error) {
+		if !q.pins {
+			takes, err = q.client.Describe(ctx, q.model, q.version)
+		} else if q.pinned, err = q.client.Pin(ctx, q.model, q.version); err == nil {
+			takes, q.closers = q.pinned.Description, append(q.closers, q.pinned.Close)
+		}
+		if !errors.Is(err, tidemill.ErrNotReady) && (q.version != "" || !errors.Is(err, tidemill.ErrNotFound)) {
+			return takes, err
+		}
+		if q.diagnose != nil && q.version == "" {
+			if why := q.diagnose(ctx); why != nil {
+				err = why
+			}
+		}
+		if errors.Is(err, tidemill.ErrNotReady) && !noted {
+			noted = true
+			q.Console.Notef("%v; waiting for at most %v", err, connect.ReadyTimeout)
+		}
+		return takes, err
+	})
+	if err != nil {
+		return q.addRemedy(ctx, err)
+	}
+	q.signature, q.opts.Types, q.opts.Names = takes, map[string]arrow.DataType{}, nil
+	for _, i := range takes.Wants {
+		q.opts.Names = append(q.opts.Names, i.Name)
+		t := arrowTypes[i.Datatype]
+		if i.List {
+			if t == nil {
+				t = arrow.PrimitiveTypes.Int64
+			}
+			t = arrow.ListOf(t)
+		}
+		if t != nil {
+			q.opts.Types[i.Name] = t
+		}
+	}
+	for _, i := range takes.Fills {
+		q.opts.Names = append(q.opts.Names, i.Name)
+		if t := arrowTypes[i.Datatype]; t != nil && !i.List {
+			q.opts.Types[i.Name] = t
+		}
+	}
+	return nil
+}
+
+// request returns the predictions of one chunk of rows.
+func (q *session) request(ctx context.Context, columns []string, c file.Chunk) (oipclient.Answer, error) {
+	if q.pins {
+		ans, err := q.pinned.Predict(ctx, c.Rows)
+		return ans, q.addRemedy(ctx, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	defer cancel()
+	ans, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.Answer, error) {
+		return q.client.Predict(ctx, q.model, q.version, columns, c.Rows)
+	})
+	if err != nil {
+		return ans, q.addRemedy(ctx, err)
+	}
+	return ans, checkAnswer(ans, c)
+}
+
+// checkAnswer returns an error unless each row of a chunk has its prediction.
+func checkAnswer(ans oipclient.Answer, c file.Chunk) error {
+	if n := int(c.Rows.NumRows()); ans.Outputs < 1 || len(ans.Predictions) != n*ans.Outputs {
+		return fmt.Errorf("%d predictions for %d rows: %w", len(ans.Predictions), n, tidemill.ErrCorrupt)
+	}
+	return nil
+}
+
+func (q *session) addRemedy(ctx context.Context, err error) error {
+	return connect.Unreachable(ctx, err, "serving node", q.addr, "--serving")
+}

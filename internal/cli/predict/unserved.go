@@ -1,0 +1,87 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/judge"
+)
+
+// diagnoseUnserved says why no version of a model serves, and what to do about it. The error is ErrNotReady where the first version is on its way.
+// It is nil where one has served for long, or where nobody can tell.
+func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	c, err := p.Connect()
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	versions, err := c.Versions(ctx, model, false)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+		return nil
+	}
+	var newest *judge.VersionStatus
+	for i := range versions {
+		if versions[i].Serves || len(versions[i].Constant) > 0 {
+			if time.Since(versions[i].Created) > loadedWithin {
+				return nil
+			}
+			return &unservedError{fmt.Sprintf("version %d of model %q serves from now on, and is being loaded", versions[i].Number, model), "ask again in a moment", tidemill.ErrNotReady}
+		}
+		newest = &versions[i]
+	}
+	list, err := connect.Call(ctx, c, c.Jobs.List)
+	if err != nil {
+		return nil
+	}
+	at := slices.IndexFunc(list, func(st jobs.Status) bool { return st.Model == model })
+	what := fmt.Sprintf("model %q has no version that serves", model)
+	switch {
+	case at >= 0 && list[at].Judging:
+		return &unservedError{what + " yet: the last one is being judged", fmt.Sprintf("tidemill versions %s says what it waits for", model), tidemill.ErrNotReady}
+	case newest != nil && at >= 0 && !tidemill.JobOver(list[at].State) && time.Since(newest.Created) < judgedWithin:
+		return &unservedError{fmt.Sprintf("%s yet: version %d was made just now", what, newest.Number), fmt.Sprintf("tidemill versions %s says what it waits for", model), tidemill.ErrNotReady}
+	case newest != nil:
+		return &unservedError{
+			fmt.Sprintf("%s: version %d is %s: %s", what, newest.Number, newest.Decision, newest.Reason),
+			fmt.Sprintf("wait for one that proves itself, or serve it all the same: tidemill promote %s@%d", model, newest.Number),
+			tidemill.ErrNotFound,
+		}
+	case at < 0:
+		return nil // there is no such model
+	}
+	st := list[at]
+	what = fmt.Sprintf("%s: its job is %s after %s examples and has made none yet", what, st.State, display.Count(st.Examples))
+	if st.Reason != "" {
+		what += ": " + st.Reason
+	}
+	kind := tidemill.ErrNotFound
+	if !tidemill.JobOver(st.State) && st.State != tidemill.JobPaused {
+		kind = tidemill.ErrNotReady
+	}
+	return &unservedError{what, fmt.Sprintf("see how it goes with tidemill job %s watch", st.Job), kind}
+}
+
+// Times after a version was made.
+const (
+	judgedWithin = 5 * time.Second  // that of a running job may get its decision without more rows
+	loadedWithin = 30 * time.Second // replicas may still be loading the one that serves
+)
+
+// unservedError is that a model cannot be asked.
+type unservedError struct {
+	what, remedy string
+	kind         error
+}
+
+func (e *unservedError) Error() string { return fmt.Sprintf("%s (%s)", e.what, e.remedy) }
+
+func (e *unservedError) Unwrap() error { return e.kind }

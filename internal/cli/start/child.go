@@ -1,0 +1,49 @@
+package start
+
+import (
+	"context"
+	"os"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/scorer"
+)
+
+// ScorerCommand is what a node starts this program with to have it score in a process of its own.
+const ScorerCommand = "scorer"
+
+const TrialCommand = "graph-trial"
+
+// compile makes a model with the engine that its spec asks for.
+func compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
+	d, err := model.Driver(s)
+	if err != nil {
+		return nil, err
+	}
+	return d.Compile(s, shape, o)
+}
+
+// tryGraph tries a job's graph in a process of this program.
+func tryGraph(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	return scorer.TryGraph(ctx, program, []string{TrialCommand}, s, schema, graph)
+}
+
+// ServeScorer runs the scoring subprocess of a node, on that many inherited connections and with a memory limit in bytes.
+func ServeScorer(lanes int, memory int64) error {
+	if lanes < 1 || lanes > 1024 {
+		return tidemill.Invalid("--lanes %d", "a node starts this command by itself", lanes)
+	}
+	conns, err := scorer.Lanes(lanes)
+	if err != nil {
+		return tidemill.Invalid("%v", "a node starts this command by itself", err)
+	}
+	if err := scorer.Limit(memory); err != nil {
+		return err
+	}
+	return scorer.Serve(conns, compile)
+}

@@ -1,0 +1,164 @@
+package start
+
+import (
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/engine/cuda"
+	"github.com/tidemill/tidemill/internal/engine/tensorflow"
+	"github.com/tidemill/tidemill/internal/node"
+)
+
+// Options are the flags of start as they were typed.
+type Options struct {
+	Node         node.Config
+	Listen       string
+	GossipKey    string
+	MaxStore     string
+	MaxDisk      string
+	ScorerMemory string
+	Device       string
+	LogLevel     string
+	LogFormat    string
+	Logs         io.Writer // destination of the node's log
+}
+
+// Config checks the flags.
+func (f *Options) Config() (node.Config, error) {
+	c := f.Node
+	c.DataDir = connect.DataDir(c.DataDir)
+	c.TryGraph = tryGraph
+	log, err := NewLogger(f.Logs, f.LogLevel, f.LogFormat)
+	if err != nil {
+		return c, err
+	}
+	c.Logger, c.Security.Logger = log, log
+	if c.Slots < 0 {
+		return c, tidemill.Invalid("--slots %d", "give 1 or more", c.Slots)
+	}
+	if err := f.useDevice(); err != nil {
+		return c, err
+	}
+	if exe, err := os.Executable(); err == nil {
+		c.Scorer = []string{exe, ScorerCommand}
+	}
+	if f.ScorerMemory != "" {
+		if c.ScorerMemory, err = parse.Bytes(f.ScorerMemory); err != nil {
+			return c, err
+		}
+	}
+	if f.MaxStore != "" {
+		if c.MaxStore, err = parse.Bytes(f.MaxStore); err != nil {
+			return c, err
+		}
+	}
+	if f.MaxDisk != "" {
+		if c.MaxDisk, err = parse.Bytes(f.MaxDisk); err != nil {
+			return c, err
+		}
+	}
+	if err := f.addresses(&c); err != nil {
+		return c, err
+	}
+	key := f.GossipKey
+	if key == "" {
+		key = os.Getenv("TIDEMILL_GOSSIP_KEY")
+	}
+	c.GossipKey, err = parse.GossipKey(key)
+	return c, err
+}
+
+// useDevice tells what computes, here and in the processes that this one starts, on what, and sees that it can.
+func (f *Options) useDevice() error {
+	if f.Device == "" {
+		return nil
+	}
+	if !slices.Contains(tensorflow.Devices(), f.Device) {
+		return tidemill.Invalid("--device %q", "use "+strings.Join(tensorflow.Devices(), " or "), f.Device)
+	}
+	if err := os.Setenv(tensorflow.DeviceEnvironment, f.Device); err != nil || f.Device == tensorflow.CPU {
+		return err
+	}
+	if tensorflow.Built {
+		return tensorflow.Driver().Err
+	}
+	return cuda.Driver().Err
+}
+
+// addresses spreads --listen and fills in hosts that were left out.
+func (f *Options) addresses(c *node.Config) error {
+	host, port := f.Listen, ""
+	if strings.Contains(host, ":") && net.ParseIP(host) == nil {
+		var err error
+		if host, port, err = net.SplitHostPort(f.Listen); err != nil || port != "0" {
+			return tidemill.Invalid("--listen %q", "give a host; HOST:0 for free ports; ports of their own with --rpc, --grpc, --http, --gossip and --stream-listen", f.Listen)
+		}
+	}
+	c.Host = host
+	if host == "" {
+		host = "127.0.0.1"
+	}
+	public := false
+	for flag, addr := range map[string]*string{"grpc": &c.GRPC, "http": &c.HTTP, "rpc": &c.RPC, "gossip": &c.Gossip, "stream-listen": &c.Stream} {
+		switch {
+		case *addr == "-" && flag != "rpc":
+			continue
+		case *addr == "" && port != "":
+			*addr = net.JoinHostPort(host, port)
+		case strings.HasPrefix(*addr, ":"):
+			*addr = host + *addr
+			if strings.Contains(host, ":") {
+				*addr = "[" + host + "]" + (*addr)[len(host):]
+			}
+		}
+		h := host
+		if *addr != "" {
+			var err error
+			if h, _, err = net.SplitHostPort(*addr); err != nil {
+				return tidemill.Invalid("--%s %q is not an address", "give HOST:PORT, or :0 for any free port", flag, *addr)
+			}
+		}
+		ip := net.ParseIP(h)
+		public = public || ip != nil && ip.IsUnspecified()
+	}
+	if public && c.Advertise == "" {
+		// Others cannot dial "all interfaces".
+		c.Advertise = ownAddress()
+	}
+	return nil
+}
+
+// ownAddress returns an address of this machine that others may reach it at: a private one
+// before a public one, "" when there is only loopback.
+func ownAddress() string {
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		return ""
+	}
+	found := ""
+	for _, a := range addrs {
+		n, ok := a.(*net.IPNet)
+		if !ok || !n.IP.IsGlobalUnicast() || n.IP.To4() == nil {
+			continue
+		}
+		if n.IP.IsPrivate() {
+			return n.IP.String()
+		}
+		if found == "" {
+			found = n.IP.String()
+		}
+	}
+	return found
+}
+
+// DeviceEnvironment is the environment variable that sets the default of Options.Device.
+const DeviceEnvironment = tensorflow.DeviceEnvironment
+
+// Devices returns the valid values of Options.Device.
+func Devices() []string { return tensorflow.Devices() }

@@ -1,0 +1,84 @@
+package topicctl
+
+import (
+	"context"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/source"
+)
+
+// Head calls each with the first n rows of a topic, given as a batch and an index. It takes one row from each partition in turn, which
+// is the order in which produce distributes the rows of a file.
+func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatch, i int) error) error {
+	info := t.Info
+	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	defer cancel()
+	parts := make([]cursor, info.Partitions)
+	for p := range parts {
+		if info.First[p] == info.Next[p] {
+			continue
+		}
+		r, err := t.topic.Reader(ctx, p, info.First[p])
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		parts[p] = cursor{r: r, end: info.Next[p]}
+		defer parts[p].release()
+	}
+
+	for left, more := n, true; left > 0 && more; {
+		more = false
+		for p := range parts {
+			if left == 0 {
+				break
+			}
+			rec, i, err := parts[p].next(ctx, left)
+			if err != nil {
+				return err
+			}
+			if rec == nil {
+				continue
+			}
+			left, more = left-1, true
+			if err := each(rec, i); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// cursor is a partition being read row by row.
+type cursor struct {
+	r   source.Reader
+	end int64
+	rec arrow.RecordBatch
+	at  int
+}
+
+// next returns a batch and which of its rows is the next one; nil at the end.
+func (p *cursor) next(ctx context.Context, most int) (arrow.RecordBatch, int, error) {
+	for p.rec == nil || p.at >= int(p.rec.NumRows()) {
+		p.release()
+		if p.r == nil || p.r.Position() >= p.end {
+			return nil, 0, nil
+		}
+		b, err := p.r.Next(ctx, most)
+		if err != nil {
+			return nil, 0, err
+		}
+		p.rec, p.at = b.Rows, 0
+	}
+	p.at++
+	return p.rec, p.at - 1, nil
+}
+
+func (p *cursor) release() {
+	if p.rec != nil {
+		p.rec.Release()
+		p.rec = nil
+	}
+}

@@ -1,0 +1,24 @@
+package topicctl
+
+import (
+	"context"
+
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/diskspace"
+)
+
+// List returns the disk usage of every topic. url overrides the stream of p.
+func List(ctx context.Context, p *connect.Target, url string) ([]diskspace.Topic, error) {
+	stream, disconnect, err := p.OpenStream(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	defer disconnect()
+	parts, err := stream.(interface {
+		Use(ctx context.Context, least int64) ([]diskspace.Part, error)
+	}).Use(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	return diskspace.Topics(parts), nil
+}

@@ -1,0 +1,156 @@
+package topicctl
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/topics"
+)
+
+// Column is one column of a topic, for people and JSON.
+type Column struct {
+	Name string `json:"name"`
+	Type string `json:"type"`
+}
+
+// Columns lists a schema.
+func Columns(s *arrow.Schema) []Column {
+	out := []Column{}
+	for _, f := range s.Fields() {
+		out = append(out, Column{f.Name, rows.TypeName(f.Type)})
+	}
+	return out
+}
+
+// Description is what topic prints.
+type Description struct {
+	Topic      string       `json:"topic"`
+	Partitions int          `json:"partitions"`
+	Former     []int        `json:"former,omitempty"` // numbers of partitions before it grew
+	Identity   string       `json:"identity"`
+	First      tidemill.Cut `json:"first"`
+	Next       tidemill.Cut `json:"next"`
+	Schema     []Column     `json:"schema"`
+	Keep       *Retention   `json:"keep,omitempty"`
+}
+
+// Retention is source.Keep as topic prints it.
+type Retention struct {
+	Age   string `json:"age,omitempty"`
+	Bytes int64  `json:"bytes,omitempty"`
+	Room  bool   `json:"room,omitempty"`
+}
+
+func retentionOf(k source.Keep) *Retention {
+	if k == (source.Keep{}) {
+		return nil
+	}
+	out := &Retention{Bytes: k.Bytes, Room: k.Room}
+	if k.Age > 0 {
+		out.Age = k.Age.String()
+	}
+	return out
+}
+
+// Options selects a topic, and the changes to make to it.
+type Options struct {
+	Name      string
+	Change    topics.Settings // zero for no change
+	Target    connect.Target
+	StreamURL string // overrides Target's stream
+
+	// Kafka, if set, names the brokers that have the topic. Registry then overrides the node's schema registry.
+	Kafka    *tidemill.KafkaSpec
+	Registry string
+	// Job, if set, names a job file or a job of the cluster whose Kafka settings are used. "-" stands for Stdin.
+	Job   string
+	Stdin io.Reader
+
+	Console display.Console
+}
+
+// Topic is an open topic.
+type Topic struct {
+	Info source.Info
+	Keep source.Keep // retention settings; zero for a topic in Kafka
+
+	topic source.Topic
+	close func()
+}
+
+// Open applies o.Change to a topic and opens it. If the cluster's stream has no such topic, Open tries the Kafka topic of that name that a
+// job reads. The caller closes the topic.
+func Open(ctx context.Context, o Options) (*Topic, error) {
+	job, err := kafkaJob(ctx, &o)
+	if job == nil && err == nil {
+		var t *Topic
+		if t, err = openInStream(ctx, &o); !errors.Is(err, tidemill.ErrNotFound) || o.StreamURL != "" {
+			return t, err
+		}
+		job, err = findKafkaJob(ctx, o.Console, &o.Target, o.Name, err)
+	}
+	if job == nil {
+		return nil, err
+	}
+	if o.Change != (topics.Settings{}) {
+		return nil, tidemill.Invalid("topic %q is in Kafka", "change its partitions and retention with Kafka's own tools", o.Name)
+	}
+	job.Stream.From = "latest" // a topic without a usable row is then shown too, with notes on its records
+	t := &Topic{}
+	if t.topic, t.close, err = o.Target.OpenKafkaTopic(ctx, o.Console, job); err != nil {
+		return nil, err
+	}
+	if t.Info, err = t.topic.Info(ctx); err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// openInStream is Open for a topic of the cluster's stream.
+func openInStream(ctx context.Context, o *Options) (*Topic, error) {
+	stream, closeStream, err := o.Target.OpenStream(ctx, o.StreamURL)
+	if err != nil {
+		return nil, err
+	}
+	topic, err := stream.Open(ctx, o.Name)
+	if err != nil {
+		closeStream()
+		return nil, err
+	}
+	t := &Topic{topic: topic, close: func() { topic.Close(); closeStream() }}
+	if o.Change != (topics.Settings{}) {
+		err = o.Target.ConfigureTopic(ctx, stream, topic, o.Change)
+	}
+	if k, ok := stream.(source.Keeper); ok && err == nil {
+		t.Keep, err = k.Keep(ctx, o.Name)
+	}
+	if err == nil {
+		t.Info, err = topic.Info(ctx)
+	}
+	if err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// Close closes the topic and its connection.
+func (t *Topic) Close() { t.close() }
+
+// Describe returns the topic's partitions, offsets, columns and retention.
+func (t *Topic) Describe() Description {
+	info := &t.Info
+	return Description{
+		Topic: info.Name, Partitions: info.Partitions, Former: info.Former, Identity: info.Identity,
+		First: info.First, Next: info.Next, Schema: Columns(info.Schema), Keep: retentionOf(t.Keep),
+	}
+}
