@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// backtestFlags are the flags of tidemill backtest.
+// backtestFlags holds the flags of tidemill backtest that config parses.
 type backtestFlags struct {
 	from, until, delay, period, time string
 	html                             string
@@ -119,7 +119,7 @@ func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 }
 
 func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) error {
-	if page != "" { // before the work is done
+	if page != "" { // check the folder before the backtest runs
 		if _, err := os.Stat(filepath.Dir(page)); err != nil {
 			return input.FileError(page, err)
 		}

@@ -23,5 +23,5 @@ func newBench(a *app) *cobra.Command {
 	return cmd
 }
 
-// event prints what happens in a run.
+// event prints an event of a benchmark run with its time.
 func (a *app) event(e bench.Event) { a.notef("%7.2f s  %s", e.At.Seconds(), e.Text) }

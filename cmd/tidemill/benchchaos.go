@@ -62,7 +62,7 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 			if !cmd.Flags().Changed("seed") {
 				var b [8]byte
 				_, _ = rand.Read(b[:])
-				seed = uint64(binary.LittleEndian.Uint32(b[:])) // short enough to be typed
+				seed = uint64(binary.LittleEndian.Uint32(b[:])) // 32 bits, so that the seed is short enough to type
 			}
 			failed := 0
 			for i := range runs {

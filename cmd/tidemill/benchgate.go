@@ -71,7 +71,7 @@ print only the first table.`,
 	return cmd
 }
 
-// benchProof measures the test of single versions.
+// benchProof measures the gate that tests single versions (gate.prove: not_worse).
 func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 	results, err := bench.Gate(ctx, cfg)
 	if err != nil {

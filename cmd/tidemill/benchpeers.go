@@ -62,7 +62,7 @@ Use --only to leave it out.`,
 			}
 			cfg.Compared = func(part []bench.PeerResult) { printPeers(table, part) }
 			plain := *a
-			plain.json, plain.out = false, io.Discard // results are printed in a form of their own
+			plain.json, plain.out = false, io.Discard // suppress the suite's output, because printPeers prints the results
 			err = plain.suite(&f, func(dir string) (*report.Report, error) {
 				cfg.Dir, cfg.Seed, cfg.Events, cfg.NewParquet = dir, f.Seed, a.event, parquet.NewWriter
 				var r *report.Report
@@ -76,7 +76,7 @@ Use --only to leave it out.`,
 				return err
 			}
 			if failed != nil && a.json {
-				// The list stands for the failure.
+				// The list already contains the failure, so no JSON error object is printed.
 				if err := a.printJSON(results); err != nil {
 					return err
 				}
@@ -111,7 +111,7 @@ func addVenvFlags(cmd *cobra.Command, venv, python *string) {
 	_ = cmd.MarkFlagDirname("venv")
 }
 
-// printPeers writes a comparison for people.
+// printPeers prints the results of a comparison as text.
 func printPeers(w io.Writer, results []bench.PeerResult) {
 	last := ""
 	for _, r := range results {
@@ -137,7 +137,7 @@ func printPeers(w io.Writer, results []bench.PeerResult) {
 	}
 }
 
-// amount writes a speed.
+// amount formats a rate, or returns a dash if v is nil.
 func amount(v *float64) string {
 	if v == nil {
 		return "–"

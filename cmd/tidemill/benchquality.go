@@ -137,7 +137,7 @@ package index.`,
 	return cmd
 }
 
-// printQualityStreams writes a line for each set of the stream protocol.
+// printQualityStreams prints a table with one row per data set of the stream protocol.
 func printQualityStreams(w io.Writer, results []bench.QualityResult) {
 	var rows [][]string
 	for _, r := range results {
@@ -168,7 +168,7 @@ func leastLoss(peers map[string]float64, prefix string) (least float64, ok bool)
 	return least, ok
 }
 
-// printQuality writes a line for each set.
+// printQuality prints a table with one row per data set.
 func printQuality(w io.Writer, results []bench.QualityResult) {
 	loss := func(x *float64) string {
 		if x == nil {

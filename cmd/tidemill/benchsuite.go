@@ -22,8 +22,7 @@ func suiteFlags(cmd *cobra.Command, f *benchrun.SuiteOptions) {
 	_ = cmd.MarkFlagFilename("html", "html")
 }
 
-// suite runs one benchmark in a directory of its own and prints what it found: Go benchmark lines,
-// or a line of JSON.
+// suite runs one benchmark in a temporary directory, and prints its report as Go benchmark lines or as one line of JSON.
 func (a *app) suite(f *benchrun.SuiteOptions, run func(dir string) (*report.Report, error)) error {
 	return a.suites(f, func(dir string, done func(*report.Report) error) error {
 		r, err := run(dir)

@@ -12,10 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 )
 
-// columnsShown is how many columns are listed one by one.
+// columnsShown is the maximum number of inferred columns that are listed individually.
 const columnsShown = 40
 
-// showChoice says what the columns of a job without features were taken for; nothing for another one.
+// showChoice prints the inferred use of each column. It prints nothing if c is nil, which means that the job lists its
+// features.
 func showChoice(w io.Writer, c *tidemill.Choice) {
 	if c == nil {
 		return

@@ -18,17 +18,17 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// Clients that people have, as they come: what they get must be what internal/oipclient gets.
-// With TIDEMILL_REQUIRE_CLIENTS=1 a client that cannot be had fails the test.
+// These tests run unmodified third-party clients, and check that they get the same answers as internal/oipclient. With
+// TIDEMILL_REQUIRE_CLIENTS=1, a client that cannot be installed fails the test.
 
-// clientRows is how many rows each client asks about.
+// clientRows is the number of rows in each client's request.
 const clientRows = 9
 
-// clientCase is one model with the rows that every client sends, and the answer to them.
+// clientCase holds a model, the rows that every client sends to it, and the expected answer.
 type clientCase struct {
 	Name   string        `json:"name"`
 	Text   string        `json:"text"`   // a text input, or ""
-	Number string        `json:"number"` // a numeric input
+	Number string        `json:"number"` // name of a numeric input
 	Inputs []clientInput `json:"inputs"`
 	want   oipclient.Answer
 }
@@ -56,7 +56,7 @@ func TestClients(t *testing.T) {
 	})
 }
 
-// Clients that take long to install have a test of their own: make clients-full.
+// TestHeavyClients tests the clients that take long to install. Run it with make clients-full.
 func TestHeavyClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it installs clients, and -short is given")
@@ -76,7 +76,7 @@ func TestHeavyClients(t *testing.T) {
 			}
 			for _, a := range out.Answers {
 				c := byName[a.Model]
-				if a.Version == "" { // the protocol does not say it, or the client does not keep it
+				if a.Version == "" { // the protocol or the client does not report the version
 					a.Version = fmt.Sprint(c.want.Version)
 				}
 				c.check(t, a.Client+" "+a.Model+" "+a.Mode, a.AnsweredBy, a.Version, a.Shape, a.Values)
@@ -98,7 +98,7 @@ func TestHeavyClients(t *testing.T) {
 	}
 }
 
-// clientCases trains two models, and returns them with rows and what is predicted of these.
+// clientCases trains two models, and returns a case for each.
 func (n *liveNode) clientCases() []*clientCase {
 	n.t.Helper()
 	t := n.t
@@ -126,7 +126,8 @@ func (n *liveNode) clientCases() []*clientCase {
 	return cases
 }
 
-// kindsCase is a model with a column of each kind, and rows whose numbers every datatype holds as they are.
+// kindsCase returns a case whose model has a column of each kind. Every numeric datatype represents the numbers in its rows
+// exactly.
 func (n *liveNode) kindsCase() *clientCase {
 	n.t.Helper()
 	csv := []byte("share,count,city,flag,y\n")
@@ -161,7 +162,7 @@ gate: {mode: "off"}
 	return n.newCase("kinds", c.Rows)
 }
 
-// newCase asks a model about rows, as internal/oipclient does.
+// newCase builds a case from rows, and gets the expected answer through internal/oipclient.
 func (n *liveNode) newCase(model string, rows arrow.RecordBatch) *clientCase {
 	n.t.Helper()
 	client := oipclient.New(n.dial())
@@ -195,7 +196,7 @@ func (n *liveNode) newCase(model string, rows arrow.RecordBatch) *clientCase {
 	return c
 }
 
-// columnValues returns a column as what encodes to a JSON list.
+// columnValues returns a column as a slice that encodes to a JSON list.
 func columnValues(t *testing.T, col arrow.Array) any {
 	t.Helper()
 	switch a := col.(type) {
@@ -220,7 +221,7 @@ func columnValues(t *testing.T, col arrow.Array) any {
 	return nil
 }
 
-// check compares what a client got with what internal/oipclient got, bit for bit.
+// check compares a client's answer with the answer of internal/oipclient, bit for bit.
 func (c *clientCase) check(t *testing.T, who, answeredBy, version string, shape []int64, values []float64) {
 	t.Helper()
 	if answeredBy != c.Name || version != fmt.Sprint(c.want.Version) {

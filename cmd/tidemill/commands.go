@@ -12,19 +12,20 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-// commands writes the commands that texts name as they have to be typed where this program was called. Texts, also those of nodes, say
-// `tidemill job clicks`; a person who typed `./tidemill submit --data-dir d …` reads `./tidemill job --data-dir d clicks`.
+// commands rewrites the commands that messages suggest, so that they work as the program was called. Messages, including
+// those from nodes, say `tidemill job clicks`. A user who typed `./tidemill submit --data-dir d …` then reads `./tidemill
+// job --data-dir d clicks`.
 type commands struct {
-	program string         // a word of a shell, or several
-	running *cobra.Command // nil: none was understood
+	program string         // shell words that invoke this program
+	running *cobra.Command // the command being run; nil if the command line was not parsed
 }
 
-// targetFlagNames say which cluster a command talks to, and how.
+// targetFlagNames lists the flags that select a cluster and the certificates to use for it.
 var targetFlagNames = []string{"data-dir", "server", "serving", "stream-url", "tls-cert", "tls-key", "tls-ca"}
 
 var commandInText = regexp.MustCompile(`(^|[\s(:"'` + "`" + `])tidemill ([a-z]+)\b`)
 
-// rewrite returns a text with its commands as they have to be typed.
+// rewrite returns text with the program's name and the connection flags inserted into each suggested command.
 func (c commands) rewrite(text string) string {
 	if c.running == nil || !strings.Contains(text, "tidemill ") {
 		return text
@@ -40,7 +41,7 @@ func (c commands) rewrite(text string) string {
 	})
 }
 
-// targetFlags returns the flags of the running command that another one needs to find the same cluster.
+// targetFlags returns the flags of the running command that other needs to reach the same cluster.
 func (c commands) targetFlags(other *cobra.Command) string {
 	var b strings.Builder
 	for _, name := range targetFlagNames {
@@ -52,22 +53,22 @@ func (c commands) targetFlags(other *cobra.Command) string {
 	return b.String()
 }
 
-// programName returns how a shell calls the program whose arguments begin with name.
+// programName returns the shell words that invoke this program, given os.Args[0].
 func programName(name string) string {
 	if !strings.Contains(filepath.ToSlash(name), "/go-build") {
 		return display.ShellWord(name)
 	}
-	// `go run` has made the program, and nobody types where it lies.
+	// The binary is a temporary file of `go run`, so suggest `go run` instead of its path.
 	if _, err := os.Stat("cmd/tidemill/main.go"); err == nil {
 		return "go run ./cmd/tidemill"
 	}
 	return "go run github.com/tidemill/tidemill/cmd/tidemill"
 }
 
-// text is where results for people go.
+// text returns the writer for results in text form.
 func (a *app) text() io.Writer { return commandWriter{a.out, a.commands} }
 
-// commandWriter writes texts with their commands as they have to be typed. A command has to be in one call.
+// commandWriter applies commands.rewrite to the text of each write. A suggested command must not be split across writes.
 type commandWriter struct {
 	w        io.Writer
 	commands commands

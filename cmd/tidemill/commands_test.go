@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Commands in texts are those that work where the program was called: by its name there, and with the flags that found the cluster.
+// Suggested commands use the name by which the program was called, and repeat the flags that selected the cluster.
 func TestCommandsInTexts(t *testing.T) {
 	for _, c := range []struct {
 		program, typed, text, want string
@@ -15,7 +15,8 @@ func TestCommandsInTexts(t *testing.T) {
 		{"./tidemill", "jobs", "see `tidemill job m`", "see `./tidemill job m`"},
 		{"./tidemill", "versions m --data-dir d", "tidemill promote m@3 (tidemill job m cancel)", "./tidemill promote --data-dir d m@3 (./tidemill job --data-dir d m cancel)"},
 		{"/opt/tidemill", "jobs --server 10.0.0.1:1 --tls-ca my\\ ca.pem", "with: tidemill submit X", "with: /opt/tidemill submit --server 10.0.0.1:1 --tls-ca 'my ca.pem' X"},
-		{"./tidemill", "jobs --server 10.0.0.1:1", "start one with `tidemill start`", "start one with `./tidemill start`"}, // which has no such flag
+		// Start has no flag --server.
+		{"./tidemill", "jobs --server 10.0.0.1:1", "start one with `tidemill start`", "start one with `./tidemill start`"},
 		{"./tidemill", "jobs", "tidemill: tidemill is a program, /opt/tidemill job another, tidemill tells", "tidemill: tidemill is a program, /opt/tidemill job another, tidemill tells"},
 	} {
 		a := &app{commands: commands{program: c.program}}

@@ -9,8 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// dataDirFlag adds --data-dir; the default is looked up when it is needed, so that help reads
-// the same for everyone.
+// dataDirFlag adds --data-dir. The default is resolved at run time, so that the help text is the same for every user.
 func dataDirFlag(cmd *cobra.Command, dir *string, what string) {
 	cmd.Flags().StringVar(dir, "data-dir", "", what+` (default: $TIDEMILL_DATA_DIR, else "tidemill" in the user's configuration folder, else ./tidemill-data)`)
 	_ = cmd.MarkFlagDirname("data-dir")
@@ -27,8 +26,8 @@ func securityFlags(cmd *cobra.Command, s *rpc.Security) {
 	}
 }
 
-// accessFlags adds the ways to sign in to an outside stream. None takes a secret itself: who lists
-// processes would see it.
+// accessFlags adds the flags for authenticating to an external stream. They name files rather than secrets, because a
+// command line is visible to other users.
 func accessFlags(cmd *cobra.Command, a *broker.Access) {
 	f := cmd.Flags()
 	f.StringVar(&a.User, "stream-user", "", "user name for the stream, with --stream-password-file")
@@ -44,7 +43,7 @@ func accessFlags(cmd *cobra.Command, a *broker.Access) {
 	}
 }
 
-// streamFlags adds how a command finds the stream.
+// streamFlags adds --stream-url and the flags for authenticating to the stream.
 func streamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream; separate several servers with commas (default: that of the node in --data-dir)")
 	accessFlags(cmd, &p.Access)

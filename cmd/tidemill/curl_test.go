@@ -37,7 +37,7 @@ func testGRPCurl(t *testing.T, n *liveNode, cases []*clientCase) {
 		var inputs []any
 		for _, in := range c.Inputs {
 			values := in.Data
-			if text, ok := values.([]string); ok { // JSON of a bytes field is base64
+			if text, ok := values.([]string); ok { // JSON encodes a bytes field in base64
 				var raw [][]byte
 				for _, s := range text {
 					raw = append(raw, []byte(s))
@@ -70,7 +70,7 @@ func testGRPCurl(t *testing.T, n *liveNode, cases []*clientCase) {
 			continue
 		}
 		var shape []int64
-		for _, s := range out.Outputs[0].Shape { // JSON of an int64 field is text
+		for _, s := range out.Outputs[0].Shape { // JSON encodes an int64 field as a string
 			d, _ := s.Int64()
 			shape = append(shape, d)
 		}
@@ -116,7 +116,7 @@ func testCurl(t *testing.T, n *liveNode, cases []*clientCase) {
 			t.Fatal(err)
 		}
 		for _, at := range []string{"", fmt.Sprintf("/versions/%d", c.want.Version)} {
-			// --compressed asks for an answer in any coding that curl knows.
+			// --compressed accepts a response in any encoding that curl supports.
 			text, ok := strings.CutSuffix(call(string(body), "--compressed", base+"/models/"+c.Name+at+"/infer"), "\n200")
 			var out struct {
 				ModelName    string `json:"model_name"`

@@ -40,7 +40,7 @@ ones.`))
 	return cmd
 }
 
-// newDeleteJobOrModel deletes what the leading trainer keeps: jobs and models.
+// newDeleteJobOrModel returns the command "delete job" or "delete model", depending on kind.
 func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 	var (
 		p   connect.Target
@@ -83,7 +83,7 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 	return cmd
 }
 
-// describeDeletion says what is deleted.
+// describeDeletion lists the contents of a deleted job or model in one phrase.
 func describeDeletion(d jobs.Deletion) string {
 	if d.Kind == "pipe" {
 		return fmt.Sprintf("pipe %s (the topic that it has filled stays)", d.Name)
@@ -150,7 +150,7 @@ and snapshots still hold some of its rows, until you delete the models and jobs 
 	return cmd
 }
 
-// confirm puts a question to a person. Where nobody can answer it says how to do without.
+// confirm asks the user a yes-or-no question. If standard input is not a terminal, it returns an error that suggests --yes.
 func (a *app) confirm(question string) (bool, error) {
 	f, ok := a.in.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

@@ -61,7 +61,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 				}
 			}
 			if _, width := terminal(a.out); !cmd.Flags().Changed("exit") {
-				exit = width == 0 // nobody would end it
+				exit = width == 0 // without a terminal, no user could press Ctrl-C
 			}
 			return a.demo(cmd.Context(), demo.Config{Workload: w, Rows: rows, Rate: rate, Logger: log}, exit)
 		},
@@ -76,7 +76,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 	return cmd
 }
 
-// demo runs a demo in a directory of its own, which it removes.
+// demo runs a demo in a temporary directory, which it removes afterwards.
 func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) {
 	dir, err := os.MkdirTemp("", "tidemill-demo-")
 	if err != nil {
@@ -114,7 +114,7 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 		if !shown {
 			a.notef("stopped before the end of the stream")
 			if exit || a.json {
-				return ctx.Err() // whoever waits for the result has none
+				return ctx.Err() // a script that expects the result must see a failure
 			}
 		}
 		return nil
@@ -122,7 +122,7 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 	return err
 }
 
-// showDemoResult tells how the demo went.
+// showDemoResult prints the quality, the versions and the freshness of a finished demo.
 func showDemoResult(w io.Writer, r *demo.Result) {
 	fmt.Fprintf(w, "\n%s: %s events in %.1f s\n", r.Demo, display.Count(r.Examples), r.Seconds)
 	display.Table(w, "  WHAT ACCURACY LOGLOSS", [][]string{
@@ -157,7 +157,7 @@ func showDemoResult(w io.Writer, r *demo.Result) {
 	}
 }
 
-// showNextSteps says what can be tried while the node is up.
+// showNextSteps suggests commands to try while the demo's node is running.
 func showNextSteps(w io.Writer, r *demo.Result) {
 	fmt.Fprintf(w, `
 The demo is over. Its node stays up until you press Ctrl-C. See it in a browser at http://%[3]s/, or try in another terminal:

@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// Jobs and pipes that an earlier release began run on under this program, and then under that release again.
+// Jobs and pipes that an earlier release started keep running under this program, and afterwards under that release again.
 func TestDowngrade(t *testing.T) {
 	testrun.OnlyLong(t, "it builds earlier releases from the git history")
 	for _, commit := range []string{"fa0ba31", "abc007f"} {
@@ -44,7 +44,7 @@ gate: {mode: "off"}
 `
 
 func downgrade(t *testing.T, old string) {
-	const rows = 600 // of each step
+	const rows = 600 // rows produced in each step
 	s := &site{t: t, dir: t.TempDir()}
 	r, produced := rand.New(rand.NewPCG(1, 0)), 0
 	produce := func() {
@@ -56,9 +56,9 @@ func downgrade(t *testing.T, old string) {
 		}
 		file := s.write(fmt.Sprint(produced, ".csv"), text)
 		s.run("produce", "one", file, "--partitions", "1")
-		s.run("produce", "several", file, "--partitions", "3", "--key", "card") // with the header Tidemill-Write
+		s.run("produce", "several", file, "--partitions", "3", "--key", "card") // these messages carry the header Tidemill-Write
 	}
-	// trained waits until every row counts once, and returns the prediction of the newest version.
+	// trained waits until every row has been trained exactly once, and returns the number of the newest version.
 	trained := func() string {
 		for _, job := range []string{"windows", "auto"} {
 			s.await(map[string]any{"state": "running", "examples": float64(produced)}, "job", job)
@@ -133,11 +133,11 @@ func releaseProgram(t *testing.T, commit string) string {
 	return program
 }
 
-// site is a data directory on which one program after another runs a node.
+// site is a data directory on which different releases run a node in turn.
 type site struct {
 	t       *testing.T
 	dir     string
-	program string // runs the node and the commands
+	program string // path of the program that runs the node and the commands
 	stop    func() // ends the node with SIGTERM
 }
 

@@ -119,5 +119,5 @@ func showGroups(w io.Writer, e *replay.Evaluation) {
 	}
 }
 
-// groupsShown is how many slices people are shown.
+// groupsShown is the maximum number of values of --by that are printed.
 const groupsShown = 20

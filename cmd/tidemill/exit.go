@@ -19,13 +19,13 @@ import (
 const (
 	exitOK     = 0
 	exitFailed = 1
-	exitBad    = 2 // flags, spec or other input
+	exitBad    = 2 // invalid flags, spec or other input
 )
 
 // errReported is wrapped by errors whose text has already been shown.
 var errReported = errors.New("reported")
 
-// kinds names the kinds of error in JSON, the most telling first.
+// kinds maps each kind of error to its name in JSON. The first match wins.
 var kinds = []struct {
 	kind error
 	name string
@@ -53,7 +53,7 @@ func kindOf(err error) string {
 	return "failed"
 }
 
-// exitCode maps an error to the code of the process.
+// exitCode maps an error to the exit code of the process.
 func exitCode(err error) int {
 	switch {
 	case err == nil:
@@ -64,7 +64,7 @@ func exitCode(err error) int {
 	return exitFailed
 }
 
-// fail reports err: text for people on stderr, and with --json an object on stdout too.
+// fail prints err on standard error. With --json it also prints an error object on standard output.
 func (a *app) fail(err error) {
 	text := a.commands.rewrite(message(err))
 	fmt.Fprintf(a.err, "tidemill: %s\n", strings.ReplaceAll(text, "\n", "\n  "))
@@ -76,11 +76,11 @@ func (a *app) fail(err error) {
 	}
 }
 
-// message is err for people.
+// message returns the text to print for err.
 func message(err error) string {
 	var wire *rpc.Error
 	if errors.As(err, &wire) {
-		return wire.Message // the verb before it is the command that was typed
+		return wire.Message // omit the name of the RPC, which only repeats the command
 	}
 	if errors.Is(err, context.Canceled) {
 		return "interrupted"
@@ -88,7 +88,7 @@ func message(err error) string {
 	return err.Error()
 }
 
-// usageError turns what the command line parser refused into bad input with a remedy.
+// usageError converts an error of the command-line parser to an InputError with a remedy.
 func usageError(cmd *cobra.Command, err error) error {
 	if errors.Is(err, tidemill.ErrInvalid) {
 		return err
@@ -122,7 +122,7 @@ func nearestCommand(cmd *cobra.Command, what string) string {
 	return tidemill.Nearest(quoted[1], names)
 }
 
-// hasJSON reports whether --json stands among args.
+// hasJSON reports whether args contains the flag --json.
 func hasJSON(args []string) bool {
 	if i := slices.Index(args, "--"); i >= 0 {
 		args = args[:i]

@@ -81,7 +81,7 @@ a text that change the prediction the most.`,
 	return cmd
 }
 
-// showExplanation writes a version's story.
+// showExplanation prints the decision on a version, its origin and the evidence.
 func showExplanation(w io.Writer, e judge.Explanation) {
 	fmt.Fprintf(w, "%s, version %d: ", e.Model, e.Number)
 	switch {
@@ -162,7 +162,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 	}
 }
 
-// baselineText writes what answers where no version does better.
+// baselineText describes the constant baseline, given its value for each output.
 func baselineText(values []float32) string {
 	words := make([]string, len(values))
 	for i, v := range values {

@@ -83,7 +83,7 @@ func showImport(w io.Writer, file string, out *jobs.Imported) {
 	}
 	display.Table(w, "INPUT COLUMN", rows)
 	for _, j := range out.Joins {
-		if j.Values > 0 && j.Unknown == 0 { // the others have a note
+		if j.Values > 0 && j.Unknown == 0 { // columns with unknown values have a note instead
 			fmt.Fprintf(w, "all %s sampled values of column %q match a category\n", display.Count(j.Values), j.Column)
 		}
 	}
@@ -94,7 +94,7 @@ func showImport(w io.Writer, file string, out *jobs.Imported) {
 		fmt.Fprint(w, "\nto the topic's first rows it answers")
 		for i, x := range out.Answers {
 			sep := ","
-			if i == 0 || len(out.Answers) > 3 && i%(len(out.Answers)/3) != 0 { // a row has one for each class
+			if i == 0 || len(out.Answers) > 3 && i%(len(out.Answers)/3) != 0 { // a multiclass model has one value per class and row
 				sep = ""
 			}
 			fmt.Fprintf(w, "%s %.4g", sep, x)

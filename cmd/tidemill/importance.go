@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/replay"
 )
 
-// importanceShown is how many columns people are shown.
+// importanceShown is the maximum number of columns whose importance is printed.
 const importanceShown = 20
 
 // showImportance prints the importance of the columns, and their partial dependence.
@@ -36,7 +36,7 @@ func showImportance(w io.Writer, e *replay.Evaluation) {
 		return
 	}
 	of, output := e.Positive, 0
-	for k, c := range e.Classes { // the most frequent one stands for all
+	for k, c := range e.Classes { // show the dependence only for the most frequent class
 		if c.Rows > e.Classes[output].Rows || k == 0 {
 			of, output = c.Class, k
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/tidemill/tidemill/internal/graphfile"
 )
 
-// graphReport is what inspect says of a graph file.
+// graphReport is the result of inspect for a graph file.
 type graphReport struct {
-	Graph    string             `json:"graph"` // its SHA-256
+	Graph    string             `json:"graph"` // SHA-256 of the file
 	Manifest graphfile.Manifest `json:"manifest"`
 }
 
-// inspectFile checks a model file and shows what is in it.
+// inspectFile validates a model file and prints its contents.
 func (a *app) inspectFile(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign"
 )
 
-// modelReport is what inspect says of a model that another library trained.
+// modelReport is the result of inspect for a model that another library trained.
 type modelReport struct {
 	Maker    string        `json:"maker"`
 	Predicts string        `json:"predicts"`
@@ -19,8 +19,8 @@ type modelReport struct {
 }
 
 type modelColumn struct {
-	Name       string   `json:"name,omitempty"` // "": the file has none
-	Takes      string   `json:"takes"`          // number, text or category
+	Name       string   `json:"name,omitempty"` // empty if the file does not name its inputs
+	Takes      string   `json:"takes"`          // type of the input: number, text or category
 	Categories []string `json:"categories,omitempty"`
 }
 
@@ -60,7 +60,7 @@ func showModel(w io.Writer, r *modelReport) {
 	display.Table(w, "INPUT COLUMN TAKES", rows)
 }
 
-// firstOf lists the first texts, and how many more there are.
+// firstOf joins at most the first most strings, and appends the number of the others.
 func firstOf(all []string, most int) string {
 	if len(all) <= most {
 		return strings.Join(all, ", ")

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// jobVerbs are the second argument of job, with what they do.
+// jobVerbs lists the values of the second argument of job, each with its help text.
 var jobVerbs = []struct{ name, what string }{
 	{"show", "show the job's status (default)"},
 	{"watch", "follow the job until it ends"},

@@ -50,13 +50,13 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		return
 	}
 	var rows [][]string
-	early := false // some loss was not measured at its job's label delay
+	early := false // whether any loss was measured before its job's label delay
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
 			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", cmp.Or(j.Reason, j.Trouble)})
 			continue
 		}
-		accuracy := "–" // of regression
+		accuracy := "–" // a regression has no accuracy
 		if j.Recent.Accuracy > 0 {
 			accuracy = display.Number(j.Recent.Accuracy)
 		}
@@ -77,7 +77,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	}
 }
 
-// measure writes a number that n examples were measured for.
+// measure formats a metric x that was measured on n examples, or returns a dash if n is 0.
 func measure(n int64, x float64) string {
 	if n == 0 {
 		return "–"

@@ -113,8 +113,7 @@ func showProgressive(row func(name, format string, args ...any), st jobs.Status)
 	}
 }
 
-// showLoad shows what each parameter server holds, and how many rows are pulled from it and pushed to
-// it.
+// showLoad prints each parameter server's shards and rows, and its rate of pulled and pushed rows.
 func showLoad(w io.Writer, all []jobs.PSLoad) {
 	var rows [][]string
 	for _, p := range all {
@@ -127,7 +126,7 @@ func showLoad(w io.Writer, all []jobs.PSLoad) {
 	display.Table(w, "  PS SHARDS ROWS ROWS/S", rows)
 }
 
-// jobLine is a job in one line.
+// jobLine summarizes a job's status in one line.
 func jobLine(st jobs.Status) string {
 	if p := st.Pipe; p != nil {
 		s := fmt.Sprintf("%s %s  %s rows read, %s written to %s", st.Job, st.State, display.Count(st.Examples), display.Count(p.Written), p.Into)
@@ -152,7 +151,7 @@ func jobLine(st jobs.Status) string {
 	return s
 }
 
-// auc writes a report's AUC, which only binary labels have; accuracy is 0 for regression.
+// auc formats a report's AUC as a suffix, or returns "" if the label is not binary.
 func auc(p progress.Report) string {
 	if p.AUC == 0 {
 		return ""
@@ -160,7 +159,7 @@ func auc(p progress.Report) string {
 	return ", AUC " + display.Number(p.AUC)
 }
 
-// totalLag returns the rows that a job is behind, and for how long at most.
+// totalLag returns a job's lag in rows, summed over its partitions, and the largest lag in seconds.
 func totalLag(all []wire.Lag) (rows int64, seconds float64) {
 	for _, l := range all {
 		rows, seconds = rows+l.Rows, max(seconds, l.Seconds)
@@ -168,7 +167,8 @@ func totalLag(all []wire.Lag) (rows int64, seconds float64) {
 	return rows, seconds
 }
 
-// partitionSource says what a partition of a job reads, where that is not the topic's of the same number.
+// partitionSource names the source of a job's partition. It returns "" if that is the partition with the same number in the
+// job's topic.
 func partitionSource(st jobs.Status, partition int) string {
 	if partition >= len(st.Origins) {
 		return ""

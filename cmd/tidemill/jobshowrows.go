@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// showBad shows the rows that a job has skipped, and what became of its bad rows.
+// showBad prints the counts of a job's skipped rows, bad rows and dead letters.
 func showBad(row func(name, format string, args ...any), st jobs.Status) {
 	b := st.Bad
 	if deleted, updated := b.Counts[tidemill.Deleted], b.Counts[tidemill.Updated]; deleted+updated > 0 {
@@ -52,7 +52,7 @@ func showBad(row func(name, format string, args ...any), st jobs.Status) {
 	row("dead rows", "%s", where)
 }
 
-// showPipe shows what a job without a model reads and writes.
+// showPipe prints the input, the output and the counts of a pipe.
 func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	row("reads", "topic %s, %s rows", st.Topic, display.Count(st.Examples))
 	if rows, seconds := totalLag(st.Lag); rows > 0 {

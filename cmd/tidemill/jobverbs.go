@@ -79,7 +79,7 @@ func (a *app) wait(ctx context.Context, c *connect.Cluster, name string, until j
 	return a.result(st, func(w io.Writer) { showJob(w, st) })
 }
 
-// replayFlags say which dead letters job NAME replay-dead takes.
+// replayFlags selects the dead letters that job NAME replay-dead trains on.
 type replayFlags struct {
 	reason string
 	limit  int
@@ -95,7 +95,7 @@ func (f *replayFlags) validate(verb string) error {
 	return nil
 }
 
-// replayDead gives dead letters to training again and prints what came of it.
+// replayDead sends dead letters back to training, and prints the counts.
 func (a *app) replayDead(ctx context.Context, c *connect.Cluster, name string, f replayFlags) error {
 	st, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.ReplayStatus, error) {
 		return c.Jobs.Replay(ctx, name, f.reason, f.limit)

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// kafkaFlags say how to reach a Kafka cluster.
+// kafkaFlags holds the flags for connecting to a Kafka cluster.
 type kafkaFlags struct {
 	spec     tidemill.KafkaSpec
 	tls      tidemill.KafkaTLS

@@ -48,7 +48,7 @@ func showFigures(w io.Writer, r *learn.Result, label string) {
 	fmt.Fprint(w, r.LeakWarning)
 }
 
-// showServing says which version answers, on what evidence, and how to ask it; or what is missing for one.
+// showServing prints the champion, its evidence and example requests. If no version serves, it prints the reason.
 func showServing(w io.Writer, r *learn.Result) {
 	st, v := &r.Status, r.Version
 	switch {
@@ -77,7 +77,7 @@ func showServing(w io.Writer, r *learn.Result) {
 	}
 	if r.NodeStops {
 		fmt.Fprintf(w, "\nServe it and ask it:\n  tidemill start\n  %s\n", predict)
-		return // the next node may have another address
+		return // omit the curl command, because the next node may have another address
 	}
 	fmt.Fprintf(w, "\nAsk it:\n  %s\n", predict)
 	if curl != "" {

@@ -29,7 +29,7 @@ type liveNode struct {
 	*node.Node
 	t    *testing.T
 	ctx  context.Context
-	stop func() // waits until the node has stopped; may be called again
+	stop func() // stops the node and waits for it; safe to call twice
 }
 
 // startLive runs a node until the test ends, and waits until its trainer leads.
@@ -66,7 +66,7 @@ func startLive(t *testing.T, dir string, cfg node.Config) *liveNode {
 	return n
 }
 
-// until waits for a condition; no test decides anything by how long that takes.
+// until waits up to a minute for f to return true.
 func (n *liveNode) until(what string, f func() bool) {
 	n.t.Helper()
 	tick := time.NewTicker(2 * time.Millisecond)
@@ -76,13 +76,13 @@ func (n *liveNode) until(what string, f func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			n.t.Fatalf("waited in vain until %s%s", what, n.standing())
+			n.t.Fatalf("waited in vain until %s%s", what, n.jobStates())
 		}
 	}
 }
 
-// standing tells how the jobs are, for the text of a failure.
-func (n *liveNode) standing() string {
+// jobStates describes the state of all jobs, for failure messages.
+func (n *liveNode) jobStates() string {
 	tr := n.Jobs()
 	if tr == nil {
 		return ""
@@ -103,7 +103,7 @@ func (n *liveNode) standing() string {
 // produce fills a topic of one partition with csv text.
 func (n *liveNode) produce(topic string, csv []byte) { n.add(topic, topic, csv) }
 
-// add is produce for a part of what the topic gets, under a name of its own.
+// add appends csv text to a topic, with part as the input's identity.
 func (n *liveNode) add(topic, part string, csv []byte) {
 	n.t.Helper()
 	_, err := produce.Run(n.ctx, n.Stream(), produce.Config{
@@ -121,11 +121,11 @@ func (n *liveNode) submit(job *spec.Document) {
 	}
 }
 
-// finish waits until a job has ended and its last champion serves, and returns that.
+// finish waits until a job has ended and its last champion serves, and returns the champion's number.
 func (n *liveNode) finish(job string) (champion int64) {
 	n.t.Helper()
 	n.until("job "+job+" has ended and its champion serves", func() bool {
-		busy := n.Jobs().Busy(job) // before the champion is read: the last decision may come between the two
+		busy := n.Jobs().Busy(job) // read before the champion, because the last decision may come between the two reads
 		st, err := n.Jobs().Status(n.ctx, job)
 		if err != nil {
 			n.t.Fatal(err)
@@ -140,7 +140,7 @@ func (n *liveNode) finish(job string) (champion int64) {
 	return champion
 }
 
-// dial returns a connection of its own to the node's predictions.
+// dial opens a new connection to the node's gRPC prediction port.
 func (n *liveNode) dial() *grpc.ClientConn {
 	n.t.Helper()
 	conn, err := grpc.NewClient(n.Info().GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -195,7 +195,7 @@ func openRows(t *testing.T, csv []byte) file.Rows {
 // firstRows returns the first n rows of an example.
 func firstRows(t *testing.T, name string, n int) arrow.RecordBatch {
 	t.Helper()
-	// The types of the columns are found in the first thousand rows, as for the topic.
+	// Infer the column types from the first thousand rows, as produce does for the topic.
 	_, csv := exampleJob(t, name, 1000)
 	c, err := openRows(t, csv).Next(n)
 	if err != nil {

@@ -18,14 +18,13 @@ func main() {
 	rpc.KeepBuffers()
 	rpc.UnpackInTurn()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first signal asks for an orderly end. From then on signals do what they do by
-	// default, so that a second one ends the process at once.
+	// The first signal starts a graceful shutdown. Signals then get their default handling back, so that a second one ends
+	// the process at once.
 	context.AfterFunc(ctx, stop)
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run carries out one command line and returns the exit code. When ctx ends, nodes drain and
-// what was begun is ended in order.
+// run executes one command line and returns the exit code. When ctx ends, the command shuts down gracefully.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	stdout, stderr = display.Escaper{W: stdout}, display.Escaper{W: stderr}
 	a := &app{in: stdin, out: stdout, err: stderr, commands: commands{program: programName(os.Args[0])}}

@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// TestHelp: every command has a sentence, an example, and flags that say what they do.
+// Every command has a description, an example and a check of its arguments.
 func TestHelp(t *testing.T) {
 	var all []*cobra.Command
 	for _, c := range newRoot(&app{}).Commands() {
@@ -34,7 +34,7 @@ func TestHelp(t *testing.T) {
 		if c.Short == "" || c.Args == nil {
 			t.Errorf("%s lacks help or a check of its arguments", c.CommandPath())
 		}
-		// What nodes start by themselves shows nobody how to.
+		// Hidden commands are started by nodes, and need no example.
 		if !c.Hidden && !strings.Contains(c.Example, c.CommandPath()) {
 			t.Errorf("the example of %s does not show it", c.CommandPath())
 		}
@@ -73,7 +73,7 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// TestInterrupted: a command whose context has ended fails, and says so in few words.
+// A command whose context has ended fails with a short message.
 func TestInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -86,7 +86,7 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// answers are what a node of the first release says to one command after the other.
+// answers imitates a node of the first release. It returns the next status for each Command call.
 type answers []jobs.Status
 
 func (a *answers) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -114,7 +114,7 @@ func TestWatchSaysWhyAJobStands(t *testing.T) {
 	}
 }
 
-// TestUsageArguments: what is missing is called by its name in the usage line.
+// The error for missing arguments uses their names from the usage line.
 func TestUsageArguments(t *testing.T) {
 	cmd := &cobra.Command{Use: "c A B…"}
 	for n, want := range map[int]string{0: "A and B are missing", 1: "B is missing", 2: ""} {

@@ -19,8 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/oipclient"
 )
 
-// Metrics of a node are well-formed, and their series do not grow with versions or with what
-// clients ask for.
+// A node's metrics are well-formed, and the number of series grows neither with versions nor with the names in requests.
 func TestMetricsStayBounded(t *testing.T) {
 	const versions, rows = 50, 20
 	n := startLive(t, t.TempDir(), node.Config{})
@@ -37,13 +36,13 @@ func TestMetricsStayBounded(t *testing.T) {
 			columns = append(columns, f.Name)
 		}
 	}
-	ask := func(model, version string) error {
+	request := func(model, version string) error {
 		_, err := client.Predict(n.ctx, model, version, columns, question)
 		return err
 	}
-	// A few kinds of request of each outcome, then only more of them.
+	// Send one request for each outcome before the first scrape. Later requests must add no series.
 	refused := func(i int) {
-		for _, err := range []error{ask(fmt.Sprint("model-", i), ""), ask(name, fmt.Sprint(1000+i))} {
+		for _, err := range []error{request(fmt.Sprint("model-", i), ""), request(name, fmt.Sprint(1000+i))} {
 			if err == nil {
 				t.Fatal("a request for what is not there was answered")
 			}
@@ -53,7 +52,7 @@ func TestMetricsStayBounded(t *testing.T) {
 	n.produce(job.Spec.Stream.Topic, bytes.Join(lines[:1+5*rows], nil))
 	n.submit(job)
 	n.until("the first versions serve", func() bool { return n.Serving().Live(name) >= 4 })
-	if err := ask(name, ""); err != nil {
+	if err := request(name, ""); err != nil {
 		t.Fatal(err)
 	}
 	refused(0)
@@ -64,13 +63,13 @@ func TestMetricsStayBounded(t *testing.T) {
 	}
 	for i := range 20 {
 		refused(i)
-		if err := ask(name, ""); err != nil {
+		if err := request(name, ""); err != nil {
 			t.Fatal(err)
 		}
 	}
 	late := n.series()
 	for s := range late {
-		// Rows stay for another reason, and under another label, once the job is over.
+		// After the job ends, its rows are retained for another reason, so this metric's labels change.
 		if !early[s] && !strings.HasPrefix(s, "tidemill_topic_stay_bytes") {
 			t.Errorf("series %s was not there after 5 versions", s)
 		}
@@ -124,7 +123,7 @@ func (n *liveNode) series() map[string]bool {
 	return all
 }
 
-// labels writes a metric's labels, and complains of one that is a version.
+// labels formats a metric's labels. It fails the test if a label holds a version.
 func labels(t *testing.T, m *dto.Metric) string {
 	t.Helper()
 	var all []string

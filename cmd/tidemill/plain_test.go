@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A file that somebody sent writes neither escape sequences nor lines of its own.
+// The contents of an untrusted file cannot inject escape sequences or extra lines into the output.
 func TestCheckOfAStrangersFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "sent.csv")
 	rows := "a,\x1b[31mb\n\x1b[2J\x1b]0;title\ax,1\n\"two\n9,999 rows would be produced, 0 refused\",2\n\"tab\there\",\"x\ny\"\n"

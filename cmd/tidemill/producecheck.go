@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// checkOnly says how each file is read, and fails where a row of one would be refused.
+// checkOnly prints how each file would be parsed. It fails if any row would be refused.
 func (a *app) checkOnly(ctx context.Context, files []string, opts file.Options) error {
 	files, err := input.Expand(files)
 	if err != nil {
@@ -39,24 +39,24 @@ func (a *app) checkOnly(ctx context.Context, files []string, opts file.Options) 
 }
 
 func showFileReport(w io.Writer, l *ingest.FileReport) {
-	says := []string{string(l.Format)}
+	settings := []string{string(l.Format)}
 	if l.Encoding != "" {
-		says = append(says, l.Encoding)
+		settings = append(settings, l.Encoding)
 	}
 	if d := l.Dialect; d != nil && l.Sheet != "" {
-		says = []string{fmt.Sprintf("sheet %q of a workbook", l.Sheet), "no header"}
+		settings = []string{fmt.Sprintf("sheet %q of a workbook", l.Sheet), "no header"}
 		if d.Header {
-			says[1] = fmt.Sprintf("header in row %d", d.Skip+1)
+			settings[1] = fmt.Sprintf("header in row %d", d.Skip+1)
 		}
 	} else if d != nil {
-		says = append(says, "fields separated by "+map[string]string{",": "commas", ";": "semicolons", "\t": "tabs", "|": "|"}[l.Separator])
+		settings = append(settings, "fields separated by "+map[string]string{",": "commas", ";": "semicolons", "\t": "tabs", "|": "|"}[l.Separator])
 		if d.Header {
-			says = append(says, fmt.Sprintf("header in line %d", d.Skip+1))
+			settings = append(settings, fmt.Sprintf("header in line %d", d.Skip+1))
 		} else {
-			says = append(says, "no header")
+			settings = append(settings, "no header")
 		}
 	}
-	fmt.Fprintf(w, "%s: %s\n", display.Cell(l.File), strings.Join(says, ", "))
+	fmt.Fprintf(w, "%s: %s\n", display.Cell(l.File), strings.Join(settings, ", "))
 	lines := make([][]string, 0, len(l.Columns))
 	for _, c := range l.Columns {
 		lines = append(lines, []string{c.Name, c.Type, display.Clip(strings.Join(c.Samples, " · "), 48), c.Note})

@@ -45,7 +45,7 @@ If the job sets gate.prove to not_worse or harm, it serves until the gate publis
 	})
 }
 
-// manualOverride completes a command that changes what serves.
+// manualOverride adds the flags and the action of promote or rollback to cmd.
 func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
 	var (
 		p      connect.Target

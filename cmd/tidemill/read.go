@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/workbook"
 )
 
-// readFlags are those that say how text files are written, where that cannot be told from them.
+// readFlags adds the flags that override the detected layout of text files.
 func readFlags(cmd *cobra.Command, o *file.Options) {
 	fl := cmd.Flags()
 	o.Workbook, o.Parquet = workbook.CSV, parquet.Open
@@ -27,7 +27,7 @@ func readFlags(cmd *cobra.Command, o *file.Options) {
 	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)
 }
 
-// decimalFlag is a decimal mark by name.
+// decimalFlag is the value of --decimal: point or comma.
 type decimalFlag struct{ mark *byte }
 
 func (decimalFlag) Type() string { return "string" }
@@ -51,7 +51,7 @@ func (f decimalFlag) Set(s string) error {
 	return nil
 }
 
-// datesFlag is an order of dates.
+// datesFlag is the value of --dates: dmy or mdy.
 type datesFlag struct{ order *file.Order }
 
 func (datesFlag) Type() string { return "string" }

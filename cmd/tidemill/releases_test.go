@@ -24,8 +24,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write what this program answers as the answers of the release that wrote a data directory")
 
-// Data directories of earlier releases open: all is as it was, a running job goes on in the format that it began with, and every file has its checksum.
-// testdata/releases/README.md says what lies there.
+// This program opens the data directories of earlier releases. Commands give the same answers, a running job keeps its
+// snapshot format, and every checksum matches. testdata/releases/README.md describes the directories.
 func TestEarlierReleases(t *testing.T) {
 	all, err := filepath.Glob("testdata/releases/*/data.tar.gz")
 	if err != nil || len(all) == 0 {
@@ -52,29 +52,29 @@ func openRelease(t *testing.T, dir string) {
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		t.Fatalf("the node does not start: exit code %d\n%s", <-ended, &log)
 	}
-	go func() { _, _ = io.Copy(io.Discard, out) }() // ends with the node
-	tell := func(line string) (string, error) {
+	go func() { _, _ = io.Copy(io.Discard, out) }() // returns when the node has stopped
+	command := func(line string) (string, error) {
 		args := strings.Fields(line)
 		for i, a := range args {
 			if _, err := os.Stat(filepath.Join(dir, a)); err == nil {
 				args[i] = filepath.Join(dir, a)
 			}
 		}
-		var said, wrong bytes.Buffer
-		if code := run(ctx, append(args, "--data-dir", data, "--json"), strings.NewReader(""), &said, &wrong); code != exitOK {
-			return "", fmt.Errorf("%s: exit code %d: %s", line, code, &wrong)
+		var output, stderr bytes.Buffer
+		if code := run(ctx, append(args, "--data-dir", data, "--json"), strings.NewReader(""), &output, &stderr); code != exitOK {
+			return "", fmt.Errorf("%s: exit code %d: %s", line, code, &stderr)
 		}
-		return said.String(), nil
+		return output.String(), nil
 	}
-	// Until models serve and the running job has its state again, some questions have no answer yet.
+	// Retry, because some commands fail until the models serve and the running job has restored its state.
 	questions, answers := linesOf(t, dir, "questions"), filepath.Join(dir, "answers.jsonl")
 	var got string
 	var problem error
 	for end := time.Now().Add(2 * time.Minute); ; retry.Sleep(ctx, 200*time.Millisecond) {
 		got, problem = "", nil
 		for _, q := range questions {
-			said, err := tell(q)
-			got, problem = got+said, errors.Join(problem, err)
+			output, err := command(q)
+			got, problem = got+output, errors.Join(problem, err)
 		}
 		if problem == nil && !*rewrite {
 			problem = sameAnswers(strings.Join(linesOf(t, dir, "answers.jsonl"), "\n"), got)
@@ -92,7 +92,7 @@ func openRelease(t *testing.T, dir string) {
 		}
 	}
 	for _, c := range linesOf(t, dir, "then") {
-		if _, err := tell(c); err != nil {
+		if _, err := command(c); err != nil {
 			t.Error(err)
 		}
 	}
@@ -106,9 +106,9 @@ func openRelease(t *testing.T, dir string) {
 			t.Errorf("job %s began with snapshots of format %d, and now writes format %d", job, format, now[job])
 		}
 	}
-	var said bytes.Buffer
-	if code := run(t.Context(), []string{"inspect", data, "--verify"}, strings.NewReader(""), &said, &said); code != exitOK {
-		t.Errorf("inspect --verify: exit code %d\n%s", code, &said)
+	var output bytes.Buffer
+	if code := run(t.Context(), []string{"inspect", data, "--verify"}, strings.NewReader(""), &output, &output); code != exitOK {
+		t.Errorf("inspect --verify: exit code %d\n%s", code, &output)
 	}
 }
 
@@ -180,7 +180,7 @@ func unpack(t *testing.T, archive string) string {
 	}
 }
 
-// sameAnswers compares objects, a line each. got may have members that want lacks.
+// sameAnswers compares two sequences of JSON objects. The objects in got may have additional members.
 func sameAnswers(want, got string) error {
 	old, now := json.NewDecoder(strings.NewReader(want)), json.NewDecoder(strings.NewReader(got))
 	for n := 1; ; n++ {
@@ -198,7 +198,7 @@ func sameAnswers(want, got string) error {
 	}
 }
 
-// differs says where got lacks something of want, or has it otherwise; "" when it does not.
+// differs returns the path of the first value of want that is missing or different in got, or "" if there is none.
 func differs(want, got any) string {
 	switch w := want.(type) {
 	case map[string]any:

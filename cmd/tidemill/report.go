@@ -63,7 +63,7 @@ job's condition and the values of the --by column, but no other data from the ro
 	return cmd
 }
 
-// writePage makes the page whole before it has its name, so that no half of one is sent to anybody.
+// writePage writes an HTML page to a temporary file and then renames it, so that a partial page never has the final name.
 func writePage(name string, page interface{ WriteHTML(io.Writer) error }) error {
 	f, err := os.Create(name + ".part")
 	if err != nil {

@@ -69,7 +69,7 @@ func listContenders(w io.Writer, model string, all []wire.Contender) {
 
 const qualityHead = "ROWS LOSS BASELINE ACCURACY AUC"
 
-// qualityCells writes the columns of qualityHead.
+// qualityCells returns the cells for the columns in qualityHead.
 func qualityCells(q *wire.Quality) []string {
 	if q == nil {
 		return []string{"0", "–", "–", "–", "–"}

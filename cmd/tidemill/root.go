@@ -12,13 +12,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// app is one invocation: its streams and what all commands share.
+// app holds the streams and the shared flags of one invocation of the program.
 type app struct {
 	in       io.Reader
-	out      io.Writer // results
-	err      io.Writer // text for people beside results, progress, logs
+	out      io.Writer // standard output, for results
+	err      io.Writer // standard error, for notes, progress and logs
 	json     bool
-	running  bool // the command line was understood
+	running  bool // whether the command line was parsed successfully
 	commands commands
 }
 
@@ -72,8 +72,8 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 	return root
 }
 
-// args checks positional arguments: between least and most (negative: any number) of them,
-// named as in the usage line.
+// args returns a check that there are between least and most positional arguments. A negative most means no limit. names
+// holds the arguments' names in the usage line.
 func args(least, most int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, given []string) error {
 		if len(given) < least {
@@ -101,7 +101,7 @@ func flagNames(cmd *cobra.Command) []string {
 	return names
 }
 
-// result prints what a command found: v as one line of JSON, or what text writes.
+// result prints a command's result. With --json it prints v as one line of JSON; otherwise it calls text.
 func (a *app) result(v any, text func(w io.Writer)) error {
 	if !a.json {
 		text(a.text())
@@ -120,7 +120,7 @@ func (a *app) printJSON(v any) error {
 	return err
 }
 
-// notef prints text for people that is not the result.
+// notef prints a message on standard error.
 func (a *app) notef(format string, args ...any) {
 	fmt.Fprintln(a.err, a.commands.rewrite(fmt.Sprintf(format, args...)))
 }

@@ -27,7 +27,7 @@ func labelOf(verb string, given []string) (string, error) {
 	return given[2], snapshot.CheckSavepoint(given[2])
 }
 
-// savepoint carries out the verbs about savepoints.
+// savepoint runs the verbs savepoint, savepoints and delete-savepoint.
 func (a *app) savepoint(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
 	switch verb {
 	case jobs.VerbSavepoints:

@@ -25,7 +25,7 @@ func newScorer() *cobra.Command {
 	return cmd
 }
 
-// newTrial is the process that a trainer tries a graph in; nobody types it.
+// newTrial returns the hidden command that a trainer starts to test-run a graph in a separate process.
 func newTrial(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: start.TrialCommand, Short: "Test-run a graph (started by a trainer)", Hidden: true, Args: args(0, 0),

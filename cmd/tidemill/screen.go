@@ -13,23 +13,23 @@ import (
 )
 
 const (
-	// screenDecisions is how many decisions the screen shows.
+	// screenDecisions is the number of recent decisions that the screen shows.
 	screenDecisions = 8
-	// plainEvery is how often progress is written where it cannot be redrawn.
+	// plainEvery is the interval between progress lines if the output is not a terminal.
 	plainEvery = 2 * time.Second
 )
 
-// screen shows a demo under way: a block that is redrawn in place on a terminal, plain lines
-// elsewhere. It is safe for concurrent use.
+// screen shows the progress of a demo. At a terminal it redraws a block of lines in place; elsewhere it prints plain lines.
+// It is safe for concurrent use.
 type screen struct {
 	w     io.Writer
-	width int // 0: no terminal
+	width int // width of the terminal; 0 if the output is not a terminal
 	total int
 	name  string
 	what  string
 
 	mu        sync.Mutex
-	lines     int // of the block that is shown
+	lines     int // number of lines in the block on the screen
 	last      demo.Progress
 	lastRows  int64
 	lastAt    time.Duration
@@ -53,7 +53,7 @@ func newScreen(w io.Writer, cfg demo.Config) *screen {
 	return s
 }
 
-// progress is for demo.Config.
+// progress is the callback demo.Config.Progress.
 func (s *screen) progress(p demo.Progress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *screen) progress(p demo.Progress) {
 	}
 }
 
-// decided is for demo.Config.
+// decided is the callback demo.Config.Decided.
 func (s *screen) decided(d tidemill.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,14 +94,14 @@ func (s *screen) decided(d tidemill.Decision) {
 	}
 }
 
-// end stops the drawing; what is on the screen stays.
+// end stops all further drawing, and leaves the last block on the screen.
 func (s *screen) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over = true
 }
 
-// draw replaces the block. mu is held.
+// draw redraws the block. The caller holds s.mu.
 func (s *screen) draw() {
 	p := s.last
 	r := p.Status.Progress

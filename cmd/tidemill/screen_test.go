@@ -12,8 +12,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// TestScreen draws a demo as a terminal 60 characters wide would get it: every frame has the
-// same number of lines, none longer than the terminal.
+// On a terminal that is 60 characters wide, every frame of a demo has the same number of lines, and no line is too long.
 func TestScreen(t *testing.T) {
 	w, err := demo.Find("power")
 	if err != nil {
@@ -39,7 +38,7 @@ func TestScreen(t *testing.T) {
 	plain := strings.NewReplacer("\r", "", "\x1b[2K", "", "\x1b[1m", "", "\x1b[0m", "")
 	for _, l := range lines {
 		l = plain.Replace(l)
-		if strings.HasPrefix(l, "\x1b[") { // the way back up, at a frame's beginning
+		if strings.HasPrefix(l, "\x1b[") { // strip the cursor-up sequence at the start of a frame
 			l = l[strings.IndexByte(l, 'A')+1:]
 		}
 		if n := len([]rune(l)); n >= 60 {

@@ -19,17 +19,17 @@ import (
 
 // Rates of TestSwap.
 const (
-	swapRows     = 400 // rows per second, and per version
+	swapRows     = 400 // rows appended per second, and rows per version
 	swapChunk    = 20  // rows per append
-	swapRequests = 200 // per second
-	swapHTTP     = 5   // each fifth request is JSON over HTTP
-	swapConns    = 8   // gRPC connections
+	swapRequests = 200 // requests per second
+	swapHTTP     = 5   // every fifth request is JSON over HTTP
+	swapConns    = 8   // number of gRPC connections
 )
 
-// swaps is what happened in the node, as its events told.
+// swaps records the node's events: the published versions, and the times at which versions began to serve.
 type swaps struct {
 	mu        sync.Mutex
-	published []int64 // versions, in order
+	published []int64 // numbers of the published versions, in order
 	live      []liveSwap
 }
 
@@ -52,7 +52,7 @@ func (s *swaps) onLive(_ string, version int64, cut tidemill.Cut, at time.Time) 
 	s.live = append(s.live, liveSwap{version, cut.Rows(), at})
 }
 
-// rows is how many rows the version that serves has seen; 0 without one.
+// rows returns the number of rows that the serving version was trained on, or 0 if no version serves.
 func (s *swaps) rows() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,8 +62,8 @@ func (s *swaps) rows() int64 {
 	return s.live[len(s.live)-1].rows
 }
 
-// While a version is published each second, a steady stream of requests meets no failure, and
-// each answer is, bit for bit, what its version's files give.
+// While a version is published every second, no request of a steady load fails. Each answer equals, bit for bit, the
+// prediction computed from its version's files.
 func TestSwap(t *testing.T) {
 	testrun.Slow(t, "requests go on for several seconds")
 	if testing.Short() {
@@ -76,7 +76,7 @@ func TestSwap(t *testing.T) {
 	dir := t.TempDir()
 	n := startLive(t, dir, cfg)
 	job, csv := exampleJob(t, "intrusion", math.MaxInt-1)
-	job.Spec.Gate.Mode, job.Spec.Serve.Every = tidemill.GateOff, time.Hour // answers of whole versions alone
+	job.Spec.Gate.Mode, job.Spec.Serve.Every = tidemill.GateOff, time.Hour // turn off the gate and live updates
 	job.Spec.Train.Snapshot = tidemill.Interval{Rows: swapRows, Keep: 1000}
 	name := job.Spec.Model
 	rows := openRows(t, csv)
@@ -92,7 +92,7 @@ func TestSwap(t *testing.T) {
 	n.until("a version serves", func() bool { return n.Serving().Live(name) > 0 })
 
 	l := newLoad(n, name)
-	replies := l.run(swapRequests / 2) // connections are made, and what grows with use has grown
+	replies := l.run(swapRequests / 2) // warm up, so that connections and pools exist before goroutines are counted
 	goroutines := runtime.NumGoroutine()
 	start := time.Now()
 	replies = append(replies, l.run(seconds*swapRequests)...)
@@ -127,7 +127,7 @@ func TestSwap(t *testing.T) {
 	if len(answered) < len(published)-2 {
 		t.Errorf("%d versions were published and %d answered", len(published), len(answered))
 	}
-	// Up to swapConns idle HTTP connections, with three goroutines each, may have come.
+	// The load may have added up to swapConns idle HTTP connections, with three goroutines each.
 	if after > goroutines+3*swapConns+20 {
 		t.Errorf("%d goroutines before the load, %d after it", goroutines, after)
 	}
@@ -139,8 +139,8 @@ func TestSwap(t *testing.T) {
 	logLatencies(t, replies, live)
 }
 
-// feed appends rows at a steady pace until ctx ends. It holds back the rows that would make
-// the next version while the one before does not serve yet, so that none is passed over.
+// feed appends rows at a steady rate until ctx ends. It holds back the rows of the next version until the previous one
+// serves, so that no version is superseded.
 func (n *liveNode) feed(ctx context.Context, name string, rows file.Rows, s *swaps) error {
 	topic, err := n.Stream().Open(ctx, name)
 	if err != nil {
@@ -171,7 +171,7 @@ func (n *liveNode) feed(ctx context.Context, name string, rows file.Rows, s *swa
 	}
 }
 
-// neverBack checks that a request sent after another was answered got no older version.
+// neverBack checks that a request never gets an older version than a request that was answered before it was sent.
 func neverBack(t *testing.T, replies []reply) {
 	t.Helper()
 	byDone := make([]*reply, 0, len(replies))
@@ -182,7 +182,7 @@ func neverBack(t *testing.T, replies []reply) {
 	}
 	slices.SortFunc(byDone, func(a, b *reply) int { return a.done.Compare(b.done) })
 	newest, next := int64(0), 0
-	for i := range replies { // by ascending due, and none is sent before it is due
+	for i := range replies { // replies are ordered by due time, and no request is sent before it is due
 		for next < len(byDone) && byDone[next].done.Before(replies[i].due) {
 			newest = max(newest, byDone[next].version)
 			next++

@@ -22,12 +22,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// reply is one answered, or failed, request.
+// reply is the outcome of one request.
 type reply struct {
-	question    int // index of what was asked
+	question    int // index into load.questions
 	http        bool
-	due         time.Time // when the request was to be sent
-	sent        time.Time // when it was
+	due         time.Time // scheduled time of the request
+	sent        time.Time // time at which the request was sent
 	done        time.Time
 	version     int64
 	predictions []float32
@@ -40,13 +40,13 @@ type load struct {
 	model     string
 	columns   []string
 	questions []arrow.RecordBatch
-	bodies    [][]byte // of questions in JSON
+	bodies    [][]byte // the same rows as JSON request bodies
 	grpc      []*oipclient.Client
 	http      *http.Client
 	url       string
 }
 
-// newLoad prepares questions of 1 to 16 rows.
+// newLoad prepares requests of 1 to 16 rows.
 func newLoad(n *liveNode, name string) *load {
 	n.t.Helper()
 	l := &load{n: n, model: name, url: "http://" + n.Info().HTTP + "/v2/models/" + name + "/infer"}
@@ -84,7 +84,7 @@ func newLoad(n *liveNode, name string) *load {
 	return l
 }
 
-// run sends count requests at the rate and returns all replies.
+// run sends count requests at swapRequests per second, and returns all replies.
 func (l *load) run(count int) []reply {
 	replies := make([]reply, count)
 	start := time.Now()
@@ -115,7 +115,7 @@ func (l *load) run(count int) []reply {
 	return replies
 }
 
-// post asks over HTTP in JSON.
+// post sends a JSON request over HTTP.
 func (l *load) post(ctx context.Context, body []byte) (version int64, predictions []float32, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, l.url, bytes.NewReader(body))
 	if err != nil {
@@ -147,8 +147,7 @@ func (l *load) post(ctx context.Context, body []byte) (version int64, prediction
 	return version, out.Outputs[0].Data, err
 }
 
-// compare checks each answer against what the files of its version give, read from a store
-// that nobody serves any more.
+// compare checks each answer against the prediction computed from its version's files. The node must have stopped.
 func (l *load) compare(store string, replies []reply) {
 	t := l.n.t
 	t.Helper()
@@ -199,9 +198,8 @@ func (l *load) compare(store string, replies []reply) {
 	}
 }
 
-// logLatencies tells how long requests took from when they were due, around swaps and apart
-// from them, and how late they were sent: that part is not the server's, but this process
-// waiting for a processor.
+// logLatencies logs the latencies of requests from their due time, near swaps and otherwise. It also logs how late the
+// requests were sent, which is scheduling delay in this process and not the server's latency.
 func logLatencies(t *testing.T, replies []reply, live []liveSwap) {
 	t.Helper()
 	const window = 100 * time.Millisecond

@@ -17,7 +17,7 @@ import (
 
 const grpcurlModule = "github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3"
 
-// missing skips the test, or fails it where clients are required.
+// missing skips the test because a client is not installed, or fails it if TIDEMILL_REQUIRE_CLIENTS is 1.
 func missing(t *testing.T, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") == "1" {
@@ -26,7 +26,7 @@ func missing(t *testing.T, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// toolsDir is where clients are kept between runs, under a name that says what is in it.
+// toolsDir returns the cache directory for an installed client. Its name includes a hash of content.
 func toolsDir(t *testing.T, kind, content string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -37,15 +37,15 @@ func toolsDir(t *testing.T, kind, content string) string {
 	return filepath.Join(cache, "tidemill-tests", kind+"-"+hex.EncodeToString(sum[:6]))
 }
 
-// install returns dir once make has filled it. It is filled under another name, so that what
-// was interrupted is not taken for whole, and processes that do so at the same time agree.
+// install creates dir by calling fill, unless dir exists. It fills a temporary directory and renames it, so that an
+// interrupted or concurrent installation never leaves a partial one.
 func install(t *testing.T, dir string, fill func(ctx context.Context, dir string) error) error {
 	t.Helper()
 	if _, err := os.Stat(dir); err == nil {
 		return nil
 	}
 	if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") != "1" {
-		// `go test ./...` downloads nothing beside Go modules.
+		// `go test ./...` must download nothing but Go modules.
 		return errors.New("not installed yet; TIDEMILL_REQUIRE_CLIENTS=1 installs it")
 	}
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
@@ -68,8 +68,8 @@ func install(t *testing.T, dir string, fill func(ctx context.Context, dir string
 	return err
 }
 
-// pythonWith returns a Python that has what a file of testdata/clients names. Families of clients do not go together: each defines the
-// same messages.
+// pythonWith returns a Python interpreter that has the packages listed in a file of testdata/clients. Each client family
+// needs its own environment, because they all define the same protobuf messages.
 func pythonWith(t *testing.T, file string) string {
 	t.Helper()
 	python, err := exec.LookPath("python3")
@@ -126,7 +126,7 @@ func tail(out []byte) string {
 	return string(out[max(0, len(out)-1000):])
 }
 
-// pipe runs a command and returns what it prints; an error has what it complained of.
+// pipe runs a command and returns its standard output. An error includes the end of its standard error.
 func pipe(t *testing.T, stdin []byte, name string, args ...string) ([]byte, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

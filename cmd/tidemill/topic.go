@@ -116,7 +116,7 @@ func (a *app) printHead(ctx context.Context, t *topicctl.Topic, n int) error {
 	}
 	var names []string
 	for _, f := range t.Info.Schema.Fields() {
-		names = append(names, strings.ReplaceAll(display.Cell(f.Name), " ", "\\u00a0")) // a table's header is cut at spaces
+		names = append(names, strings.ReplaceAll(display.Cell(f.Name), " ", "\\u00a0")) // Table splits its header at spaces
 	}
 	display.Table(a.out, strings.Join(names, " "), shown)
 	if len(shown) == 0 {
@@ -125,7 +125,7 @@ func (a *app) printHead(ctx context.Context, t *topicctl.Topic, n int) error {
 	return nil
 }
 
-// cells returns the values of row i for people.
+// cells formats the values of row i as text.
 func cells(rec arrow.RecordBatch, i int) []string {
 	out := make([]string, 0, rec.NumCols())
 	for _, col := range rec.Columns() {

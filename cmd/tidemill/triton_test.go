@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// tritonOutput is what testdata/clients/triton.py prints.
+// tritonOutput is the JSON output of testdata/clients/triton.py.
 type tritonOutput struct {
 	Facts map[string]struct {
 		Live, Ready bool
@@ -47,7 +47,7 @@ type tritonMetadata struct {
 	}
 }
 
-// runClient has a script of testdata/clients ask about the cases.
+// runClient runs a script of testdata/clients on the cases, and returns its output.
 func (n *liveNode) runClient(t *testing.T, python, script string, cases []*clientCase, kinds *clientCase) *tritonOutput {
 	t.Helper()
 	task, err := json.Marshal(map[string]any{"grpc": n.Info().GRPC, "http": n.Info().HTTP, "models": cases, "kinds": kinds})
@@ -86,8 +86,9 @@ func testTriton(t *testing.T, n *liveNode, cases []*clientCase, kinds *clientCas
 			}
 		}
 	}
-	// Per model: 7 ways of the gRPC client, 10 of the HTTP one, both asynchronous ones. Then each of 12 datatypes of numbers by all four,
-	// and, but for two that JSON lacks, by both HTTP ones in JSON.
+	// Each model is requested in 7 ways by the gRPC client, in 10 by the HTTP client, and once by each asynchronous client.
+	// Then all four clients send each of 12 numeric datatypes, and both HTTP clients send the 10 that JSON supports as
+	// JSON.
 	if want := len(cases)*(7+10+2) + 4*12 + 2*10; len(out.Answers) != want {
 		t.Errorf("%d answers, want %d", len(out.Answers), want)
 	}
@@ -122,7 +123,7 @@ func checkMetadata(t *testing.T, client string, c *clientCase, m tritonMetadata)
 	}
 }
 
-// refusalTexts says what the exception for each wrong request has to contain.
+// refusalTexts holds the expected status and message for each invalid request.
 var refusalTexts = map[string]struct{ grpc, http, text string }{
 	"misspelt input":    {"StatusCode.INVALID_ARGUMENT", "400", "did you mean"},
 	"missing input":     {"StatusCode.INVALID_ARGUMENT", "400", "inputs are missing"},

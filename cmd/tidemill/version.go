@@ -19,11 +19,11 @@ var release = ""
 type build struct {
 	Version  string `json:"version"`
 	Commit   string `json:"commit,omitempty"`
-	Modified bool   `json:"modified,omitempty"` // built from a tree with changes
+	Modified bool   `json:"modified,omitempty"` // whether the source tree had uncommitted changes
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
-	Protocol int    `json:"protocol"` // between nodes
-	Format   int    `json:"format"`   // of snapshots and versions
+	Protocol int    `json:"protocol"` // version of the protocol between nodes
+	Format   int    `json:"format"`   // version of the format of snapshots and model versions
 }
 
 func buildVersion() build {

@@ -80,32 +80,32 @@ For versions retired long ago, only a summary line without evidence is kept.`,
 	return cmd
 }
 
-// watchModel tells how judging a model goes on, a line for all that has changed.
+// watchModel prints a line for each change of a model's champion or of a candidate's status, until ctx ends.
 func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) error {
-	told := map[string]string{}
+	printed := map[string]string{}
 	err := c.Judge.Watch(ctx, model, func(st *judge.State) error {
 		if a.json {
 			return a.printJSON(st)
 		}
-		say := func(about, what string) {
-			if what != told[about] {
+		show := func(about, what string) {
+			if what != printed[about] {
 				fmt.Fprintf(a.text(), "%s  %s\n", display.Time(time.Now()), what)
 			}
-			told[about] = what
+			printed[about] = what
 		}
 		switch s := st.Serves; {
 		case s == nil:
-			say("serves", "nothing serves yet")
+			show("serves", "nothing serves yet")
 		case len(s.Constant) > 0:
-			say("serves", fmt.Sprintf("%s answers in the place of version %d: %s", baselineText(s.Constant), s.Version, s.Why))
+			show("serves", fmt.Sprintf("%s answers in the place of version %d: %s", baselineText(s.Constant), s.Version, s.Why))
 		default:
-			say("serves", fmt.Sprintf("version %d serves: %s", s.Version, s.Why))
+			show("serves", fmt.Sprintf("version %d serves: %s", s.Version, s.Why))
 		}
 		for _, v := range slices.Sorted(maps.Keys(st.Waits)) {
-			say(fmt.Sprint(v), fmt.Sprintf("version %d is under test: %s", v, st.Waits[v]))
+			show(fmt.Sprint(v), fmt.Sprintf("version %d is under test: %s", v, st.Waits[v]))
 		}
 		if st.Trouble != "" {
-			say("trouble", st.Trouble)
+			show("trouble", st.Trouble)
 		}
 		return nil
 	})
@@ -119,7 +119,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 	return c.AddRemedy(ctx, err)
 }
 
-// shownVersions is how many versions the table has.
+// shownVersions is the maximum number of versions in the table.
 const shownVersions = 50
 
 func listVersions(w io.Writer, all []judge.VersionStatus) {
@@ -149,7 +149,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus) {
 	display.Table(w, "VERSION DECISION PARENT EXAMPLES CREATED WHY", rows)
 }
 
-// listFollowed prints how imported and labelled versions do on the newest rows.
+// listFollowed prints the quality of imported and labelled versions on the newest rows.
 func listFollowed(w io.Writer, all []judge.VersionStatus) {
 	var rows [][]string
 	for _, v := range all {

@@ -24,7 +24,7 @@ func TestOversizedInputsAreRefusedUnread(t *testing.T) {
 	if err := os.WriteFile(huge, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Truncate(huge, 64<<30); err != nil { // sparse
+	if err := os.Truncate(huge, 64<<30); err != nil { // the file is sparse, and uses no disk space
 		t.Skip(err)
 	}
 	for _, args := range [][]string{

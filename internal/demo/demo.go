@@ -26,50 +26,50 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// Config of a run.
+// Config holds the settings of a demo run.
 type Config struct {
 	Workload Workload
-	Stream   *Stream // what is replayed instead of the workload; nil: that
+	Stream   *Stream // rows and job to replay instead of Workload; nil for the workload
 	DataDir  string
-	Rows     int // replay only the first so many; 0: all
-	Rate     int // rows per second; 0: the workload's
+	Rows     int // number of rows to replay; 0 for all
+	Rate     int // rows per second; 0 for the workload's rate
 	Logger   *slog.Logger
 	// Progress is called about twice a second, and once more at the end.
 	Progress func(Progress)
 	// Decided is called with every decision on a version.
 	Decided func(tidemill.Decision)
-	// Ended, when given, is called with the node still up and the result; the node stops once
-	// it returns.
+	// Ended, if set, is called with the result while the node is still running. The node stops when it returns.
 	Ended func(ctx context.Context, n *node.Node, r *Result) error
 
-	change func(*tidemill.Spec) // of the workload's job; nil: none
+	change func(*tidemill.Spec) // modifies the workload's job; may be nil
 }
 
-// Progress is how a run stands.
+// Progress is the state of a running demo.
 type Progress struct {
 	Elapsed  time.Duration
 	Produced int
 	Status   jobs.Status
-	Live     int64 // version that serves
+	Live     int64 // number of the serving version
 	Requests int64
 	Failed   int64
-	Freshest float64 // seconds from the newest included event to its version being live
+	Freshest float64 // freshness of the serving version: seconds from its newest event until it began to serve
 }
 
 // VersionResult is one version in a Result.
 type VersionResult struct {
-	Version   int64            `json:"version"`
-	Decision  string           `json:"decision"`
-	Reason    string           `json:"reason"`
-	Cut       tidemill.Cut     `json:"cut"`
-	Freshness *float64         `json:"freshness_seconds"` // newest event in it → live; null if it never was
+	Version  int64        `json:"version"`
+	Decision string       `json:"decision"`
+	Reason   string       `json:"reason"`
+	Cut      tidemill.Cut `json:"cut"`
+	// seconds from the version's newest event until it began to serve; null if it never served
+	Freshness *float64         `json:"freshness_seconds"`
 	Evidence  []tidemill.Check `json:"evidence"`
-	// Provisional: it was published before it was proven, since nothing proven served.
+	// Provisional is true if the version was published before it was proven, because no proven version served.
 	Provisional bool `json:"provisional,omitempty"`
 }
 
-// Result is what a run found. Accuracy, log loss and AUC are progressive: of predictions made
-// before the label was used.
+// Result is the outcome of a run. Accuracy, LogLoss and AUC are progressive: each row was predicted before it was
+// trained on.
 type Result struct {
 	Demo              string  `json:"demo"`
 	Examples          int64   `json:"examples"`
@@ -81,10 +81,12 @@ type Result struct {
 	NoChangeAccuracy  float64 `json:"baseline_no_change_accuracy"`
 	ServedAccuracy    float64 `json:"served_accuracy"`
 	ServedLogLoss     float64 `json:"served_logloss"`
-	// Newest: what clients would have got if every version were published at once.
+	// NewestAccuracy and NewestLogLoss measure the answers that clients would have got if every version were published
+	// at once.
 	NewestAccuracy float64 `json:"newest_accuracy"`
 	NewestLogLoss  float64 `json:"newest_logloss"`
-	// Behind: how many rows came between a row and the version that knew it; null: some were never known.
+	// BehindP50 and BehindP90 are quantiles of the lag: the number of rows appended after a row, before a version
+	// trained on it served. A quantile is null if it falls among the rows that no serving version was trained on.
 	BehindP50      *int64          `json:"behind_p50_rows"`
 	BehindP90      *int64          `json:"behind_p90_rows"`
 	RowsPerSecond  float64         `json:"rows_per_second"`
@@ -102,14 +104,14 @@ type Result struct {
 	HTTP           string          `json:"http"`
 	RPC            string          `json:"rpc"`
 
-	// Served holds, for each row, the answer it got and the version that gave it (0: none).
+	// Served holds each row's prediction and the version that made it. The version is 0 if the row got no prediction.
 	Served []ServedRow `json:"-"`
 }
 
 // ServedRow is serving's answer to one row.
 type ServedRow struct {
 	Version    int64
-	Cut        string // see oipclient.Answer
+	Cut        string // offsets that live updates had reached, as in oipclient.Answer
 	Prediction float32
 }
 
@@ -120,12 +122,12 @@ type run struct {
 	job   *spec.Document
 
 	mu       sync.Mutex
-	appended []stamp // by ascending offset
+	appended []stamp // times of the appends, in ascending order of offset
 	live     []liveEvent
 	served   []ServedRow
 	labels   []float64
-	answers  [][]float32 // that were served; nil: a constant
-	newest   [][]float32 // of the newest version; nil: there was none
+	answers  [][]float32 // served prediction of each row; nil if no version answered
+	newest   [][]float32 // the newest version's prediction of each row; nil if there was no version
 	behind   Behind
 	requests int64
 	failed   int64
@@ -133,7 +135,7 @@ type run struct {
 }
 
 type stamp struct {
-	next int64 // offsets below it were acknowledged at at
+	next int64 // end offset of the append
 	at   time.Time
 }
 
@@ -143,7 +145,7 @@ type liveEvent struct {
 	at      time.Time
 }
 
-// Run replays the workload and returns what came of it.
+// Run replays the workload and returns the result.
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	in := cfg.Stream
 	if in == nil {
@@ -214,7 +216,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			r.watch(watch, n, start)
 		}()
 		defer func() { stopWatch(); <-watched }()
-		each := replayed{n: n, topic: topic, client: oipclient.New(conn), columns: asked(m, in.Schema), labels: in.Labels, start: start}
+		each := replayed{n: n, topic: topic, client: oipclient.New(conn), columns: requestColumns(m, in.Schema), labels: in.Labels, start: start}
 		each.newest = newNewest(n.Bucket(), r.model, m.Memory)
 		fctx, unfollow := context.WithCancel(gctx)
 		followed := make(chan error, 1)
@@ -254,10 +256,10 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 	return result, nil
 }
 
-// chunkRows is how many rows are asked about and appended at a time.
+// chunkRows is the number of rows per request and per append.
 const chunkRows = 20
 
-// submit retries while no trainer leads yet.
+// submit waits until a trainer leads, and then calls f with its job service.
 func submit(ctx context.Context, n *node.Node, f func(*jobs.Service) error) error {
 	for {
 		if t := n.Jobs(); t != nil && t.Leads() {
@@ -275,18 +277,18 @@ func (r *run) onLive(_ string, version int64, cut tidemill.Cut, at time.Time) {
 	r.live = append(r.live, liveEvent{version, cut.Rows(), at})
 }
 
-// replayed is what each chunk of rows needs.
+// replayed holds the objects that replay needs for every chunk of rows.
 type replayed struct {
 	n       *node.Node
 	topic   source.Topic
 	client  *oipclient.Client
-	columns []string // of a request
+	columns []string // names of the columns in a request
 	labels  func(arrow.RecordBatch) ([]float64, error)
 	newest  *newest
 	start   time.Time
 }
 
-// replay asks for predictions of a chunk, then appends it.
+// replay requests predictions for a chunk of rows, and then appends the chunk.
 func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) error {
 	due := e.start.Add(time.Duration(float64(len(r.served)) / float64(r.cfg.Rate) * float64(time.Second)))
 	if d := time.Until(due); d > 0 && !retry.Sleep(ctx, d) {
@@ -299,8 +301,8 @@ func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) er
 	served := make([]ServedRow, rec.NumRows())
 	answers, newest := make([][]float32, len(served)), make([][]float32, len(served))
 	var failed error
-	asked := e.n.Serving().Live(r.model) > 0
-	if asked {
+	requested := e.n.Serving().Live(r.model) > 0
+	if requested {
 		a, err := e.client.Predict(ctx, r.model, "", e.columns, rec)
 		if err == nil && len(a.Predictions) != a.Outputs*len(answers) {
 			err = fmt.Errorf("%d predictions for %d rows", len(a.Predictions), len(answers))
@@ -330,11 +332,11 @@ func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) er
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.appended = append(r.appended, stamp{rng.Next, time.Now()})
-	r.note()
+	r.recordLag()
 	r.served = append(r.served, served...)
 	r.answers, r.newest = append(r.answers, answers...), append(r.newest, newest...)
 	r.labels = append(r.labels, labels...)
-	if asked {
+	if requested {
 		r.requests++
 	}
 	if failed != nil {
@@ -346,8 +348,8 @@ func (r *run) replay(ctx context.Context, e *replayed, rec arrow.RecordBatch) er
 	return nil
 }
 
-// note takes down which rows the version that serves knows. mu is held.
-func (r *run) note() {
+// recordLag records the lag of the rows that the serving version was trained on. The caller holds r.mu.
+func (r *run) recordLag() {
 	if k := len(r.live); k > 0 {
 		r.behind.Note(r.live[k-1].cut, int64(len(r.served)))
 	}
@@ -407,13 +409,13 @@ func (r *run) finish(ctx context.Context, n *node.Node) error {
 	}
 }
 
-// judgePatience bounds the wait for the judge, which never leaves a model that has rivals or imports.
-const judgePatience = 30 * time.Second
+// judgeTimeout limits the wait for the judge, which stays busy as long as a model has rivals or imports.
+const judgeTimeout = 30 * time.Second
 
 // settle waits until the judge has scored the last rows, and the last champion serves.
 func (r *run) settle(ctx context.Context, n *node.Node) error {
 	for began := time.Now(); ; {
-		if t, j := n.Jobs(), n.Judge(); t != nil && j != nil && (!j.Busy(r.model) || time.Since(began) > judgePatience) {
+		if t, j := n.Jobs(), n.Judge(); t != nil && j != nil && (!j.Busy(r.model) || time.Since(began) > judgeTimeout) {
 			if st, err := t.Status(ctx, r.model); err == nil && n.Serving().Live(r.model) == st.Champion {
 				return nil
 			}
@@ -424,7 +426,8 @@ func (r *run) settle(ctx context.Context, n *node.Node) error {
 	}
 }
 
-// freshness is the time from the newest event in a version to its being live. mu is held.
+// freshness returns the seconds from the append of a version's newest event until the version served. The caller holds
+// r.mu.
 func (r *run) freshness(e liveEvent) float64 {
 	i, _ := slices.BinarySearchFunc(r.appended, e.cut, func(s stamp, cut int64) int {
 		if s.next < cut {
@@ -442,7 +445,7 @@ func (r *run) result(ctx context.Context, n *node.Node, start time.Time) (*Resul
 	elapsed := time.Since(start)
 	t := n.Jobs()
 	if t == nil {
-		return nil, errors.New("the trainer has gone")
+		return nil, errors.New("the trainer has stopped")
 	}
 	st, err := t.Status(ctx, r.model)
 	if err != nil {
@@ -450,7 +453,7 @@ func (r *run) result(ctx context.Context, n *node.Node, start time.Time) (*Resul
 	}
 	j := n.Judge()
 	if j == nil {
-		return nil, errors.New("the judge has gone")
+		return nil, errors.New("the judge has stopped")
 	}
 	versions, err := j.Versions(ctx, r.model, true)
 	if err != nil {
@@ -471,7 +474,7 @@ func (r *run) result(ctx context.Context, n *node.Node, start time.Time) (*Resul
 	}
 	wentLive := map[int64]float64{}
 	for _, e := range r.live {
-		if _, known := wentLive[e.version]; !known { // what was learned since comes after it
+		if _, known := wentLive[e.version]; !known { // later events of the same version are live updates
 			wentLive[e.version] = r.freshness(e)
 		}
 	}
@@ -488,14 +491,14 @@ func (r *run) result(ctx context.Context, n *node.Node, start time.Time) (*Resul
 	label := &r.job.Spec.Label
 	res.ServedLogLoss, res.ServedAccuracy = score(label, r.labels, r.answers)
 	res.NewestLogLoss, res.NewestAccuracy = score(label, r.labels, r.newest)
-	r.note()
+	r.recordLag()
 	res.BehindP50, res.BehindP90 = r.behind.Quantile(0.5, int64(len(r.served))), r.behind.Quantile(0.9, int64(len(r.served)))
 	res.FreshnessP50, res.FreshnessP90 = r.quantile(0.5), r.quantile(0.9)
 	return res, nil
 }
 
-// quantile of freshness over all examples, those never served included; nil when it falls
-// among them. mu is held.
+// quantile returns a quantile of the freshness of all examples. It returns nil if the quantile falls among the examples
+// that no serving version was trained on. The caller holds r.mu.
 func (r *run) quantile(q float64) *float64 {
 	if len(r.appended) == 0 {
 		return nil
@@ -506,7 +509,7 @@ func (r *run) quantile(q float64) *float64 {
 	for _, s := range r.appended {
 		var at time.Time
 		covered := int64(0)
-		// A chunk is included row by row: a version's cut may lie inside it.
+		// Handle each row separately, because a version's cut may lie inside a chunk.
 		for off := first; off < s.next; off++ {
 			if off >= covered {
 				at = time.Time{}

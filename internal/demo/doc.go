@@ -1,4 +1,3 @@
-// Package demo replays a real stream through a whole embedded node while a client keeps
-// asking its serving endpoint, and reports what came of it. It is a program's library: it
-// uses the node as an operator would and judges it from outside.
+// Package demo replays a real data set through a complete embedded node while a client requests predictions, and
+// reports the quality and the freshness of the answers. It uses the node only as an operator and a client would.
 package demo

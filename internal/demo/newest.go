@@ -17,29 +17,29 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// newest answers rows as serving would if every version were published: by the newest one that the store has.
+// newest predicts rows with the newest version in the store, as serving would if the gate published every version.
 type newest struct {
-	store  *blob.Bucket
-	model  string
-	memory *windowed.Plan // makes the columns that the model remembers; nil: it has none
-	pages  *windowed.Pages
+	store   *blob.Bucket
+	model   string
+	windows *windowed.Plan // plan of the model's windowed aggregates; nil if it has none
+	pages   *windowed.Pages
 
-	mu     sync.Mutex // guards the others
+	mu     sync.Mutex // guards loaded and scorer
 	loaded *predict.Model
 	scorer *predict.Scorer
 }
 
-const lookEvery = 50 * time.Millisecond
+const pollInterval = 50 * time.Millisecond
 
 func newNewest(store *blob.Bucket, name string, memory *windowed.Plan) *newest {
-	n := &newest{store: store, model: name, memory: memory}
+	n := &newest{store: store, model: name, windows: memory}
 	if memory != nil {
 		n.pages = memory.Pages(1 << 24)
 	}
 	return n
 }
 
-// follow loads versions as they come, until ctx ends.
+// follow loads each new version until ctx ends.
 func (n *newest) follow(ctx context.Context) error {
 	defer func() {
 		n.mu.Lock()
@@ -50,14 +50,14 @@ func (n *newest) follow(ctx context.Context) error {
 		n.loaded, n.scorer = nil, nil
 	}()
 	last := int64(0)
-	for retry.Sleep(ctx, lookEvery) {
+	for retry.Sleep(ctx, pollInterval) {
 		all, err := registry.ListVersions(ctx, n.store, n.model)
 		if err != nil || len(all) == 0 || all[len(all)-1] == last {
-			continue // it is asked again soon
+			continue // retry at the next poll
 		}
 		files, err := snapshot.ReadVersion(ctx, n.store, n.model, all[len(all)-1])
 		if errors.Is(err, tidemill.ErrNotFound) || ctx.Err() != nil {
-			continue // it is being written
+			continue // the version is still being written
 		}
 		if err != nil {
 			return err
@@ -78,13 +78,14 @@ func (n *newest) follow(ctx context.Context) error {
 	return nil
 }
 
-// predict returns the newest version's predictions, nothing before there is one. It has to see all rows, in order.
+// predict returns the newest version's predictions, or nil if there is no version yet. It must be called with all rows,
+// in order.
 func (n *newest) predict(rows arrow.RecordBatch) ([]float32, error) {
-	if n.memory != nil {
-		if bad := n.memory.Check(rows); len(bad) > 0 {
+	if n.windows != nil {
+		if bad := n.windows.Check(rows); len(bad) > 0 {
 			return nil, tidemill.Invalid("row %d: %s", "", bad[0].Row, bad[0].Reason)
 		}
-		with, err := n.memory.Batch(n.pages, rows)
+		with, err := n.windows.Batch(n.pages, rows)
 		if err != nil {
 			return nil, err
 		}

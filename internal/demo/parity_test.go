@@ -19,8 +19,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A short run: every row is answered for, figures and decisions are sane, and each answer is,
-// bit for bit, what the files of the version it names give when they are loaded again.
+// In a short run, every row gets an answer, and the figures and decisions are plausible. Each answer equals, bit for
+// bit, the prediction computed from the files of the version that it names.
 func TestServedIsWhatWasPublished(t *testing.T) {
 	const rows = 6000
 	for name, rate := range map[string]int{"intrusion": 2000, "power": 3000} {
@@ -34,7 +34,8 @@ func TestServedIsWhatWasPublished(t *testing.T) {
 			var progress, decided int
 			res, err := Run(ctx, Config{
 				Workload: w, DataDir: t.TempDir(), Rows: rows, Rate: rate,
-				change:   func(s *tidemill.Spec) { s.Serve.Every = time.Hour }, // whole versions alone: their files tell what they answer
+				// turn off live updates, so that the files determine every answer
+				change:   func(s *tidemill.Spec) { s.Serve.Every = time.Hour },
 				Logger:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 				Progress: func(Progress) { progress++ },
 				Decided:  func(tidemill.Decision) { decided++ },
@@ -53,7 +54,7 @@ func TestServedIsWhatWasPublished(t *testing.T) {
 	}
 }
 
-// checkParity scores all rows that serving answered, version by version.
+// checkParity recomputes every served prediction from its version's files.
 func checkParity(ctx context.Context, t *testing.T, n *node.Node, w Workload, r *Result) error {
 	in, doc, err := w.read()
 	if err != nil {
@@ -74,7 +75,7 @@ func checkParity(ctx context.Context, t *testing.T, n *node.Node, w Workload, r 
 				return fmt.Errorf("one request was answered by versions %d and %d", version, s.Version)
 			}
 		}
-		if version == 0 || served[0].Cut != "" { // what was learned since is in no file
+		if version == 0 || served[0].Cut != "" { // live updates are not in the version's files
 			return nil
 		}
 		s := scorers[version]
@@ -111,7 +112,7 @@ func checkParity(ctx context.Context, t *testing.T, n *node.Node, w Workload, r 
 	return err
 }
 
-// sane checks what holds of any run of a workload whose model learns.
+// sane checks the properties that every successful run has.
 func sane(t *testing.T, r *Result, rows int) {
 	t.Helper()
 	check := func(ok bool, format string, args ...any) {
@@ -124,7 +125,7 @@ func sane(t *testing.T, r *Result, rows int) {
 	check(r.Requests > 0 && r.RequestsFailed == 0, "%d of %d requests failed: %s", r.RequestsFailed, r.Requests, r.FirstError)
 	check(r.LogLoss < r.PriorLogLoss && r.Accuracy > 0.8 && r.AUC > 0.85, "log loss %.3f (prior %.3f), accuracy %.3f, AUC %.3f", r.LogLoss, r.PriorLogLoss, r.Accuracy, r.AUC)
 	check(r.ServedLogLoss < 1.01*r.PriorLogLoss, "served log loss %.3f, prior %.3f", r.ServedLogLoss, r.PriorLogLoss)
-	// On prices that drift a constant may do better than versions that are old.
+	// On the drifting prices of the power demo, the baseline may beat old versions, so there may be no champion.
 	check(r.Published >= 2 && (r.Champion > 0 || r.Demo == "power") && len(r.Digest) == 32, "%d published, champion %d, digest %q", r.Published, r.Champion, r.Digest)
 	check(r.FreshnessP50 == nil || *r.FreshnessP50 >= 0, "freshness %v", r.FreshnessP50)
 	published := 0

@@ -17,8 +17,8 @@ import (
 // Workload is one of the demo's streams.
 type Workload struct {
 	Name string
-	What string // one line for people
-	File string // in examples.FS
+	What string // one-line description
+	File string // path of the data in examples.FS
 	Job  string
 	Rate int // rows per second
 	Rows int
@@ -32,7 +32,7 @@ func Workloads() []Workload {
 	}
 }
 
-// Find returns the workload of that name, "" being the default.
+// Find returns the workload with the given name, or the default one if name is empty.
 func Find(name string) (Workload, error) {
 	var names []string
 	for _, w := range Workloads() {
@@ -41,11 +41,11 @@ func Find(name string) (Workload, error) {
 		}
 		names = append(names, w.Name)
 	}
-	hint := fmt.Sprintf("there are %v", names)
+	hint := fmt.Sprintf("the demos are %v", names)
 	if n := tidemill.Nearest(name, names); n != "" {
 		hint = fmt.Sprintf("did you mean %q?", n)
 	}
-	return Workload{}, tidemill.Invalid("no demo is called %q", hint, name)
+	return Workload{}, tidemill.Invalid("unknown demo %q", hint, name)
 }
 
 // read opens the workload's rows and job.
@@ -66,7 +66,7 @@ func (w Workload) read() (file.Rows, *spec.Document, error) {
 	return rows, doc, err
 }
 
-// chunks reads all rows in chunks of n; f releases nothing.
+// chunks calls f with all rows, at most n at a time. f does not release them.
 func chunks(rows file.Rows, n int, f func(arrow.RecordBatch) error) error {
 	for {
 		c, err := rows.Next(n)

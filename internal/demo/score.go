@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Loss is that of a prediction, by output: half the squared error, or the log loss, of which no row costs more than of one part in a million.
+// Loss returns the loss of the prediction p for the label y: half the squared error, or the log loss. Probabilities
+// below one in a million count as that value.
 func Loss(task string, y float64, p []float64) float64 {
 	least := func(q float64) float64 { return -math.Log(max(q, 1e-6)) }
 	switch {
@@ -21,8 +22,8 @@ func Loss(task string, y float64, p []float64) float64 {
 	return least(1 - p[0])
 }
 
-// right reports whether a prediction names the label's class.
-func right(task string, y float64, p []float64) bool {
+// correct reports whether the prediction's likeliest class is the label.
+func correct(task string, y float64, p []float64) bool {
 	switch task {
 	case tidemill.Regression:
 		return false
@@ -32,7 +33,7 @@ func right(task string, y float64, p []float64) bool {
 	return (p[0] >= 0.5) == (y > 0)
 }
 
-// constantOf is the best constant prediction for labels, by output. NaN is no label.
+// constantOf returns the constant baseline for labels, with one value per output. NaN labels are ignored.
 func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
 	sum, n := make([]float64, max(1, len(label.Classes))), 0.0
 	if label.Type != tidemill.Multiclass {
@@ -55,7 +56,7 @@ func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
 	return sum
 }
 
-// score returns the mean loss of answers, and the share that was right. A row without an answer counts as the constant's.
+// score returns the mean loss and the accuracy of answers. A row without an answer gets the baseline's prediction.
 func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (loss, accuracy float64) {
 	constant, n := constantOf(label, labels), 0.0
 	p := make([]float64, len(constant))
@@ -68,7 +69,7 @@ func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (lo
 			p[k] = float64(x)
 		}
 		loss += Loss(label.Type, y, p)
-		if right(label.Type, y, p) {
+		if correct(label.Type, y, p) {
 			accuracy++
 		}
 		n++
@@ -76,15 +77,15 @@ func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (lo
 	return loss / max(1, n), accuracy / max(1, n)
 }
 
-// Behind counts the rows that came between each row and the version that knew it.
+// Behind collects the lag of each row: the number of rows appended after it, before a version trained on it served.
 type Behind struct {
-	known int64 // rows that some version has known
+	known int64 // number of rows that a serving version has been trained on
 	of    []lag
 }
 
 type lag struct{ rows, behind int64 }
 
-// Note says that the version that serves knows the first cut rows, when so many rows are there.
+// Note records that the serving version was trained on the first cut rows, at a time when the topic had there rows.
 func (l *Behind) Note(cut, there int64) {
 	for ; l.known < min(cut, there); l.known++ {
 		behind := there - l.known - 1
@@ -96,7 +97,8 @@ func (l *Behind) Note(cut, there int64) {
 	}
 }
 
-// Quantile returns that of all rows, those included that no version has known; nil where it falls among these.
+// Quantile returns a quantile of the lag over all rows. It returns nil if the quantile falls among the rows that no
+// serving version was trained on.
 func (l *Behind) Quantile(q float64, all int64) *int64 {
 	sorted := slices.Clone(l.of)
 	slices.SortFunc(sorted, func(a, b lag) int { return int(a.behind - b.behind) })

@@ -7,17 +7,17 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A row counts from its arrival to the first version that knows it, whatever serves later.
+// A row's lag is measured at the first serving version that was trained on it, even if an older version serves later.
 func TestBehind(t *testing.T) {
 	var b Behind
-	b.Note(0, 10)  // nothing is known yet
-	b.Note(4, 10)  // rows 0 to 3, behind which 9 to 6 have come
+	b.Note(0, 10)  // no row has been trained on yet
+	b.Note(4, 10)  // rows 0 to 3 have the lags 9 to 6
 	b.Note(2, 12)  // an older version serves again
-	b.Note(12, 12) // rows 4 to 11: 7 to 0
+	b.Note(12, 12) // rows 4 to 11 have the lags 7 to 0
 	for _, c := range []struct {
 		q    float64
 		all  int64
-		want int64 // -1: not known
+		want int64 // -1 stands for nil
 	}{{0, 12, 0}, {0.5, 12, 6}, {0.99, 12, 9}, {0.5, 20, 8}, {0.5, 24, -1}, {0.9, 20, -1}} {
 		got := b.Quantile(c.q, c.all)
 		if (got == nil) != (c.want < 0) || got != nil && *got != c.want {
@@ -26,7 +26,7 @@ func TestBehind(t *testing.T) {
 	}
 }
 
-// Rows without an answer get the constant, and those without a label do not count.
+// Rows without an answer get the baseline's prediction, and rows without a label are ignored.
 func TestScore(t *testing.T) {
 	none := math.NaN()
 	for _, c := range []struct {

@@ -8,18 +8,19 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Stream is rows to replay, and the job that trains on them.
+// Stream holds rows to replay, and the job that trains on them.
 type Stream struct {
 	Schema *arrow.Schema
 	Job    *spec.Document
 	Rows   int
 	// Each calls f with all rows in order, at most n at a time. f keeps none of them.
 	Each func(n int, f func(arrow.RecordBatch) error) error
-	// Labels returns those of rows: 0 or 1, the number, or that of the class from 0; NaN where there is none.
+	// Labels returns the label of each row: 0 or 1, a number, or the index of a class. It is NaN for a row without a
+	// label.
 	Labels func(rows arrow.RecordBatch) ([]float64, error)
 }
 
-// stream returns the workload's rows and job, and what frees them.
+// stream returns the workload's rows and job, and a function that releases them.
 func (w Workload) stream() (*Stream, func(), error) {
 	rows, doc, err := w.read()
 	if err != nil {
@@ -47,8 +48,8 @@ func (w Workload) stream() (*Stream, func(), error) {
 	}, func() { rows.Close() }, nil
 }
 
-// asked returns the columns that requests of a model have: those of the stream that it reads.
-func asked(m *model.Model, schema *arrow.Schema) []string {
+// requestColumns returns the columns of the stream that a model reads, and that a request therefore contains.
+func requestColumns(m *model.Model, schema *arrow.Schema) []string {
 	var names []string
 	seen := map[string]bool{}
 	add := func(name string) {

@@ -60,7 +60,7 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 		return nil, err
 	}
 	text = spec.Plain(text)
-	if sql.Is(name, text) && !sql.Fills(text) { // so that a malformed statement is not reported as malformed YAML
+	if sql.Is(name, text) && !sql.Fills(text) { // report a malformed statement as a SQL error, not as a YAML error
 		if _, err := sql.Translate(text, name); err != nil {
 			return nil, err
 		}

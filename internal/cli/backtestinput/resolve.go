@@ -127,7 +127,8 @@ func isJobFile(name string) bool {
 	return slices.Contains([]string{".yaml", ".yml", ".sql"}, strings.ToLower(filepath.Ext(name)))
 }
 
-// namesRows reports whether the last argument names the rows, and not one more JOB. Of a job and a topic with the same name, the job counts.
+// namesRows reports whether the last argument names the rows rather than another JOB. If a job and a topic have the same
+// name, the name means the job.
 func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
 	if !input.IsFile(name) {
 		text, err := in.jobText(ctx, name)
@@ -142,7 +143,7 @@ func (in *resolver) namesRows(ctx context.Context, name string) (bool, error) {
 	if ext := strings.ToLower(filepath.Ext(name)); ext != ".json" && ext != ".txt" && in.Format == "" {
 		return true, nil
 	}
-	data, err := input.ReadModel(name) // LightGBM and XGBoost use the endings of tables
+	data, err := input.ReadModel(name) // LightGBM and XGBoost files end in .txt and .json, as tables do
 	if err == nil {
 		_, err = foreign.Read(data)
 	}

@@ -28,7 +28,7 @@ func openPlace(ctx context.Context, place string, access snapshot.Access) (*blob
 	return snapshot.OpenBucketFor(ctx, place, access)
 }
 
-// openDestination opens the place of backups for writing. A directory is locked.
+// openDestination opens a backup location for writing, and locks it if it is a directory.
 func openDestination(ctx context.Context, place string, access snapshot.Access) (*blob.Bucket, error) {
 	b, err := openPlace(ctx, place, access)
 	if errors.Is(err, tidemill.ErrExists) {
@@ -37,7 +37,7 @@ func openDestination(ctx context.Context, place string, access snapshot.Access) 
 	return b, err
 }
 
-// Open opens a backup for reading. It may be read-only, and a backup may be writing to it.
+// Open opens a backup location for reading. The location may be read-only, and a running backup may be writing to it.
 func Open(ctx context.Context, place string) (*blob.Bucket, error) {
 	b, err := openPlace(ctx, place, snapshot.ReadAccess)
 	if errors.Is(err, tidemill.ErrNotFound) && !strings.Contains(place, "://") {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
+// Restored describes a completed restore: the cluster, the time of the backup, and the amount of data.
 type Restored struct {
 	Cluster string    `json:"cluster"`
 	At      time.Time `json:"at"`

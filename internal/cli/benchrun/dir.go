@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// Dir makes the directory of a run: the one given, or a new temporary one.
+// Dir creates the directory of a run. If dir is empty, it creates a temporary one whose name includes what.
 func Dir(dir, what string) (string, error) {
 	if dir == "" {
 		tmp, err := os.MkdirTemp("", "tidemill-"+what+"-")
@@ -24,7 +24,7 @@ func Dir(dir, what string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o755)
 }
 
-// Executable returns the path of this program, for processes that run it again.
+// Executable returns the path of this program, which benchmarks start as subprocesses.
 func Executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// SuiteOptions are those that every benchmark of the suite has.
+// SuiteOptions holds the settings that all benchmarks of the suite share.
 type SuiteOptions struct {
 	Dir  string
 	HTML string
@@ -26,7 +26,7 @@ func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error
 	}
 	var page *os.File
 	if f.HTML != "" {
-		// Before minutes are spent.
+		// Create the file first, so that a bad path fails before the benchmark runs.
 		if page, err = os.Create(f.HTML); err != nil {
 			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its rights", filepath.Base(f.HTML), patherr.Cause(err))
 		}

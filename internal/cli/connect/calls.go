@@ -15,25 +15,26 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// Follow calls f with how a job stands, now and whenever that changes, until f has seen enough or fails.
+// Follow calls f with a job's current status and after each change, until f returns true or an error.
 func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (enough bool, err error)) error {
-	heard := time.Now()
+	lastUpdate := time.Now()
 	for {
 		err := c.Jobs.Watch(ctx, job, func(st jobs.Status) (bool, error) {
-			heard = time.Now()
+			lastUpdate = time.Now()
 			return f(st)
 		})
-		// Who follows a job waits with it for a stream that is away, but not for a node.
-		gone, wire := c.AddRemedy(ctx, err), (*rpc.Error)(nil)
-		if !errors.Is(gone, tidemill.ErrUnavailable) || !errors.As(gone, &wire) || time.Since(heard) > CallTimeout || !retry.Sleep(ctx, time.Second) {
-			return gone
+		// Keep retrying while the node reports that the stream is unavailable, but fail at once if the node itself is
+		// unreachable.
+		failure, wire := c.AddRemedy(ctx, err), (*rpc.Error)(nil)
+		if !errors.Is(failure, tidemill.ErrUnavailable) || !errors.As(failure, &wire) || time.Since(lastUpdate) > CallTimeout || !retry.Sleep(ctx, time.Second) {
+			return failure
 		}
 	}
 }
 
 // Submit starts a job.
 func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
-	if sql.LabelsLater(job.YAML, job.File) { // no time limit: with an end, the job starts once its pipe has written all rows
+	if sql.LabelsLater(job.YAML, job.File) { // no time limit, because a bounded job starts only after its pipe has written all rows
 		st, err := WhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
 		if err != nil {
 			err = c.AddRemedy(ctx, err)
@@ -51,7 +52,7 @@ func (c *Cluster) Versions(ctx context.Context, model string, evidence bool) ([]
 		})
 }
 
-// CurrentVersion returns the version of a model that serves, or the newest where none does.
+// CurrentVersion returns the number of a model's champion, or of its newest version if none serves.
 func (c *Cluster) CurrentVersion(ctx context.Context, model string) (int64, error) {
 	versions, err := c.Versions(ctx, model, false)
 	if err != nil {
@@ -68,6 +69,7 @@ func (c *Cluster) CurrentVersion(ctx context.Context, model string) (int64, erro
 	return versions[len(versions)-1].Number, nil
 }
 
+// JobText returns the job file of a job in the cluster.
 func (p *Target) JobText(ctx context.Context, job string) ([]byte, error) {
 	c, err := p.Connect()
 	if err != nil {
@@ -78,7 +80,7 @@ func (p *Target) JobText(ctx context.Context, job string) ([]byte, error) {
 	return []byte(text), err
 }
 
-// JobNames lists jobs for completion; nothing when no node answers at once.
+// JobNames returns the names of all jobs, for shell completion. It returns nil if no node answers within two seconds.
 func (p *Target) JobNames(ctx context.Context) []string {
 	c, err := p.Connect()
 	if err != nil {

@@ -16,16 +16,16 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// Cluster is a connection for commands.
+// Cluster is a connection to one node, through which commands reach the whole cluster.
 type Cluster struct {
 	Conn  *grpc.ClientConn
 	Addr  string
 	cmd   link.Commander
-	Jobs  *api.Client   // see asked
-	Judge judge.Service // of the node; see judged
+	Jobs  *api.Client   // use it through Call or CallJob
+	Judge judge.Service // use it through CallJudge
 }
 
-// Connect returns a cluster; the caller closes it.
+// Connect returns a connection to the target's node. The caller closes it.
 func (p *Target) Connect() (*Cluster, error) {
 	addr, err := p.address()
 	if err != nil {
@@ -38,10 +38,11 @@ func (p *Target) Connect() (*Cluster, error) {
 	return &Cluster{conn, addr, link.NewCommander(conn), api.NewClient(conn, Operator()), judge.NewClient(conn)}, nil
 }
 
+// Close closes the connection.
 func (c *Cluster) Close() { _ = c.Conn.Close() }
 
-// Command carries out a verb and decodes its answer into v. While the cluster has no leader yet it
-// tries again.
+// Command sends a verb through the untyped Command RPC, and decodes the JSON answer into v. It retries while the cluster
+// has no leader.
 func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string]string, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -62,7 +63,7 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 	return nil
 }
 
-// Call makes a call to the cluster. While that has no leader yet it tries again.
+// Call runs f with a time limit, and retries while the cluster has no leader. It adds a remedy to connection errors.
 func Call[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -73,12 +74,13 @@ func Call[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T
 	return v, err
 }
 
-// CallJob is asked for calls about one job.
+// CallJob is like Call for a method that takes a job's name.
 func CallJob[T any](ctx context.Context, c *Cluster, job string, f func(ctx context.Context, job string) (T, error)) (T, error) {
 	return Call(ctx, c, func(ctx context.Context) (T, error) { return f(ctx, job) })
 }
 
-// CallJudge asks the node's judge. One that is older than this program has none to ask, and takes the verb as a command.
+// CallJudge is like Call for a method of the judge. If the node is too old to have that service, CallJudge sends verb and
+// args through Command instead.
 func CallJudge[T any](ctx context.Context, c *Cluster, verb string, args map[string]string, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -93,7 +95,7 @@ func CallJudge[T any](ctx context.Context, c *Cluster, verb string, args map[str
 	return v, err
 }
 
-// AddRemedy adds what to do when nobody answers.
+// AddRemedy adds a remedy to err if the node could not be reached.
 func (c *Cluster) AddRemedy(ctx context.Context, err error) error {
 	return Unreachable(ctx, err, "node", c.Addr, "--server")
 }

@@ -20,8 +20,8 @@ func (p *Target) KafkaRouter(own source.Stream) *kafka.Router {
 	return kafka.NewRouter(own, kafka.Config{Registry: p.DefaultRegistry()})
 }
 
-// OpenKafkaTopic opens a job's topic in Kafka with the columns that submit would give it, and prints the notes on its records.
-// disconnect closes the connections.
+// OpenKafkaTopic opens a job's topic in Kafka with the columns that submit would infer, and passes the notes on its records
+// to con. The caller calls disconnect to close the connections.
 func (p *Target) OpenKafkaTopic(ctx context.Context, con display.Console, job *tidemill.Spec) (t source.Topic, disconnect func(), err error) {
 	router, stream := p.KafkaRouter(nil), job.Stream
 	var notes []string

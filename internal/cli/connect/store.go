@@ -34,7 +34,7 @@ func (p *Target) OpenStore(ctx context.Context, url string) (*blob.Bucket, func(
 	}
 	if _, err := store.IsAccessible(ctx); err != nil {
 		done()
-		if errors.Is(err, tidemill.ErrInvalid) { // it does not know the question
+		if errors.Is(err, tidemill.ErrInvalid) { // the node does not implement the store service
 			return nil, nil, fmt.Errorf("the node at %s offers no object store; name one with role stream, or the store with --store: %w", addr, tidemill.ErrUnavailable)
 		}
 		return nil, nil, Unreachable(ctx, err, "node", addr, "--server")

@@ -15,8 +15,7 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// DialStream connects to the stream at url, or, when that is empty, to the one that the node
-// in the data directory uses.
+// DialStream connects to the stream at url. If url is empty, it connects to the stream of the node in the data directory.
 func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error) {
 	access := p.Access
 	var info node.Info
@@ -82,8 +81,8 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 	return nc, err
 }
 
-// fullWait is how long rows wait for room in a full stream while a job has yet to train what is there: a
-// few snapshots.
+// fullWait is how long an append waits for space in a full stream while a job still needs the stored rows. It spans a few
+// snapshots.
 const fullWait = 30 * time.Second
 
 // OpenStream connects to the stream at url, or that of the node in the data directory. disconnect ends the connection.

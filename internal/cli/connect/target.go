@@ -20,18 +20,18 @@ import (
 )
 
 const (
-	// dialTimeout is how long a command tries to reach a node before it gives up.
+	// DialTimeout is how long a command tries to reach a node before it gives up.
 	DialTimeout = 10 * time.Second
-	// refusedTimeout is how long one that only looks does when nobody listens there.
+	// refusedTimeout replaces DialTimeout for a read-only command if the stream refuses the connection.
 	refusedTimeout = 3 * time.Second
-	// readyTimeout is how long a command waits for a cluster that is electing its leader.
+	// ReadyTimeout is how long a command waits for a cluster that is electing its leader.
 	ReadyTimeout = 20 * time.Second
-	// callTimeout bounds one command; pausing and savepoints wait for a barrier.
+	// CallTimeout is the time limit of one call. It is long because pausing and savepoints wait for a barrier.
 	CallTimeout = 2 * time.Minute
 )
 
-// defaultDataDir is where a node keeps its data unless told otherwise: $TIDEMILL_DATA_DIR, the
-// folder tidemill in the user's configuration folder, or ./tidemill-data where there is none.
+// defaultDataDir returns $TIDEMILL_DATA_DIR if that is set, or else the folder tidemill in the user's configuration folder.
+// If the user has no such folder, it returns ./tidemill-data.
 func defaultDataDir() string {
 	if dir := os.Getenv("TIDEMILL_DATA_DIR"); dir != "" {
 		return dir
@@ -42,6 +42,7 @@ func defaultDataDir() string {
 	return "tidemill-data"
 }
 
+// DataDir returns dir, or the default data directory if dir is empty.
 func DataDir(dir string) string {
 	if dir == "" {
 		return defaultDataDir()
@@ -49,18 +50,19 @@ func DataDir(dir string) string {
 	return dir
 }
 
-// Target is how a command finds the nodes that it talks to.
+// Target holds the settings with which a command finds a node and authenticates to it.
 type Target struct {
 	Server   string
 	DataDir  string
 	Security rpc.Security
-	Access   broker.Access // to the stream
-	// waits is how long to wait for a stream that does not answer; 0: as long as somebody does who only looks.
+	Access   broker.Access // credentials for the stream
+	// StreamWait is how long to wait for a stream that does not answer. Zero selects the short limits of read-only
+	// commands.
 	StreamWait time.Duration
 }
 
-// Info reads where the node in the data directory can be reached; nothing, when no node ran
-// there.
+// Info returns the addresses of the node in the data directory. If no node has run in the default data directory, it
+// returns a zero Info.
 func (p *Target) Info() (node.Info, error) {
 	info, err := node.ReadInfo(DataDir(p.DataDir))
 	if errors.Is(err, tidemill.ErrNotFound) && p.DataDir == "" {
@@ -102,7 +104,7 @@ func (p *Target) ServingAddress() (string, error) {
 	return info.GRPC, nil
 }
 
-// Dial returns a connection to addr, which it does not reach for yet.
+// Dial returns a client connection to addr. The connection is established on first use.
 func (p *Target) Dial(addr string) (*grpc.ClientConn, error) {
 	if err := p.Security.Validate(); err != nil {
 		return nil, err
@@ -118,7 +120,7 @@ func (p *Target) Dial(addr string) (*grpc.ClientConn, error) {
 	return rpc.Dial(addr, cfg)
 }
 
-// Operator names who gives commands.
+// Operator returns the name of the user who runs the command.
 func Operator() string {
 	if u, err := user.Current(); err == nil && u.Username != "" {
 		return u.Username
@@ -129,8 +131,8 @@ func Operator() string {
 	return "unknown"
 }
 
-// Unreachable turns an error of a connection that was never made into one that says what to
-// do; others stay as they are.
+// Unreachable replaces a failure to connect with an error that names the address and a remedy. It returns other errors
+// unchanged.
 func Unreachable(ctx context.Context, err error, who, addr, flag string) error {
 	var wire *rpc.Error
 	if ctx.Err() != nil || !errors.Is(err, tidemill.ErrUnavailable) || !errors.As(err, &wire) {
@@ -148,7 +150,7 @@ func Unreachable(ctx context.Context, err error, who, addr, flag string) error {
 	return fmt.Errorf("the %s at %s cannot be talked to: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
 }
 
-// WhileNotReady calls f again, at most for as long as given, while it says that the moment is wrong.
+// WhileNotReady retries f with back-off while it returns ErrNotReady, for at most the given time.
 func WhileNotReady[T any](ctx context.Context, most time.Duration, f func() (T, error)) (T, error) {
 	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
 	for {

@@ -15,17 +15,18 @@ import (
 	"github.com/tidemill/tidemill/internal/topics"
 )
 
-// OnlyRights returns the rights of the command's certificate, unless it has a role that the embedded stream admits.
+// OnlyRights returns the rights of the command's certificate. It returns nil if the certificate has a role that the
+// embedded stream admits.
 func (p *Target) OnlyRights() rights.Set {
 	own, _, err := p.Security.Own()
 	if err != nil || slices.ContainsFunc(own.Roles, func(role string) bool { return role != rpc.RoleClient }) {
-		return nil // dialling reports an unusable certificate
+		return nil // Dial reports an unusable certificate later
 	}
 	return own.Rights
 }
 
-// OpenTopics is openStream for commands that only write. With a certificate that has rights instead of a role,
-// they go through a node.
+// OpenTopics is like OpenStream for commands that only write. If the certificate has rights instead of a role, the writes
+// go through a node.
 func (p *Target) OpenTopics(ctx context.Context, url string) (stream source.Stream, disconnect func(), err error) {
 	if url != "" || len(p.OnlyRights()) == 0 {
 		return p.OpenStream(ctx, url)
@@ -58,7 +59,7 @@ func (p *Target) changeTopic(ctx context.Context, stream source.Stream, topic so
 	return direct()
 }
 
-// hasTopic reports whether a node answers, and has this very topic.
+// hasTopic reports whether the node answers and has a topic with the same name and identity.
 func hasTopic(ctx context.Context, node *topics.Client, topic source.Info) bool {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
@@ -71,14 +72,14 @@ func hasTopic(ctx context.Context, node *topics.Client, topic source.Info) bool 
 	return err == nil && info.Identity == topic.Identity
 }
 
-// DeleteTopic deletes a topic of stream; see audited.
+// DeleteTopic deletes a topic of stream, through the node if possible so that the audit log records it.
 func (p *Target) DeleteTopic(ctx context.Context, stream source.Stream, topic source.Info) error {
 	return p.changeTopic(ctx, stream, topic,
 		func(node *topics.Client) error { return node.Delete(ctx, topic.Name) },
 		func() error { return stream.Delete(ctx, topic.Name) })
 }
 
-// ConfigureTopic applies settings to a topic of stream; see audited.
+// ConfigureTopic applies settings to a topic of stream, through the node if possible so that the audit log records them.
 func (p *Target) ConfigureTopic(ctx context.Context, stream source.Stream, t source.Topic, s topics.Settings) error {
 	topic, err := t.Info(ctx)
 	if err != nil {

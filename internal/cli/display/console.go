@@ -27,7 +27,7 @@ func (c Console) Notef(format string, args ...any) {
 // NewBar returns a progress bar on c.Terminal.
 func (c Console) NewBar() *Bar { return &Bar{w: c.Terminal, width: c.Width} }
 
-// Bar is one line that is written again and again on a terminal, and nothing elsewhere.
+// Bar is a progress line that is redrawn in place on a terminal. Without a terminal it prints nothing.
 type Bar struct {
 	w     io.Writer
 	width int
@@ -35,8 +35,8 @@ type Bar struct {
 	shown bool
 }
 
-// Show replaces the line, at most ten times a second. part is how much is done, in [0, 1], or
-// negative when that is unknown.
+// Show redraws the line, at most ten times a second. part is the completed fraction in [0, 1], or negative if that is
+// unknown.
 func (b *Bar) Show(part float64, text string) {
 	if b.w == nil || time.Since(b.last) < 100*time.Millisecond {
 		return

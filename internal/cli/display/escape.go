@@ -7,12 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// Escaper writes to a terminal, or to what is shown on one later, without the control characters that names, values and reasons of strangers
-// may have: they could clear the screen, set its title or hide text. Each is written as JSON and Go write it, such as \u001b, so that JSON
-// remains the same value.
+// Escaper is a writer that escapes control characters. Untrusted names and values could otherwise clear a terminal's
+// screen, set its title or hide text. The escapes have the form \u001b, so JSON output still decodes to the same value.
 type Escaper struct{ W io.Writer }
 
-// Raw returns what a writer writes to, for programs that read it and for what draws on a terminal itself.
+// Raw returns the underlying writer of an Escaper, or w itself. It is for binary output and for drawing on a terminal.
 func Raw(w io.Writer) io.Writer {
 	if p, ok := w.(Escaper); ok {
 		return p.W
@@ -30,8 +29,8 @@ func (p Escaper) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// isControl reports characters that a terminal acts on instead of showing them: those of C0 but tabs and line ends, DEL, C1, and the marks
-// that change the direction of text.
+// isControl reports whether a terminal acts on r instead of showing it. That is true of C0 characters other than tab and
+// newline, DEL, C1 characters, and the marks that change the direction of text.
 func isControl(r rune) bool {
 	switch {
 	case r == '\n' || r == '\t':
@@ -45,7 +44,7 @@ func isControl(r rune) bool {
 // escapeControls escapes the control characters of a text.
 func escapeControls(s string) string { return escape(s, isControl) }
 
-// Cell is visible for a value that has to stay in its line and column.
+// Cell escapes the control characters, tabs and newlines of s, so that it stays in its line and column.
 func Cell(s string) string {
 	return escape(s, func(r rune) bool { return r == '\n' || r == '\t' || isControl(r) })
 }

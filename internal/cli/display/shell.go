@@ -7,7 +7,7 @@ import (
 
 var plainWord = regexp.MustCompile(`^[\w./:@%+=,-]+$`)
 
-// ShellWord is s as one word of a shell, in quotes where it needs them.
+// ShellWord returns s as one shell word, quoted only if necessary.
 func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
@@ -15,5 +15,5 @@ func ShellWord(s string) string {
 	return ShellQuote(s)
 }
 
-// ShellQuote is s as one word of a shell.
+// ShellQuote returns s in single quotes, as one shell word.
 func ShellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

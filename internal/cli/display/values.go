@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// Count writes n with thousands set apart.
+// Count formats n with thousands separators.
 func Count(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	neg := strings.HasPrefix(s, "-")
@@ -28,7 +28,7 @@ func Count(n int64) string {
 	return s
 }
 
-// Number writes x with four digits after the point, or a dash when it is none.
+// Number formats x with four decimals, or returns a dash if x is not finite.
 func Number(x float64) string {
 	if math.IsNaN(x) || math.IsInf(x, 0) {
 		return "–"
@@ -36,10 +36,10 @@ func Number(x float64) string {
 	return strconv.FormatFloat(x, 'f', 4, 64)
 }
 
-// Size writes a number of bytes.
+// Size formats a number of bytes with a binary unit.
 func Size(n int64) string { return diskspace.Size(n) }
 
-// Figure writes a number with four digits or to the unit, and a dash where there is none.
+// Figure formats a number with four significant digits, or as an integer from 10,000 on. It returns a dash if v is nil.
 func Figure(v *float64) string {
 	switch {
 	case v == nil:
@@ -50,7 +50,7 @@ func Figure(v *float64) string {
 	return strconv.FormatFloat(*v, 'g', 4, 64)
 }
 
-// Signed is figure with a plus before a positive number.
+// Signed is like Figure, but puts a plus sign before a non-negative number.
 func Signed(x float64) string {
 	if x < 0 {
 		return Figure(&x)
@@ -58,11 +58,13 @@ func Signed(x float64) string {
 	return "+" + Figure(&x)
 }
 
+// Percent formats a fraction as a percentage with one decimal.
 func Percent(x float64) string { return fmt.Sprintf("%.1f %%", 100*x) }
 
+// Short formats x with four significant digits.
 func Short(x float64) string { return strconv.FormatFloat(x, 'g', 4, 64) }
 
-// Version writes a version's number, 0 being none.
+// Version formats a version number as vN, or returns a dash for 0.
 func Version(n int64) string {
 	if n == 0 {
 		return "–"
@@ -78,7 +80,7 @@ func Time(t time.Time) string {
 	return timetext.Format(t)
 }
 
-// Clip cuts s to n characters.
+// Clip shortens s to at most n characters, ending in an ellipsis if it was cut.
 func Clip(s string, n int) string {
 	if r := []rune(s); len(r) > n {
 		return string(r[:max(0, n-1)]) + "…"
@@ -86,6 +88,7 @@ func Clip(s string, n int) string {
 	return s
 }
 
+// Value formats element i of a column. Null is a dash, and a text is quoted only if it would be ambiguous otherwise.
 func Value(col arrow.Array, i int) string {
 	if col.IsNull(i) {
 		return "–"

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// certificate checks the certificate that was given, as another node would.
+// certificate validates the certificate of --tls-cert as another node would.
 func (e *exam) certificate() {
 	const check = "certificate"
 	if !e.cfg.Security.TLS() {
@@ -16,7 +16,7 @@ func (e *exam) certificate() {
 	}
 	now := e.cfg.Now()
 	if err := e.cfg.Security.CheckOwn(now, e.hosts(), nil); err != nil {
-		e.note(check, Fail, "%v", "make another one, or correct --tls-cert, --tls-key and --tls-ca", err)
+		e.note(check, Fail, "%v", "create a new certificate, or correct --tls-cert, --tls-key and --tls-ca", err)
 		return
 	}
 	own, ok, err := e.cfg.Security.Own()
@@ -24,18 +24,18 @@ func (e *exam) certificate() {
 	case err != nil:
 		e.note(check, Fail, "%v", "correct --tls-cert, --tls-key and --tls-ca", err)
 	case !ok:
-		e.note(check, OK, "none is shown; the other side's is checked by --tls-ca", "")
+		e.note(check, OK, "no client certificate; the server's is verified against --tls-ca", "")
 	case len(own.Roles) == 0:
-		e.note(check, Warn, "it is for no role, so nothing is allowed to its holder", "use one of tidemill certs, or with URIs tidemill://role/ROLE")
+		e.note(check, Warn, "it has no role, so it permits nothing", "create one with tidemill certs, or add the URI tidemill://role/ROLE")
 	case own.Expires.Sub(now) < rpc.Soon:
-		e.note(check, Warn, "for %s; it expires on %s", "replace its files; running nodes take the new ones", strings.Join(own.Roles, ", "), timetext.Format(own.Expires))
+		e.note(check, Warn, "for %s; it expires on %s", "replace its files; running nodes reload them", strings.Join(own.Roles, ", "), timetext.Format(own.Expires))
 	default:
 		e.note(check, OK, "for %s, until %s", "", strings.Join(own.Roles, ", "), timetext.Format(own.Expires))
 	}
 }
 
-// hosts are what others dial the node in the data directory by, where the certificate is that
-// node's and not a person's.
+// hosts returns the host names at which other nodes dial the node in the data directory. It returns nil if the
+// certificate has none of that node's roles.
 func (e *exam) hosts() []string {
 	own, ok, err := e.cfg.Security.Own()
 	if err != nil || !ok || !e.known || !slices.ContainsFunc(e.info.Roles, func(r string) bool { return slices.Contains(own.Roles, r) }) {

@@ -17,14 +17,14 @@ import (
 	"github.com/tidemill/tidemill/jobs/api"
 )
 
-// builtIn is a moment that no right clock is before.
+// builtIn is the earliest plausible time. A clock before it is wrong.
 var builtIn = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// skew is how far two clocks may be apart before it is worth a word. Nothing is decided by
-// comparing clocks of two machines; times in records would only mislead people.
+// skew is the difference between two clocks above which doctor warns. No decision depends on the clocks of two
+// machines, but the times in records would mislead readers.
 const skew = 2 * time.Second
 
-// cluster asks a node for its leader, members and jobs.
+// cluster checks the leader, the members and the jobs through a node.
 func (e *exam) cluster(ctx context.Context) {
 	addr := e.cfg.RPC
 	switch {
@@ -32,25 +32,25 @@ func (e *exam) cluster(ctx context.Context) {
 	case e.running && e.known:
 		addr = e.info.RPC
 	default:
-		e.note("node", Warn, "none runs in this data directory", "start one with `tidemill start`, or name one with --server")
+		e.note("node", Warn, "no node runs in this data directory", "start one with `tidemill start`, or name one with --server")
 		return
 	}
 	conn, err := e.cfg.Dial(addr)
 	if err != nil {
-		e.note("node", Fail, "it cannot be dialled: %v", "check --server and the certificates", err)
+		e.note("node", Fail, "cannot connect: %v", "check --server and the certificates", err)
 		return
 	}
 	defer conn.Close()
 	api := api.NewClient(conn, "doctor")
-	all, err := ask(ctx, api.List)
+	all, err := withTimeout(ctx, api.List)
 	switch {
 	case err == nil:
 	case errors.Is(err, tidemill.ErrNotReady):
 		e.note("node", OK, "answers", "")
-		e.note("leader", Fail, "there is none: %v", "wait a few seconds; if it stays so, start a node with role trainer", err)
+		e.note("leader", Fail, "no trainer leads: %v", "wait a few seconds; if that does not help, start a node with role trainer", err)
 		return
 	case errors.Is(err, tidemill.ErrDenied):
-		e.note("node", Warn, "it answers, and shows the cluster only to certificates with the role admin", "give one to look further: --tls-cert, --tls-key")
+		e.note("node", Warn, "it answers, but shows the cluster only to certificates with the role admin", "give such a certificate with --tls-cert and --tls-key")
 		return
 	default:
 		e.note("node", Fail, "no answer: %v", "check that it runs, its address (--server) and the certificates (--tls-ca)", err)
@@ -58,17 +58,17 @@ func (e *exam) cluster(ctx context.Context) {
 	}
 	e.note("node", OK, "answers", "")
 	e.note("leader", OK, "a trainer leads", "")
-	members, err := ask(ctx, api.Members)
+	members, err := withTimeout(ctx, api.Members)
 	if err != nil {
-		e.note("members", Warn, "they are not known: %v", "the nodes may be of another version", err)
+		e.note("members", Warn, "cannot list the members: %v", "check whether the nodes run another release", err)
 		return
 	}
 	e.members(members)
 	e.reach(members)
 	for _, j := range all {
-		// The list does not search the snapshots of a running job for gaps.
+		// List does not check the snapshots of a running job for gaps, but Get does.
 		if !tidemill.JobOver(j.State) {
-			if whole, err := ask(ctx, func(ctx context.Context) (jobs.Status, error) { return api.Get(ctx, j.Job) }); err == nil {
+			if whole, err := withTimeout(ctx, func(ctx context.Context) (jobs.Status, error) { return api.Get(ctx, j.Job) }); err == nil {
 				j = whole
 			}
 		}
@@ -76,8 +76,8 @@ func (e *exam) cluster(ctx context.Context) {
 	}
 }
 
-// ask asks the node in the data directory for its metrics; the answer's head says its time.
-func (e *exam) ask(ctx context.Context, method string) (*http.Response, error) {
+// requestMetrics requests /metrics from the node in the data directory. The response's Date header has the node's time.
+func (e *exam) requestMetrics(ctx context.Context, method string) (*http.Response, error) {
 	transport, scheme := &http.Transport{DisableKeepAlives: true}, "http"
 	if e.cfg.Security.TLS() {
 		config, err := e.cfg.Security.ClientTLS()
@@ -96,14 +96,14 @@ func (e *exam) ask(ctx context.Context, method string) (*http.Response, error) {
 	return transport.RoundTrip(req)
 }
 
-// ask calls f, for as long as an answer may take.
-func ask[T any](ctx context.Context, f func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// withTimeout calls f with the time limit requestTimeout.
+func withTimeout[T any](ctx context.Context, f func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return f(ctx)
 }
 
-// members checks that every role is there.
+// members checks that the cluster has a node for every role.
 func (e *exam) members(members []wire.Session) {
 	var roles []string
 	for _, m := range members {
@@ -126,18 +126,18 @@ func (e *exam) members(members []wire.Session) {
 	e.note("members", OK, "%d processes, every role is there", "", len(members))
 }
 
-// reach names the members that cannot call each other.
+// reach reports the pairs of members that cannot connect to each other.
 func (e *exam) reach(members []wire.Session) {
 	for _, b := range jobrecord.Blocked(members) {
 		if b.To == wire.StoreNode {
-			e.note("network", Warn, "node %s (%s) cannot connect to the node that carries the object store", "open its RPC port between the two machines; the log of the first one has the address", b.From, b.FromAddr)
+			e.note("network", Warn, "node %s (%s) cannot connect to the node that hosts the object store", "open its RPC port between the two machines; the first node's log has the address", b.From, b.FromAddr)
 			continue
 		}
-		e.note("network", Warn, "node %s (%s) cannot connect to node %s at %s", "open that port between the two machines: a firewall, a route or --advertise is in the way", b.From, b.FromAddr, b.To, b.ToAddr)
+		e.note("network", Warn, "node %s (%s) cannot connect to node %s at %s", "open that port between the two machines; check firewalls, routes and --advertise", b.From, b.FromAddr, b.To, b.ToAddr)
 	}
 }
 
-// protocols lists the different ranges of protocol versions that members speak.
+// protocols lists the distinct ranges of protocol versions that the members support.
 func protocols(members []wire.Session) []string {
 	var out []string
 	for _, m := range members {
@@ -156,7 +156,7 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 		return slices.ContainsFunc(members, func(m wire.Session) bool { return m.ID == id })
 	}
 	if j.Trouble != "" && j.Reason == "" {
-		e.note(check, Fail, "%s", "see what of it is intact with: tidemill inspect DATA-DIR --verify", j.Trouble)
+		e.note(check, Fail, "%s", "find the intact snapshots with: tidemill inspect DATA-DIR --verify", j.Trouble)
 		return
 	}
 	switch j.State {
@@ -164,7 +164,7 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 		e.note(check, Fail, "failed: %s", fmt.Sprintf("remove the cause, then continue from the last snapshot with: tidemill job %s resume", j.Job), j.Reason)
 		return
 	case tidemill.JobPaused:
-		e.note(check, Warn, "paused: %s", fmt.Sprintf("go on with: tidemill job %s resume", j.Job), j.Reason)
+		e.note(check, Warn, "paused: %s", fmt.Sprintf("continue with: tidemill job %s resume", j.Job), j.Reason)
 		return
 	case tidemill.JobRunning:
 	default:
@@ -184,39 +184,39 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 	}
 	slices.Sort(gone)
 	if len(gone) > 0 {
-		e.note(check, Warn, "owners are gone: %s", "they are placed again within seconds; if it stays so, start nodes with roles worker and ps", strings.Join(gone, ", "))
+		e.note(check, Warn, "assigned to nodes that have left: %s", "they are reassigned within seconds; if not, start nodes with the roles worker and ps", strings.Join(gone, ", "))
 		return
 	}
 	if j.Waits != "" {
-		e.note(check, Warn, "waits for %s", "the logs of these nodes say what they cannot reach", j.Waits)
+		e.note(check, Warn, "waits for %s", "check the logs of these nodes for connection errors", j.Waits)
 		return
 	}
-	e.note(check, OK, "running; all owners are alive", "")
+	e.note(check, OK, "running; all of its nodes are alive", "")
 }
 
-// clock checks the time of this machine, and against the node's when that answers.
+// clock checks that this machine's time is plausible, and compares it with the node's time if the node answers.
 func (e *exam) clock(ctx context.Context) {
 	now := e.cfg.Now()
 	if now.Before(builtIn) {
-		e.note("clock", Fail, "it says %s", "set it, and keep it right with NTP", timetext.Format(now))
+		e.note("clock", Fail, "the time is %s, which is in the past", "set the clock, and synchronize it with NTP", timetext.Format(now))
 		return
 	}
 	if !e.running || e.info.HTTP == "" {
 		e.note("clock", OK, "%s", "", timetext.Format(now))
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := e.ask(ctx, http.MethodHead)
+	resp, err := e.requestMetrics(ctx, http.MethodHead)
 	if err != nil {
-		e.note("clock", OK, "%s; the node's could not be compared", "", timetext.Format(now))
+		e.note("clock", OK, "%s; the node's clock could not be read", "", timetext.Format(now))
 		return
 	}
 	resp.Body.Close()
-	// The header has whole seconds.
+	// The header has a resolution of one second.
 	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil && now.Sub(at).Abs() > skew+time.Second {
-		e.note("clock", Warn, "%v away from the node's", "keep clocks right with NTP", now.Sub(at).Round(time.Second))
+		e.note("clock", Warn, "differs from the node's clock by %v", "synchronize the clocks with NTP", now.Sub(at).Round(time.Second))
 		return
 	}
-	e.note("clock", OK, "%s, as the node's", "", timetext.Format(now))
+	e.note("clock", OK, "%s, in agreement with the node", "", timetext.Format(now))
 }

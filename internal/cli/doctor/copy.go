@@ -12,10 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// compareTimeout bounds how long the copies of a stream are compared.
+// compareTimeout is the time limit for comparing two copies of a stream.
 const compareTimeout = 2 * time.Minute
 
-// copies names the rows that only the stream in the data directory has, where that was refused since another node carries the same.
+// copies reports the rows that exist only in this data directory's stream. It applies if the cluster refused the
+// directory because another node hosts a copy of the same stream.
 func (e *exam) copies(ctx context.Context) {
 	const check = "copy of the stream"
 	rival, ok, err := node.ReadRival(e.cfg.DataDir)
@@ -28,17 +29,17 @@ func (e *exam) copies(ctx context.Context) {
 	bring := fmt.Sprintf("tidemill recover %s", e.cfg.DataDir)
 	switch {
 	case err != nil:
-		e.note(check, Warn, "node %s carries this directory's stream, at %s; which rows only this copy has is not known: %v", "once that node answers, add them with: "+bring, rival.Node, rival.Stream, err)
+		e.note(check, Warn, "node %s hosts this directory's stream, at %s; the two copies could not be compared: %v", "once that node answers, add any missing rows with: "+bring, rival.Node, rival.Stream, err)
 	case len(all) == 0:
-		e.note(check, OK, "node %s carries this directory's stream, at %s, and has all rows of this copy", "", rival.Node, rival.Stream)
+		e.note(check, OK, "node %s hosts this directory's stream, at %s, and has all rows of this copy", "", rival.Node, rival.Stream)
 	}
 	for _, a := range all {
 		inputs := ""
 		if len(a.Inputs) > 0 {
-			inputs = ", of inputs " + strings.Join(a.Inputs, " ")
+			inputs = ", from the inputs " + strings.Join(a.Inputs, " ")
 		}
 		e.note(check, Warn, "topic %s, partition %d: %d rows that node %s at %s lacks (offsets %v here, appended %s to %s%s)",
-			"add them there, each once, with: "+bring+"; or produce the same inputs again",
+			"add them to that node's stream with: "+bring+"; or produce the same inputs again",
 			a.Topic, a.Partition, a.Rows, rival.Node, rival.Stream, a.Offsets, timetext.Format(a.From), timetext.Format(a.To), inputs)
 	}
 }
@@ -49,7 +50,7 @@ func (e *exam) apart(ctx context.Context, rival node.Rival) ([]natsource.Apart, 
 		return nil, err
 	}
 	defer done()
-	cfg := broker.DialConfig{Name: "doctor", Refused: askTimeout}
+	cfg := broker.DialConfig{Name: "doctor", Refused: requestTimeout}
 	if e.cfg.Security.TLS() {
 		if cfg.TLS, err = e.cfg.Security.ClientTLS(); err != nil {
 			return nil, err

@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Status of a Finding.
+// Status is the severity of a Finding.
 type Status string
 
-// Statuses: fail keeps a node from working, warn makes it work worse than it could.
+// Fail means that a node cannot work. Warn means that it works worse than it could.
 const (
 	OK   Status = "ok"
 	Warn Status = "warn"
@@ -29,22 +29,23 @@ type Finding struct {
 	Remedy string `json:"remedy,omitempty"`
 }
 
-// Config says where to look. DataDir is required.
+// Config selects the data directory and the node to examine. DataDir is required.
 type Config struct {
 	DataDir string
-	// RPC is the address of a node to ask about the cluster; "": that of the node which uses,
-	// or last used, the data directory; without one the cluster is not asked.
+	// RPC is the address of the node through which the cluster is checked. If it is empty, the node that runs in the
+	// data directory is used. Without such a node, the cluster is not checked.
 	RPC string
 	// Dial connects to a node.
 	Dial func(addr string) (*grpc.ClientConn, error)
-	// Security is what Dial shows and believes: the certificate to examine.
+	// Security holds the TLS files that Dial uses. Its certificate is checked.
 	Security rpc.Security
-	// Now is the clock that is examined; nil is the machine's.
+	// Now is the clock to check. If it is nil, time.Now is used.
 	Now func() time.Time
 }
 
-// askTimeout bounds each question to a node, which takes some seconds to say that the stream is gone.
-const askTimeout = 6 * time.Second
+// requestTimeout is the time limit of each request to a node. A node needs several seconds to report that the stream is
+// unavailable.
+const requestTimeout = 6 * time.Second
 
 // Examine runs all checks. It returns early when ctx ends.
 func Examine(ctx context.Context, cfg Config) []Finding {
@@ -64,14 +65,14 @@ func Examine(ctx context.Context, cfg Config) []Finding {
 	return e.found
 }
 
-// exam is an Examine under way.
+// exam holds the state of one call of Examine.
 type exam struct {
 	cfg     Config
 	found   []Finding
-	info    node.Info // of the node that uses or used the data directory
-	known   bool      // info is there
-	usable  bool      // files can be made in the data directory
-	running bool      // a process holds the data directory
+	info    node.Info // addresses of the node that uses or last used the data directory
+	known   bool      // whether info could be read
+	usable  bool      // whether files can be created in the data directory
+	running bool      // whether a process holds the data directory's lock
 }
 
 func (e *exam) note(check string, s Status, detail, remedy string, args ...any) {

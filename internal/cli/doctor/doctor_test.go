@@ -30,7 +30,7 @@ func examine(t *testing.T, dir string, now func() time.Time) map[string]Finding 
 	return out
 }
 
-// TestDirectory: what is wrong with a data directory is found, and nothing is left in it.
+// Each problem of a data directory is found, and the check leaves no file in it.
 func TestDirectory(t *testing.T) {
 	base := t.TempDir()
 	made := func(name string, files map[string]string) string {
@@ -71,7 +71,7 @@ func TestDirectory(t *testing.T) {
 	}
 }
 
-// TestInUse: a directory that a process holds is in use.
+// A directory whose lock a process holds is reported as in use.
 func TestInUse(t *testing.T) {
 	dir := t.TempDir()
 	unlock, err := fileblob.LockDir(dir)

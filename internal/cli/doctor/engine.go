@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-// engines says which engines this program has, and whether they load. One that is not there is no
-// fault: a job that asks for it is refused with the same words. A GPU that is present but cannot run a kernel is a warning.
+// engines reports which compute engines this program has, and whether they load. A missing engine is not a fault,
+// because only jobs that request it are refused. A GPU that is present but cannot run a kernel is a warning.
 func (e *exam) engines() {
 	for _, d := range model.Engines() {
 		check := "engine " + d.Name

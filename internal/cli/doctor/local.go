@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	syncs     = 15                    // flushes that are timed
-	slowSync  = 20 * time.Millisecond // each acknowledged append waits for one
-	awfulSync = 200 * time.Millisecond
+	syncs        = 15                    // number of flushes that are timed
+	slowSync     = 20 * time.Millisecond // limit for a warning; each acknowledged append waits for a flush
+	verySlowSync = 200 * time.Millisecond
 )
 
 // directory checks the data directory and its lock.
@@ -48,11 +48,11 @@ func (e *exam) directory() {
 	if i, err := node.ReadInfo(dir); err == nil {
 		e.info, e.known = i, true
 	} else if !errors.Is(err, tidemill.ErrNotFound) {
-		e.note(check, Warn, "node.json cannot be read", "it is written again by the next start; give --server until then")
+		e.note(check, Warn, "node.json cannot be read", "the next start rewrites it; until then, give --server")
 	}
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
-		e.note(check, Fail, "files cannot be made in it: %v", "check its owner, permissions and the disk", patherr.Cause(err))
+		e.note(check, Fail, "files cannot be created in it: %v", "check its owner, permissions and the disk", patherr.Cause(err))
 		return
 	}
 	f.Close()
@@ -83,7 +83,7 @@ func (e *exam) directory() {
 	}
 }
 
-// fresh checks that a data directory that is not there can be made.
+// fresh checks that a data directory that does not exist yet can be created.
 func (e *exam) fresh(check string) {
 	parent := filepath.Dir(e.cfg.DataDir)
 	for {
@@ -95,23 +95,23 @@ func (e *exam) fresh(check string) {
 			parent = up
 			continue
 		}
-		e.note(check, Fail, "it does not exist and cannot be made", "choose another with --data-dir")
+		e.note(check, Fail, "it does not exist and cannot be created", "choose another with --data-dir")
 		return
 	}
 	probe, err := os.MkdirTemp(parent, ".doctor-")
 	if err != nil {
-		e.note(check, Fail, "it does not exist and cannot be made: %v", "choose another with --data-dir", patherr.Cause(err))
+		e.note(check, Fail, "it does not exist and cannot be created: %v", "choose another with --data-dir", patherr.Cause(err))
 		return
 	}
 	os.Remove(probe)
-	e.note(check, OK, "not there yet; the first start makes it", "")
+	e.note(check, OK, "it does not exist yet; the first start creates it", "")
 }
 
-// format checks that this program reads the store's format.
+// format checks that this program can read the store's format.
 func (e *exam) format(check, file string) bool {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
-		return true // no store yet
+		return true // the directory has no store yet
 	}
 	n, perr := strconv.Atoi(strings.TrimSpace(string(b)))
 	switch {
@@ -125,7 +125,7 @@ func (e *exam) format(check, file string) bool {
 	return false
 }
 
-// disk checks space and the time of a flush.
+// disk checks the free space and the latency of a flush.
 func (e *exam) disk(ctx context.Context) {
 	dir := e.cfg.DataDir
 	for {
@@ -142,9 +142,9 @@ func (e *exam) disk(ctx context.Context) {
 		gib := float64(free) / (1 << 30)
 		switch spare := diskspace.Spare(total, free); {
 		case free < spare/2:
-			e.note("disk space", Fail, "%.1f GiB free; a node needs some for snapshots and versions", "free some, or move --data-dir to another disk", gib)
+			e.note("disk space", Fail, "%.1f GiB free, too little for snapshots and versions", "free disk space, or move --data-dir to another disk", gib)
 		case free < 2*spare:
-			e.note("disk space", Warn, "%.1f GiB free; the stream takes no more than leaves %.1f", "free some, or move --data-dir to another disk", gib, float64(spare)/(1<<30))
+			e.note("disk space", Warn, "%.1f GiB free; the stream stops growing at %.1f GiB free", "free disk space, or move --data-dir to another disk", gib, float64(spare)/(1<<30))
 		default:
 			e.note("disk space", OK, "%.1f GiB free", "", gib)
 		}
@@ -157,7 +157,7 @@ func (e *exam) disk(ctx context.Context) {
 	switch {
 	case err != nil:
 		e.note("disk flush", Fail, "a file cannot be flushed: %v", "check the disk", patherr.Cause(err))
-	case took > awfulSync:
+	case took > verySlowSync:
 		e.note("disk flush", Fail, "%v each", remedy, took.Round(time.Millisecond))
 	case took > slowSync:
 		e.note("disk flush", Warn, "%v each", remedy, took.Round(time.Millisecond))
@@ -215,15 +215,15 @@ func (e *exam) ports() {
 		case errors.Is(err, syscall.EADDRINUSE):
 			taken = append(taken, port)
 		default:
-			e.note("ports", Fail, "port %s cannot be listened on", "check the machine's loopback address and this user's rights", port)
+			e.note("ports", Fail, "cannot listen on port %s", "check the machine's loopback address and this user's permissions", port)
 			return
 		}
 	}
 	switch {
 	case len(taken) > 0:
-		e.note("ports", Warn, "in use by others: %s; a start takes free ones instead", "give ports of your own, or stop what uses them", strings.Join(taken, ", "))
+		e.note("ports", Warn, "in use by other processes: %s; start picks free ports instead", "choose other ports with flags, or stop those processes", strings.Join(taken, ", "))
 	case len(ours) > 0:
-		e.note("ports", OK, "%s are this node's; the other default ports are free", "", strings.Join(ours, ", "))
+		e.note("ports", OK, "%s are used by this node; the other default ports are free", "", strings.Join(ours, ", "))
 	default:
 		e.note("ports", OK, "the default ports are free", "")
 	}

@@ -23,7 +23,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// defaultMaxPages is how much features remembers of one key's windows where train.max_rows does not say: up to about a gigabyte.
+// defaultMaxPages limits the state of one key's windowed aggregates if train.max_rows is not set. It amounts to about a
+// gigabyte.
 const defaultMaxPages = 4 << 20
 
 // Options names a job, its input and the table to write.
@@ -42,26 +43,28 @@ type Options struct {
 	Console   display.Console
 }
 
-// Result is what features prints.
+// Result describes the written table.
 type Result struct {
 	Output string   `json:"output"`
 	Rows   int64    `json:"rows"`
-	Made   []string `json:"made"` // columns that were made
-	// Rows without a time, which were left out, and with one that is still to come.
+	Made   []string `json:"made"` // names of the computed columns
+	// Untimed counts the rows that were left out because they have no time. Future counts the rows whose time is in the
+	// future.
 	Untimed int64 `json:"untimed,omitempty"`
 	// Excluded counts rows for which the job's condition is not true; they are left out.
 	Excluded int64 `json:"excluded,omitempty"`
 	// Repeated counts the rows that the job's dedup leaves out.
 	Repeated int64 `json:"repeated,omitempty"`
-	// NotNumbers counts by column the values that are missing because what was computed is no number, or could not be read.
+	// NotNumbers counts, per column, the values that are missing because they were not numbers or could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	Future     int64            `json:"future,omitempty"`
-	// See windowed.Pages.
+	// These four counts are the sums of the fields of windowed.Pages with the same names.
 	Forgotten int64 `json:"forgotten,omitempty"`
 	Late      int64 `json:"late,omitempty"`
 	Beyond    int64 `json:"beyond,omitempty"`
 	Long      int64 `json:"long,omitempty"`
-	// WholeFrom is when windows no longer reach back before the first row that the topic still holds.
+	// WholeFrom is the time from which all windows lie within the rows that the topic still holds. It is nil if no rows
+	// were deleted.
 	WholeFrom *time.Time `json:"whole_from,omitempty"`
 	Notes     []string   `json:"notes,omitempty"`
 }
@@ -101,7 +104,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	return write(ctx, &o, doc, l, to)
 }
 
-// write writes the table of l. What was there under its name is replaced once the new one is whole.
+// write writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
 func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, format file.Format) (_ *Result, err error) {
 	output := o.Output
 	made, err := doc.Columns(l.schema)
@@ -114,7 +117,7 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 	}
 	spread := plan.Spread(l.name)
 	spread.Grown = l.grown
-	if l.partitions > 1 { // what cannot work is found before the first partition was read whole
+	if l.partitions > 1 { // sample every partition, to detect keys spread over partitions before reading the first one in full
 		for p := range l.partitions {
 			if err := l.read(ctx, p, input.ChunkRows, func(_ int64, rows arrow.RecordBatch) error { return spread.See(p, rows) }); err != nil {
 				return nil, err

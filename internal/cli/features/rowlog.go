@@ -24,20 +24,21 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// rowLog is a topic or a file as it is at one moment: partitions of rows, each in its order.
+// rowLog is a fixed set of rows from a topic or a file, in ordered partitions.
 type rowLog struct {
 	name       string
 	schema     *arrow.Schema
 	partitions int
-	grown      bool   // it had fewer partitions once
-	truncated  []bool // by partition: rows came before the first that it holds
-	// read gives f the first rows of a partition, at most so many, with the offset of each batch's first.
+	grown      bool   // whether the topic once had fewer partitions
+	truncated  []bool // whether the oldest rows were deleted, indexed by partition
+	// read calls f with batches of at most most rows in total from the start of partition p. first is the offset of a
+	// batch's first row.
 	read  func(ctx context.Context, p int, most int64, f func(first int64, rows arrow.RecordBatch) error) error
-	place func(p int, offset int64) string // names a row
+	place func(p int, offset int64) string // describes a row's position for messages
 	close func()
 }
 
-// fileLog opens a file, which is a log of one partition. output is another file.
+// fileLog opens a file as a log with one partition. It fails if output names the same file.
 func fileLog(name, output string, s *tidemill.Spec, opts file.Options) (*rowLog, error) {
 	if err := input.Check([]string{name}); err != nil {
 		return nil, err
@@ -84,7 +85,7 @@ func fileLog(name, output string, s *tidemill.Spec, opts file.Options) (*rowLog,
 	}, nil
 }
 
-// topicLog opens a topic as far as it has come; "" is the job's own, which may be in Kafka.
+// topicLog opens the rows that a topic holds now. An empty name means the job's own topic, which may be in Kafka.
 func topicLog(ctx context.Context, con display.Console, p *connect.Target, url, name string, doc *spec.Document) (*rowLog, error) {
 	var (
 		t          source.Topic
@@ -130,7 +131,7 @@ func topicLog(ctx context.Context, con display.Console, p *connect.Target, url, 
 // merge makes l a log of one partition, with the rows of a topic in the order in which a job reads them.
 func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
 	var (
-		batch tidemill.Batch // that is being passed on
+		batch tidemill.Batch // the batch that is being passed to the callback
 		span  order.Span
 	)
 	place := l.place
@@ -153,7 +154,7 @@ func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
 	}
 }
 
-// readPartition gives f the rows of a range, at most so many.
+// readPartition calls f with the rows of a range of offsets, and stops after most rows.
 func readPartition(ctx context.Context, t source.Topic, p int, held tidemill.Range, most int64, f func(int64, arrow.RecordBatch) error) error {
 	if held.Empty() {
 		return nil
@@ -168,7 +169,7 @@ func readPartition(ctx context.Context, t source.Topic, p int, held tidemill.Ran
 		if err != nil {
 			return err
 		}
-		if b.Range.Next > held.Next { // rows that came since
+		if b.Range.Next > held.Next { // drop the rows that were appended after the topic was opened
 			whole := b
 			b = whole.Slice(tidemill.Range{First: b.Range.First, Next: held.Next})
 			whole.Rows.Release()

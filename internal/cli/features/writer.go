@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// tableWriter writes a table's rows and notes what was odd.
+// tableWriter writes rows with their computed columns, and counts the rows and values that were left out.
 type tableWriter struct {
 	plan     *windowed.Plan
 	made     *expr.Columns
@@ -26,11 +26,11 @@ type tableWriter struct {
 	now      time.Time
 	out      Result
 	times    []int64
-	untimed  string // where the first such row is
+	untimed  string // position of the first row without a time
 	future   string
 }
 
-// add writes rows of a partition, the first of which has that offset.
+// add writes a batch of partition p whose first row has the offset first.
 func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
 	excluded, err := t.maker.Excluded(rows)
 	if err != nil {
@@ -74,11 +74,11 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	if timed.NumRows() == 0 {
 		return nil
 	}
-	remembered, err := t.plan.Batch(pages, timed)
+	aggregated, err := t.plan.Batch(pages, timed)
 	if err != nil {
 		return err
 	}
-	defer remembered.Release()
+	defer aggregated.Release()
 	columns, none, err := t.maker.Made(timed)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 			t.out.NotNumbers[t.made.Names()[i]] += int64(n)
 		}
 	}
-	joined := t.made.Join(remembered, columns)
+	joined := t.made.Join(aggregated, columns)
 	defer joined.Release()
 	out := feature.DropRepeats(joined)
 	defer out.Release()
@@ -100,7 +100,8 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 	return t.w.Write(out)
 }
 
-// originalIndex returns which row was number i among those that are left without some, which rise.
+// originalIndex converts an index among the remaining rows to an index in the original batch. without lists the removed
+// rows in ascending order.
 func originalIndex(without []int, i int) int64 {
 	for _, row := range without {
 		if row > i {
@@ -111,27 +112,27 @@ func originalIndex(without []int, i int) int64 {
 	return int64(i)
 }
 
-// addNotes says what was odd in words.
+// addNotes adds a note to the result for each kind of row or value that was left out.
 func (t *tableWriter) addNotes(strays int64) {
 	o := &t.out
-	say := func(some bool, text string, args ...any) {
+	add := func(some bool, text string, args ...any) {
 		if some {
 			o.Notes = append(o.Notes, fmt.Sprintf(text, args...))
 		}
 	}
-	say(o.Excluded > 0, "%s rows are left out, as the job's condition is not true for them", display.Count(o.Excluded))
-	say(o.Repeated > 0, "%s rows are left out, as they repeat the id of an earlier row", display.Count(o.Repeated))
+	add(o.Excluded > 0, "%s rows are left out, as the job's condition is not true for them", display.Count(o.Excluded))
+	add(o.Repeated > 0, "%s rows are left out, as they repeat the id of an earlier row", display.Count(o.Repeated))
 	for _, name := range slices.Sorted(maps.Keys(o.NotNumbers)) {
-		say(true, "%s: %s values are missing, as they are no numbers or cannot be read", name, display.Count(o.NotNumbers[name]))
+		add(true, "%s: %s values are missing, as they are no numbers or cannot be read", name, display.Count(o.NotNumbers[name]))
 	}
-	say(o.Untimed > 0, "%s rows without a time are left out, the first is %s", display.Count(o.Untimed), t.untimed)
-	say(o.Future > 0, "%s rows have times that are still to come, the first is %s: only rows of such times see them", display.Count(o.Future), t.future)
-	say(o.WholeFrom != nil, "the topic no longer holds its first rows: values are whole from %s on", orTime(o.WholeFrom))
-	say(o.Forgotten > 0, "%s values are missing, as there was no room for their keys: raise train.max_rows above %s", display.Count(o.Forgotten), display.Count(int64(t.maxPages)))
-	say(o.Late > 0, "%s rows came late, after some of what they look back at had made room: raise time.max_out_of_order", display.Count(o.Late))
-	say(o.Beyond > 0, "%s numbers are not finite or too large for a sum, and left out of it", display.Count(o.Beyond))
-	say(o.Long > 0, "%s texts are too long for the column that keeps them, and count as null: raise its max_bytes, which is %d by default", display.Count(o.Long), windowed.DefaultBytes)
-	say(strays > 0, "about %d rows in a thousand lie in another partition than others of their key, and do not see those", strays)
+	add(o.Untimed > 0, "%s rows without a time are left out, the first is %s", display.Count(o.Untimed), t.untimed)
+	add(o.Future > 0, "%s rows have times that are still to come, the first is %s: only rows of such times see them", display.Count(o.Future), t.future)
+	add(o.WholeFrom != nil, "the topic no longer holds its first rows: values are whole from %s on", orTime(o.WholeFrom))
+	add(o.Forgotten > 0, "%s values are missing, as there was no room for their keys: raise train.max_rows above %s", display.Count(o.Forgotten), display.Count(int64(t.maxPages)))
+	add(o.Late > 0, "%s rows came late, after some of what they look back at had made room: raise time.max_out_of_order", display.Count(o.Late))
+	add(o.Beyond > 0, "%s numbers are not finite or too large for a sum, and left out of it", display.Count(o.Beyond))
+	add(o.Long > 0, "%s texts are too long for the column that keeps them, and count as null: raise its max_bytes, which is %d by default", display.Count(o.Long), windowed.DefaultBytes)
+	add(strays > 0, "about %d rows in a thousand lie in another partition than others of their key, and do not see those", strays)
 }
 
 func orTime(t *time.Time) string {

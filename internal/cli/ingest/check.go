@@ -19,9 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// checkFiles reads all files of cfg once as produce will, so that what it would refuse in the
-// middle is refused before the first row is in the stream. Rows that can be put aside
-// (--dead-letter) are left to produce.
+// checkFiles parses all files of cfg as produce will, so that a malformed row is reported before the first row is appended.
+// With a dead-letter file, malformed rows are not errors.
 func checkFiles(ctx context.Context, con display.Console, stream source.Stream, cfg produce.Config) error {
 	var base *arrow.Schema
 	t, err := stream.Open(ctx, cfg.Topic)
@@ -43,7 +42,7 @@ func checkFiles(ctx context.Context, con display.Console, stream source.Stream, 
 	defer b.Done()
 	for _, name := range cfg.Files {
 		if st, err := os.Stat(name); err == nil && !st.Mode().IsRegular() {
-			continue // a pipe is read once
+			continue // a pipe can be read only once
 		}
 		if base, err = checkFile(ctx, cfg, base, name, func(n int64) { b.Show(-1, fmt.Sprintf("checking %s: %s rows", name, display.Count(n))) }); err != nil {
 			return err
@@ -52,8 +51,8 @@ func checkFiles(ctx context.Context, con display.Console, stream source.Stream, 
 	return nil
 }
 
-// checkFile reads one file and returns base, the schema of the topic so far (nil: there is
-// none), with the columns that the file adds.
+// checkFile parses one file, and returns base extended by the file's new columns. base is the topic's schema so far, or nil
+// if the topic is new.
 func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name string, progress func(int64)) (*arrow.Schema, error) {
 	f, err := os.Open(name)
 	if err != nil {

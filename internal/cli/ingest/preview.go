@@ -13,18 +13,19 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// FileReport is what produce --check says of a file.
+// FileReport describes how a file would be parsed.
 type FileReport struct {
 	File string `json:"file"`
 	file.Decision
-	Rows int64 `json:"rows"` // that would be produced
-	Bad  int64 `json:"bad"`  // that would be refused
-	// Refused are the first of them.
+	Rows int64 `json:"rows"` // number of rows that would be appended
+	Bad  int64 `json:"bad"`  // number of rows that would be refused
+	// Refused describes the first five rows that would be refused.
 	Refused []Refusal `json:"refused,omitempty"`
-	// Sure: nothing could have been read otherwise.
+	// Sure is true if no detected setting was ambiguous.
 	Sure bool `json:"sure"`
 }
 
+// Refusal describes a malformed row.
 type Refusal struct {
 	Line   int    `json:"line"`
 	Column int    `json:"column,omitempty"`
@@ -32,7 +33,7 @@ type Refusal struct {
 	Remedy string `json:"remedy,omitempty"`
 }
 
-// Preview reads a file to its end.
+// Preview parses a whole file without appending it, and reports the detected settings and the malformed rows.
 func Preview(ctx context.Context, con display.Console, name string, opts file.Options) (*FileReport, error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -65,7 +66,7 @@ func Preview(ctx context.Context, con display.Console, name string, opts file.Op
 		if err != nil {
 			return nil, err
 		}
-		for k := range l.Columns { // formats that store types have no texts to show
+		for k := range l.Columns { // typed formats have no sample texts, so format the first values
 			for i := 0; (l.Encoding == "" || l.Format == file.VW || l.Format == file.LibSVM) && i < int(c.Rows.NumRows()) && len(l.Columns[k].Samples) < 3; i++ {
 				l.Columns[k].Samples = append(l.Columns[k].Samples, string(rows.AppendJSONValue(nil, c.Rows.Column(k), i)))
 			}

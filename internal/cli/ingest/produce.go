@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/kafka"
 )
 
-// Result is what produce prints.
+// Result describes the appended rows and their topic.
 type Result struct {
 	produce.Result
 	Schema     []topicctl.Column `json:"schema"`
@@ -128,8 +128,8 @@ func openStream(ctx context.Context, o *Options) (stream source.Stream, closeStr
 	return p.OpenTopics(ctx, url)
 }
 
-// untilStopped returns what run does, or ctx's error two seconds after ctx has ended: who reads from a pipe that nobody
-// writes to does not notice. Then run is left behind, and the process is about to end.
+// untilStopped returns the result of run, or ctx's error two seconds after ctx ends. A read from an idle pipe cannot be
+// interrupted, so run may be left running; the process is then about to exit.
 func untilStopped(ctx context.Context, run func() (produce.Result, error)) (produce.Result, error) {
 	type outcome struct {
 		res produce.Result

@@ -13,15 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// Expand returns the files that arguments stand for, in order: a folder stands for the tables in it and below, by name, and a pattern such as
-// 'day-*.csv' for those that it matches, where no shell has seen to that.
+// Expand returns the files that the arguments name, in order. A folder expands to the tables in it and in its subfolders,
+// sorted by name. A pattern such as 'day-*.csv' that the shell has not expanded expands to the matching files.
 func Expand(given []string) ([]string, error) {
 	var all []string
 	for _, name := range given {
 		st, err := os.Stat(name)
 		if err != nil && strings.ContainsAny(name, "*?[") {
 			found, globErr := filepath.Glob(name)
-			if !strings.HasPrefix(filepath.Base(name), ".") { // as shells do
+			if !strings.HasPrefix(filepath.Base(name), ".") { // skip hidden files, as shells do
 				found = slices.DeleteFunc(found, func(f string) bool { return strings.HasPrefix(filepath.Base(f), ".") })
 			}
 			if globErr != nil || len(found) == 0 {
@@ -50,7 +50,8 @@ func Expand(given []string) ([]string, error) {
 	return all, nil
 }
 
-// tablesIn returns the files of a folder whose names tell a format, but for those that programs hide or keep for themselves, and empty ones.
+// tablesIn returns the files below dir whose names imply a table format. It skips empty files, and names that begin with
+// ".", "_" or "~$".
 func tablesIn(dir string) (all []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		own := path != dir && strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_") || strings.HasPrefix(d.Name(), "~$")
@@ -74,7 +75,7 @@ func tablesIn(dir string) (all []string, err error) {
 	return all, err
 }
 
-// Check finds files that cannot be read before anything is produced.
+// Check returns an error if one of the files is missing, empty or a directory.
 func Check(files []string) error {
 	for _, name := range files {
 		if name == "-" {
@@ -94,12 +95,13 @@ func Check(files []string) error {
 	return nil
 }
 
-// FileError says why a file that was named on the command line cannot be used.
+// FileError converts an error from opening or reading a named file to an InputError.
 func FileError(name string, err error) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: patherr.Cause(err).Error(), Remedy: "check the name"}
 }
 
-// IsFile reports whether an argument means a file: one that exists, or a name that cannot be that of a job or topic, or has a file's ending.
+// IsFile reports whether an argument names a file rather than a job or topic. That is the case if the file exists, the name
+// has a known file extension, or it is not a valid topic name.
 func IsFile(name string) bool {
 	if info, err := os.Stat(name); err == nil && !info.IsDir() {
 		return true

@@ -15,10 +15,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// ChunkRows is how many rows are looked at at a time.
+// ChunkRows is the number of rows that are read at a time.
 const ChunkRows = 4096
 
-// OpenRows opens an input, and prints the warnings about how it is read.
+// OpenRows opens an input, and passes the warnings about its detected settings to con.
 func OpenRows(con display.Console, name string, in io.Reader, opts file.Options) (file.Rows, error) {
 	rows, err := file.OpenRows(name, in, opts)
 	if err != nil {
@@ -48,7 +48,8 @@ func EachChunk(ctx context.Context, rows file.Rows, n int, f func(file.Chunk) er
 	return ctx.Err()
 }
 
-// OutputFormat returns the format that a table's name asks for. What is read may be packed, or a workbook; what is written is not.
+// OutputFormat returns the format that the name of an output table implies: CSV, Arrow or Parquet. Compressed files and
+// workbooks cannot be written.
 func OutputFormat(name string) (file.Format, error) {
 	format, err := file.FormatOf(name)
 	plain := !slices.Contains([]string{".gz", ".zst", ".zip", ".xlsx", ".xlsm"}, strings.ToLower(filepath.Ext(name)))

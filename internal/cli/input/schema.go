@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// skipType is what a schema file has in place of a type for a column that is left out.
+// skipType is the type that drops a column in a schema file.
 const skipType = "skip"
 
-// ReadSchema reads lines NAME: TYPE.
+// ReadSchema reads a schema file, which has one NAME: TYPE per line.
 func ReadSchema(name string) ([]file.ColumnType, error) {
 	data, err := ReadWhole(name, "a schema file", maxSchemaBytes)
 	if err != nil {

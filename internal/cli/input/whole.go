@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/upload"
 )
 
-// maxSchemaBytes bounds a file of column types.
+// maxSchemaBytes is the size limit of a schema file.
 const maxSchemaBytes = 16 << 20
 
 // ReadJob reads a job's file, or the standard input for "-".
@@ -45,7 +45,7 @@ func ReadWhole(name, kind string, limit int64) ([]byte, error) {
 	return readAtMost(f, name, kind, info.Size(), limit)
 }
 
-// readAtMost is readWhole for an open input. size is its expected length, or 0 if that is unknown.
+// readAtMost is like ReadWhole for an open input. size is its expected length, or 0 if that is unknown.
 func readAtMost(r io.Reader, name, kind string, size, limit int64) ([]byte, error) {
 	if size <= limit {
 		b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))

@@ -19,38 +19,37 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// Offline is the state of a job that nobody can be asked about and whose snapshots do not
-// tell.
+// Offline is the state of a job if no node can be reached and its snapshots do not show that it has finished.
 const Offline = "offline"
 
-// Report is what a store holds.
+// Report lists the contents of a store.
 type Report struct {
-	// Digest, Examples and State are those of the only job, where there is one only.
+	// Digest, Examples and State repeat the fields of the job if the store has exactly one.
 	Digest   string   `json:"digest,omitempty"`
 	Examples int64    `json:"examples,omitempty"`
 	State    string   `json:"state,omitempty"`
 	Jobs     []Job    `json:"jobs"`
 	Models   []Model  `json:"models"`
-	Verified bool     `json:"verified"`         // every file but those left over was read and compared
-	Damage   []string `json:"damage,omitempty"` // what is damaged, one sentence each
-	// Advice says how to go on where a job's newest snapshot is damaged, one sentence each.
+	Verified bool     `json:"verified"`         // whether every file except those in LeftOver was compared with its checksum
+	Damage   []string `json:"damage,omitempty"` // one sentence for each damaged item
+	// Advice has one sentence on how to continue for each job whose newest snapshot is damaged.
 	Advice []string `json:"advice,omitempty"`
-	// LeftOver are files that no record names which could be read, when verifying: of attempts that failed,
-	// or of a snapshot that is being written. Nobody reads them, or can say whether they are right.
+	// LeftOver lists the files that no readable record refers to, if the store was verified. They come from failed
+	// attempts or from a snapshot that is being written, and have no checksum.
 	LeftOver []string `json:"left_over,omitempty"`
 	// Checked counts the files that were compared with a checksum, when verifying.
 	Checked int `json:"checked,omitempty"`
-	// Unchecked describes the data beside the store that was not verified. The caller fills it in.
+	// Unchecked describes the data outside the store that was not verified. The caller fills it in.
 	Unchecked []string `json:"unchecked,omitempty"`
 }
 
-// Job is the chain of snapshots of one job. Its own fields are those of the newest one.
+// Job describes the snapshots of one job. The other fields come from the newest snapshot.
 type Job struct {
 	Job   string `json:"job"`
 	Model string `json:"model"`
 	Topic string `json:"topic"`
-	// State is finished for a bounded job whose last snapshot reaches its end, else Offline;
-	// a caller who can ask a node knows better.
+	// State is finished for a bounded job whose last snapshot reaches its end, and Offline otherwise. AddStates
+	// replaces it with the state that a node reports.
 	State       string       `json:"state"`
 	Digest      string       `json:"digest"`
 	Examples    int64        `json:"examples"`
@@ -61,29 +60,30 @@ type Job struct {
 	SpecHash    string       `json:"spec_hash"`
 	WatermarkMS int64        `json:"watermark_ms,omitempty"`
 	Snapshots   []Snapshot   `json:"snapshots"`
-	// Intact is the newest snapshot that was verified and found whole; 0: none, or not verified.
+	// Intact is the number of the newest snapshot that passed verification. It is 0 if none did, or the store was not
+	// verified.
 	Intact int64 `json:"intact,omitempty"`
 }
 
 // Snapshot is one record of a job's chain.
 type Snapshot struct {
 	Number     int64        `json:"snapshot"`
-	Fence      bool         `json:"fence,omitempty"` // it only took the number
+	Fence      bool         `json:"fence,omitempty"` // whether the record only fences a former leader, and holds no snapshot
 	Parent     int64        `json:"parent,omitempty"`
 	Generation uint64       `json:"generation"`
 	Cut        tidemill.Cut `json:"cut,omitempty"`
 	Examples   int64        `json:"examples,omitempty"`
 	Digest     string       `json:"digest,omitempty"`
-	Bytes      int64        `json:"bytes,omitempty"`     // that a restore reads
-	Collected  bool         `json:"collected,omitempty"` // its record is kept, its blobs are not
+	Bytes      int64        `json:"bytes,omitempty"`     // number of bytes that a restore reads
+	Collected  bool         `json:"collected,omitempty"` // whether the snapshot's blobs were garbage-collected
 	Created    time.Time    `json:"created"`
 	Problem    string       `json:"problem,omitempty"`
 }
 
-// Model is a model's versions and what served.
+// Model lists a model's versions and champion records.
 type Model struct {
 	Model     string              `json:"model"`
-	Champion  int64               `json:"champion"` // 0: nothing serves yet
+	Champion  int64               `json:"champion"` // number of the serving version; 0 if none serves
 	Versions  []Version           `json:"versions"`
 	Champions []tidemill.Champion `json:"champions"`
 }
@@ -94,19 +94,19 @@ type Version struct {
 	Decision string `json:"decision"`
 	Reason   string `json:"reason"`
 	By       string `json:"by,omitempty"`
-	Retired  bool   `json:"retired,omitempty"` // its record is kept, its files are not
+	Retired  bool   `json:"retired,omitempty"` // whether the version's files were deleted
 	Problem  string `json:"problem,omitempty"`
 }
 
-// Options of Look.
+// Options holds the settings of Look.
 type Options struct {
 	Verify bool
-	// Progress, when given, is called before each snapshot and version that is verified.
+	// Progress, if set, is called before each snapshot, version or file is verified.
 	Progress func(what string)
 }
 
-// Open opens the store at path, a store's directory or a data directory, for reading only.
-// Anything else wraps tidemill.ErrInvalid. The caller closes the bucket.
+// Open opens a store for reading. path is the store's directory or a data directory; for any other path the error wraps
+// tidemill.ErrInvalid. The caller closes the bucket.
 func Open(path string) (*blob.Bucket, error) {
 	bad := func(what, remedy string) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: path}, What: what, Remedy: remedy}
@@ -117,7 +117,7 @@ func Open(path string) (*blob.Bucket, error) {
 	case errors.Is(err, os.ErrNotExist):
 		return nil, bad("there is no such directory", remedy)
 	case errors.Is(err, os.ErrPermission):
-		return nil, bad("the directory may not be read by this user", "become one who may")
+		return nil, bad("this user may not read the directory", "run the command as a user who may")
 	case err != nil:
 		return nil, bad("the directory cannot be read", remedy)
 	case !st.IsDir():
@@ -140,11 +140,13 @@ func isStore(dir string) bool {
 	return err == nil
 }
 
-// Look reports what b holds. The error is of reading the store at all, or ctx's.
+// Look lists the contents of the store b. Damage is part of the report. Look fails only if the store cannot be read at
+// all, or ctx ends.
 func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	r := &Report{Jobs: []Job{}, Models: []Model{}, Verified: opts.Verify}
-	l := &look{b: b, opts: opts, r: r, named: map[string]snapshot.Blob{}, right: map[string]bool{}, graphs: map[string]string{}}
-	// Listed first: what is named later by a record that is committed meanwhile is not left over.
+	l := &scan{b: b, opts: opts, r: r, blobs: map[string]snapshot.Blob{}, verified: map[string]bool{}, graphs: map[string]string{}}
+	// List the files before reading the records, so that the files of a record committed meanwhile do not count as left
+	// over.
 	files, err := l.files(ctx)
 	if err != nil {
 		return nil, err
@@ -175,7 +177,7 @@ func Look(ctx context.Context, b *blob.Bucket, opts Options) (*Report, error) {
 	}
 	r.Checked = len(files) - len(r.LeftOver)
 	if opts.Verify && r.Checked == 0 && len(r.Damage) == 0 {
-		return nil, fmt.Errorf("nothing was verified: the directory has no file with a checksum, not even the cluster's name: %w", tidemill.ErrNotFound)
+		return nil, fmt.Errorf("nothing was verified, because the directory has no file with a checksum; check the path: %w", tidemill.ErrNotFound)
 	}
 	if len(r.Jobs) == 1 {
 		r.Digest, r.Examples, r.State = r.Jobs[0].Digest, r.Jobs[0].Examples, r.Jobs[0].State
@@ -195,8 +197,8 @@ func folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, erro
 	return out, listErr()
 }
 
-// look is a Look under way.
-type look struct {
+// scan holds the state of one call of Look.
+type scan struct {
 	tables      snapshot.Cache
 	lastVersion *snapshot.VersionFiles // keeps the layers in tables that the next version shares, so that they are verified once
 
@@ -204,14 +206,14 @@ type look struct {
 	opts Options
 	r    *Report
 
-	// When verifying:
-	named  map[string]snapshot.Blob // what manifests say of blobs, by name
-	right  map[string]bool          // files that were read and found right
-	graphs map[string]string        // a snapshot that needs a graph file, by the file's sum
+	// These fields are used only for verification.
+	blobs    map[string]snapshot.Blob // size and checksum of each blob that a manifest lists, by name
+	verified map[string]bool          // set of the files that passed verification
+	graphs   map[string]string        // name of a snapshot that needs each graph file, by the file's checksum
 }
 
-// damaged lists err and returns it as text, or returns err when it is none of the store's.
-func (l *look) damaged(ctx context.Context, what string, err error) (string, error) {
+// damaged adds err to the report's damage, and returns its text. If ctx has ended, it returns ctx's error instead.
+func (l *scan) damaged(ctx context.Context, what string, err error) (string, error) {
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
@@ -219,13 +221,13 @@ func (l *look) damaged(ctx context.Context, what string, err error) (string, err
 	return err.Error(), nil
 }
 
-func (l *look) verifying(what string) {
+func (l *scan) verifying(what string) {
 	if l.opts.Progress != nil {
 		l.opts.Progress(what)
 	}
 }
 
-func (l *look) job(ctx context.Context, name string) error {
+func (l *scan) job(ctx context.Context, name string) error {
 	j := Job{Job: name, State: Offline, Snapshots: []Snapshot{}}
 	chain, err := snapshot.Snapshots(l.b, name)
 	var numbers []int64
@@ -240,7 +242,7 @@ func (l *look) job(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	broken := false // the newest snapshot
+	broken := false // whether a snapshot after the last intact one is damaged
 	for _, n := range numbers {
 		s, m, err := l.snapshot(ctx, chain, n)
 		if err != nil {
@@ -265,7 +267,7 @@ func (l *look) job(ctx context.Context, name string) error {
 	}
 	if l.opts.Verify && broken {
 		if j.Intact > 0 {
-			l.r.Advice = append(l.r.Advice, fmt.Sprintf("the newest intact snapshot of job %s is %d: go on from it with \"tidemill submit JOB.yaml --from %s/%d\"", name, j.Intact, name, j.Intact))
+			l.r.Advice = append(l.r.Advice, fmt.Sprintf("the newest intact snapshot of job %s is %d: continue from it with \"tidemill submit JOB.yaml --from %s/%d\"", name, j.Intact, name, j.Intact))
 		} else {
 			l.r.Advice = append(l.r.Advice, fmt.Sprintf("job %s has no intact snapshot: submit it again, and it trains from the beginning of the stream", name))
 		}
@@ -274,7 +276,7 @@ func (l *look) job(ctx context.Context, name string) error {
 	return nil
 }
 
-// reaches reports whether cut holds everything below end.
+// reaches reports whether cut covers every offset below end.
 func reaches(cut, end tidemill.Cut) bool {
 	for p, o := range end {
 		if o > 0 && !cut.Covers(p, o-1) {
@@ -284,19 +286,19 @@ func reaches(cut, end tidemill.Cut) bool {
 	return true
 }
 
-// snapshot reads one record of a chain; m is nil for a fence and for a damaged record.
-func (l *look) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Snapshot, *snapshot.Manifest, error) {
+// snapshot reads one record of a chain. The manifest is nil for a fence and for a damaged record.
+func (l *scan) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Snapshot, *snapshot.Manifest, error) {
 	s := Snapshot{Number: n}
 	m, err := snapshot.ReadManifest(ctx, chain, n)
-	if errors.Is(err, tidemill.ErrNotFound) { // removed since it was listed
-		s.Problem = "removed meanwhile"
+	if errors.Is(err, tidemill.ErrNotFound) { // the record was removed after it was listed
+		s.Problem = "removed during the inspection"
 		return s, nil, nil
 	}
 	if err != nil {
 		s.Problem, err = l.damaged(ctx, chain.Name(n), err)
 		return s, nil, err
 	}
-	l.right[chain.Name(n)] = true
+	l.verified[chain.Name(n)] = true
 	s.Generation, s.Created = m.Generation, m.Created
 	if m.Fence != nil {
 		s.Fence = true
@@ -306,10 +308,10 @@ func (l *look) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Sn
 	for _, p := range m.Parts {
 		for _, b := range p.Blobs {
 			s.Bytes += b.Bytes
-			l.named[b.Name] = b
+			l.blobs[b.Name] = b
 		}
 	}
-	// Collected ones are not whole, and one can be collected while it is verified.
+	// A garbage-collected snapshot lacks blobs, and collection can happen during the verification.
 	if s.Collected = l.collected(ctx, m.Job, n); s.Collected || !l.opts.Verify {
 		return s, m, nil
 	}
@@ -322,7 +324,7 @@ func (l *look) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Sn
 		return s, m, err
 	}
 	for _, name := range m.BlobNames() {
-		l.right[name] = true
+		l.verified[name] = true
 	}
 	for _, sum := range m.Spec.Stored() {
 		l.graphs[sum] = chain.Name(n)
@@ -330,13 +332,13 @@ func (l *look) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Sn
 	return s, m, nil
 }
 
-// collected reports whether a snapshot was collected. A record of collections that cannot be
-// read is listed as damage with the job.
-func (l *look) collected(ctx context.Context, job string, n int64) bool {
+// collected reports whether a snapshot was garbage-collected. If the record of collections is unreadable, scan.job
+// reports that as damage.
+func (l *scan) collected(ctx context.Context, job string, n int64) bool {
 	return errors.Is(snapshot.CheckKept(ctx, l.b, job, n), tidemill.ErrNotFound)
 }
 
-func (l *look) model(ctx context.Context, name string) error {
+func (l *scan) model(ctx context.Context, name string) error {
 	m := Model{Model: name, Versions: []Version{}, Champions: []tidemill.Champion{}}
 	if err := l.champions(ctx, &m); err != nil {
 		return err
@@ -358,7 +360,7 @@ func (l *look) model(ctx context.Context, name string) error {
 	return nil
 }
 
-func (l *look) champions(ctx context.Context, m *Model) error {
+func (l *scan) champions(ctx context.Context, m *Model) error {
 	chain, err := registry.Champions(l.b, m.Model)
 	var numbers []int64
 	if err == nil {
@@ -387,7 +389,7 @@ func (l *look) champions(ctx context.Context, m *Model) error {
 	return nil
 }
 
-func (l *look) version(ctx context.Context, model string, n int64) (Version, error) {
+func (l *scan) version(ctx context.Context, model string, n int64) (Version, error) {
 	what := fmt.Sprintf("model %s, version %d", model, n)
 	v := Version{Version: tidemill.Version{Model: model, Number: n}, Decision: tidemill.Held, Reason: "under test"}
 	rec, err := registry.ReadVersionRecord(ctx, l.b, model, n)
@@ -411,7 +413,7 @@ func (l *look) version(ctx context.Context, model string, n int64) (Version, err
 		if whole {
 			l.lastVersion = files
 		}
-		if errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) { // which a file that was lost is too
+		if errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) { // the error for a lost file wraps both
 			v.Retired = true
 		} else if err != nil {
 			if v.Problem, err = l.damaged(ctx, what, err); err != nil {
@@ -420,10 +422,10 @@ func (l *look) version(ctx context.Context, model string, n int64) (Version, err
 		}
 		blobs, berr := snapshot.VersionBlobs(ctx, l.b, model, n)
 		if berr != nil {
-			return v, ctx.Err() // it is listed by now
+			return v, ctx.Err() // the damage has already been recorded
 		}
 		for _, b := range blobs {
-			l.named[b.Name], l.right[b.Name] = b, whole || l.right[b.Name]
+			l.blobs[b.Name], l.verified[b.Name] = b, whole || l.verified[b.Name]
 		}
 	}
 	return v, nil

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// files lists the whole store, for rest; nothing unless it is verified.
-func (l *look) files(ctx context.Context) ([]string, error) {
+// files lists all files of the store. It returns nil unless the store is being verified.
+func (l *scan) files(ctx context.Context) ([]string, error) {
 	if !l.opts.Verify {
 		return nil, nil
 	}
@@ -27,15 +27,15 @@ func (l *look) files(ctx context.Context) ([]string, error) {
 	return out, listErr()
 }
 
-// rest verifies those files that reading whole snapshots and versions has not: records of every kind,
-// graph files, and what is left of snapshots that are damaged or no longer kept.
-func (l *look) rest(ctx context.Context, files []string) error {
+// rest verifies the files that no snapshot or version has covered: records, graph files, and the remaining blobs of
+// damaged or collected snapshots.
+func (l *scan) rest(ctx context.Context, files []string) error {
 	for _, name := range files {
-		if l.right[name] {
+		if l.verified[name] {
 			continue
 		}
 		l.verifying(name)
-		info, known := l.named[name]
+		info, known := l.blobs[name]
 		var err error
 		if known {
 			err = snapshot.CheckBlob(ctx, l.b, info)
@@ -43,8 +43,8 @@ func (l *look) rest(ctx context.Context, files []string) error {
 			known, err = snapshot.CheckFile(ctx, l.b, name)
 		}
 		switch {
-		case errors.Is(err, tidemill.ErrNotFound): // removed since it was listed
-		case err != nil && !l.told(name):
+		case errors.Is(err, tidemill.ErrNotFound): // the file was removed after it was listed
+		case err != nil && !l.reported(name):
 			if _, err := l.damaged(ctx, name, err); err != nil {
 				return err
 			}
@@ -62,7 +62,7 @@ func (l *look) rest(ctx context.Context, files []string) error {
 	return nil
 }
 
-// told reports whether the damage that is listed already names a file.
-func (l *look) told(name string) bool {
+// reported reports whether the report's damage already mentions a file.
+func (l *scan) reported(name string) bool {
 	return slices.ContainsFunc(l.r.Damage, func(d string) bool { return strings.Contains(d, name) })
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// AddStates asks the node that uses dir, if there is one, for the states of its jobs.
+// AddStates sets the states of the report's jobs from the node that uses the data directory dir, if one is running.
 func AddStates(ctx context.Context, dir string, r *Report) {
 	if info, err := node.ReadInfo(dir); err != nil || info.RPC == "" || len(r.Jobs) == 0 {
 		return
@@ -23,7 +23,7 @@ func AddStates(ctx context.Context, dir string, r *Report) {
 	defer cancel()
 	jobs, err := connect.Call(ctx, c, c.Jobs.List)
 	if err != nil {
-		return // nobody there, or a cluster that wants certificates
+		return // no node answers, or it requires a certificate
 	}
 	for i := range r.Jobs {
 		for _, j := range jobs {

@@ -9,15 +9,15 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Node is a node and what it does.
+// Node describes a node of the cluster and its load.
 type Node struct {
 	wire.Session
 	Partitions int   `json:"partitions"`
 	Shards     int   `json:"shards"`
-	Rows       int64 `json:"rows_per_second"` // pulled and pushed
+	Rows       int64 `json:"rows_per_second"` // parameter rows pulled and pushed per second
 }
 
-// nodesOf adds up what each member does for the jobs that run.
+// nodesOf sums each member's load over the running and paused jobs.
 func nodesOf(members []wire.Session, list []jobs.Status) []Node {
 	all := make([]Node, len(members))
 	at := map[string]*Node{}

@@ -115,7 +115,7 @@ func readJob(o *SubmitOptions) ([]byte, string, error) {
 	return j.YAML(), "the job", nil
 }
 
-// UploadModels stores files in the cluster, and returns how a submission names them.
+// UploadModels stores model files in the cluster, and returns their checksums by name.
 func UploadModels(ctx context.Context, c *connect.Cluster, files []jobfile.Model) (map[string]string, error) {
 	sums := map[string]string{}
 	for _, f := range files {

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// Condition is what job NAME wait waits for.
+// Condition is the state of a job that Wait waits for. Zero fields are ignored.
 type Condition struct {
 	State    string
 	Examples int64
@@ -25,11 +25,13 @@ type Condition struct {
 	Timeout  time.Duration
 }
 
+// States lists the valid values of Condition.State.
 var States = []string{
 	tidemill.JobSubmitted, tidemill.JobValidating, tidemill.JobRunning, tidemill.JobPaused,
 	tidemill.JobFinished, tidemill.JobFailed, tidemill.JobCancelled,
 }
 
+// Validate checks the condition. If no field is set, it sets State to finished.
 func (u *Condition) Validate() error {
 	if u.State != "" && !slices.Contains(States, u.State) {
 		remedy := "use " + strings.Join(States, ", ")
@@ -47,8 +49,8 @@ func (u *Condition) Validate() error {
 	return nil
 }
 
-// met reports whether st is what was waited for, and never when it cannot become so. A job that has finished meets no condition until
-// its last version is judged.
+// met reports whether st meets the condition (ok), and whether the job can no longer meet it (never). A finished job meets
+// no condition until its last version is judged.
 func (u *Condition) met(st jobs.Status) (ok, never bool) {
 	trained := (u.State == "" || st.State == u.State) && st.Examples >= u.Examples
 	ok = trained && st.Champion >= u.Champion
@@ -77,12 +79,13 @@ func mayChange(ctx context.Context, c *connect.Cluster, model string, champion i
 	return slices.ContainsFunc(all, func(c wire.Contender) bool { return c.Kind == wire.ContenderRival })
 }
 
-// Wait follows the job until it is what u says.
+// Wait follows a job until it meets the condition u, and returns its status. It calls progress with each status until then.
+// It fails if the job pauses, can no longer meet u, or u.Timeout passes.
 func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, progress func(jobs.Status)) (jobs.Status, error) {
 	wctx := ctx
 	if u.Timeout > 0 {
-		// Not a deadline, which would travel with the call: the server could end it before the time is over here, and its
-		// answer would be taken for a failure.
+		// Use a timer rather than a deadline. A deadline is sent to the server, which could end the call slightly early,
+		// and its error would be reported instead of the timeout.
 		var cancel context.CancelFunc
 		wctx, cancel = context.WithCancel(ctx)
 		defer cancel()
@@ -98,7 +101,7 @@ func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, pro
 			return true, nil
 		case st.State == tidemill.JobFinished && !st.Judging && !never:
 			if never = !mayChange(wctx, c, st.Model, u.Champion); never {
-				// A decision may have come since st was taken.
+				// The gate may have made a decision since st was read.
 				now, err := connect.CallJob(wctx, c, name, c.Jobs.Get)
 				if err != nil {
 					return false, err

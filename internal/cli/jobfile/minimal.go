@@ -9,14 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Minimal is a job that is described by its label alone, as flags.
+// Minimal describes a job by its topic and label. The trainer infers all other settings.
 type Minimal struct {
 	Topic  string
 	Label  string
 	Model  string
 	Task   string
 	Ignore []string
-	From   string // where in the topic to begin; "": where the job's start says
+	From   string // value of stream.from; empty for the default
 	Delay  Delay
 }
 
@@ -36,12 +36,13 @@ func (f *Delay) Set(text string) (err error) {
 // Type implements pflag.Value.
 func (*Delay) Type() string { return "delay" }
 
-// Given reports whether any of the flags was used.
+// Given reports whether any field that has a flag is set.
 func (j *Minimal) Given() bool {
 	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given
 }
 
-// YAML writes the job. It names no rules: the trainer picks the newest edition that all nodes know.
+// YAML returns the job as a job file. The file has no key rules, so that the trainer picks the newest edition that all
+// nodes support.
 func (j *Minimal) YAML() []byte {
 	write := spec.Write
 	if j.Delay.Given && j.Delay.IsZero() {
@@ -56,7 +57,7 @@ func (j *Minimal) YAML() []byte {
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9_.-]+`)
 
-// Name makes a name for a model and a topic of text such as a file's name.
+// Name converts any text, such as a file's name, to a valid model and topic name.
 func Name(s string) string {
 	s = strings.Trim(notInNames.ReplaceAllString(s, "-"), "-._")
 	if s == "" {

@@ -15,13 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Model is one that a job's columns compute with.
+// Model is a model file that a job's score columns use.
 type Model struct {
-	Name string // as the job says it
+	Name string // file name as written in the job
 	Data []byte
 }
 
-// ReadModels reads and checks those of a job, relative to its own folder.
+// ReadModels reads and validates the model files that a job names. Relative paths start at the job file's folder.
 func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
 	var out []Model
 	for _, name := range expr.Scored(doc.Spec) {
@@ -51,7 +51,8 @@ func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
 	return out, nil
 }
 
-// HoldModels has this process compute the columns of a job that need model files.
+// HoldModels loads a job's model files into this process, so that it can compute the job's score columns. It records their
+// checksums in doc.
 func HoldModels(doc *spec.Document, specFile string) error {
 	files, err := ReadModels(doc, specFile)
 	if err != nil {

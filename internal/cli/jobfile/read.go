@@ -17,7 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// AsYAML returns a job's file as YAML, whichever way it is written. Errors that name places of the YAML are to pass through located.
+// AsYAML returns a job file as YAML, translating it if it is SQL. located converts the positions in an error from the YAML
+// to the original file.
 func AsYAML(data []byte, file string) (yaml []byte, located func(error) error, err error) {
 	if !sql.Is(file, data) {
 		return data, func(err error) error { return err }, nil
@@ -36,8 +37,8 @@ func AsYAML(data []byte, file string) (yaml []byte, located func(error) error, e
 	}, nil
 }
 
-// ReadGraph reads and checks the graph file that a spec names, relative to the spec's own folder;
-// nil where it names none.
+// ReadGraph reads and validates the graph file that a job names, or returns nil if it names none. A relative path starts at
+// the job file's folder.
 func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	name := doc.Spec.Architecture.File
 	if doc.Spec.Architecture.Kind != tidemill.Graph {
@@ -68,14 +69,14 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	return data, err
 }
 
-// Columns lists the columns that a job names, so that those of a file are known in other letters too.
+// Columns lists the input columns that a job reads. File readers use the list to match column names that differ in case.
 func Columns(s *tidemill.Spec) []string {
 	names := []string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}
 	for i := range s.Features {
 		names = append(names, s.Features[i].Column)
 	}
 	made := map[string]bool{"": true, "*": true}
-	var read []string // by expressions: columns of the file, also where one that is made has the name
+	var read []string // columns that expressions read; these are input columns even if a computed column has the same name
 	for i := range s.Columns {
 		m := &s.Columns[i]
 		names = append(names, windowed.Reads(m, s.Stream.Topic, nil)...)

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// check finds what no model can learn, before anything is stored.
+// check rejects an unusable label or flag before anything is stored. It adds notes if the table had to be reordered.
 func (l *learner) check() error {
 	t := l.table
 	if err := l.checkFlags(); err != nil {
@@ -23,21 +23,21 @@ func (l *learner) check() error {
 	if t.Order.By == "" {
 		return nil
 	}
-	stood := fmt.Sprintf("the table was sorted by %q, which new rows are not", t.Order.By)
+	order := fmt.Sprintf("the table was sorted by %q, which new rows are not", t.Order.By)
 	switch t.Order.By {
 	case t.Order.Time:
-		stood = fmt.Sprintf("the table had the newest row first, by %q", t.Order.By)
+		order = fmt.Sprintf("the table had the newest row first, by %q", t.Order.By)
 	case l.Job.Label:
-		stood = fmt.Sprintf("the table stood in blocks of %q, or was sorted by it, which new rows are not", t.Order.By)
+		order = fmt.Sprintf("the table stood in blocks of %q, or was sorted by it, which new rows are not", t.Order.By)
 	}
 	switch {
 	case t.TooLarge:
-		l.notes = append(l.notes, stood+": it is too large to be put into another order here: shuffle its lines for a better model, or sort them by time")
+		l.notes = append(l.notes, order+": it is too large to be put into another order here: shuffle its lines for a better model, or sort them by time")
 		return nil
 	case t.Shuffled:
-		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were shuffled, by seed %d", stood, l.Table.Seed))
+		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were shuffled, by seed %d", order, l.Table.Seed))
 	default:
-		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were put into the order of %q", stood, t.Order.Time))
+		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were put into the order of %q", order, t.Order.Time))
 	}
 	for _, c := range t.Counting {
 		if c != l.Job.Label && !slices.Contains(l.Job.Ignore, c) {
@@ -48,7 +48,7 @@ func (l *learner) check() error {
 	return nil
 }
 
-// checkFlags refuses the flags that the node would refuse only after the table is stored.
+// checkFlags rejects invalid options that the node would reject only after the table is stored.
 func (l *learner) checkFlags() error {
 	if tasks := []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}; l.Job.Task != "" && !slices.Contains(tasks, l.Job.Task) {
 		return tidemill.Invalid("unknown task %q", "use binary, regression or multiclass", l.Job.Task)

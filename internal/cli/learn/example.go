@@ -15,11 +15,11 @@ import (
 	"github.com/tidemill/tidemill/internal/oipclient"
 )
 
-// maxExampleColumns is how many columns are written out in a question; a wider table is asked about by its file.
+// maxExampleColumns is the maximum number of columns in an example request. For a wider table the example uses --file.
 const maxExampleColumns = 40
 
-// examples returns lines for a shell that ask the served model about a row of the table. curl is "" where nothing answers
-// over HTTP.
+// examples returns shell commands that request a prediction for a row of the table. curlLine is empty if the row cannot be
+// sent over HTTP.
 func (l *learner) examples(ctx context.Context, model string) (predict, curlLine string, err error) {
 	addr, err := l.Target.ServingAddress()
 	if err != nil {
@@ -78,7 +78,8 @@ func (l *learner) examples(ctx context.Context, model string) (predict, curlLine
 	return predict, fmt.Sprintf("%s/v2/models/%s/infer -d %s", curl(&l.Target, http), model, display.ShellQuote(string(body))), nil
 }
 
-// jsonValue is a value written as text, as the protocol's JSON has it, and the datatype to send it as.
+// jsonValue converts a value from text to its JSON form in the Open Inference Protocol, and returns the datatype to send it
+// as.
 func jsonValue(datatype, v string) (as string, x any, ok bool) {
 	switch datatype {
 	case "BYTES":
@@ -93,12 +94,12 @@ func jsonValue(datatype, v string) (as string, x any, ok bool) {
 	if n, err := strconv.ParseInt(v, 10, 64); err == nil {
 		return datatype, n, true
 	}
-	// As a number a time would need the unit of the topic's column.
+	// Send a time as text, because a number would need the unit of the topic's column.
 	_, err := tidemill.ParseTime(v)
 	return "BYTES", v, err == nil
 }
 
-// curl returns the beginning of a line that asks a node over HTTP.
+// curl returns the start of a curl command for url, with the target's TLS files.
 func curl(p *connect.Target, url string) string {
 	if !p.Security.TLS() {
 		return "curl http://" + url

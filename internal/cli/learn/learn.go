@@ -23,7 +23,7 @@ import (
 
 // Options describes a table to learn from, and the node to learn on.
 type Options struct {
-	// Table names the files and says how to read them. Run sets its label and its task from Job.
+	// Table holds the files and the settings for reading them. Run sets its label and its task from Job.
 	Table tableload.Config
 	// Job holds the label and the optional settings. Run chooses its topic, and its model name if that is empty.
 	Job jobfile.Minimal
@@ -65,7 +65,7 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	return l.run(ctx)
 }
 
-// run reads the files, finds or starts a node, and has the model learned there.
+// run reads and checks the table, finds or starts a node, and trains on it.
 func (l *learner) run(ctx context.Context) error {
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
@@ -85,14 +85,14 @@ func (l *learner) run(ctx context.Context) error {
 	return l.runEmbedded(ctx)
 }
 
-// learn has a node learn the table, and tells how it went.
+// learn stores the table on the running node, trains the model and reports the result.
 func (l *learner) learn(ctx context.Context) error {
 	c, err := l.Target.Connect()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if _, err := connect.Call(ctx, c, c.Jobs.List); err != nil { // waits for a trainer that leads
+	if _, err := connect.Call(ctx, c, c.Jobs.List); err != nil { // wait until a trainer leads
 		return err
 	}
 	stream, closeStream, err := l.Target.OpenTopics(ctx, l.StreamURL)
@@ -118,7 +118,7 @@ func (l *learner) learn(ctx context.Context) error {
 	}
 	began := time.Now()
 	st, before, err := l.submit(ctx, c, stream, have)
-	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job
+	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job, so delete it again
 		if derr := stream.Delete(ctx, l.Job.Topic); derr != nil {
 			l.Console.Notef("topic %s could not be deleted again: %v", l.Job.Topic, derr)
 		}
@@ -127,7 +127,7 @@ func (l *learner) learn(ctx context.Context) error {
 		return err
 	}
 	if st, err = l.follow(ctx, c, st); err != nil {
-		if ctx.Err() != nil && l.submitted && !l.embedded { // a node of this command ends with it
+		if ctx.Err() != nil && l.submitted && !l.embedded { // the job on an embedded node stops with the node
 			l.stopJob(ctx, c, st.Job)
 		}
 		return err
@@ -143,15 +143,15 @@ func (l *learner) learn(ctx context.Context) error {
 func (l *learner) stopJob(ctx context.Context, c *connect.Cluster, job string) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), connect.ReadyTimeout)
 	defer stop()
-	if _, err := c.Jobs.Finish(ctx, job); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid: it has ended already
+	if _, err := c.Jobs.Finish(ctx, job); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid means that the job has already ended
 		l.Console.Notef("job %s may still be training (%v); end it with: tidemill job %s cancel", job, err, job)
 		return
 	}
 	l.Console.Notef("job %s is stopped; what was learned is kept, and the same command continues", job)
 }
 
-// chooseTopic finds the topic that holds the table, or the beginning of it, and returns how many of its rows are there. A topic of
-// the table's name that holds anything else is left alone.
+// chooseTopic selects a topic that is new or holds a prefix of the table, and returns the number of rows that it already
+// holds. If the topic named after the table holds other rows, it appends a number to the name.
 func (l *learner) chooseTopic(ctx context.Context, stream source.Stream) (have int64, err error) {
 	base := filepath.Base(l.Table.Files[0])
 	for _, ext := range []string{".gz", filepath.Ext(strings.TrimSuffix(base, ".gz"))} {
@@ -178,7 +178,7 @@ func (l *learner) chooseTopic(ctx context.Context, stream source.Stream) (have i
 	}
 }
 
-// follow shows how the job goes, until it is over and its last version is decided on.
+// follow shows a job's progress until it has finished and the gate has decided on its last version.
 func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status) (jobs.Status, error) {
 	b := l.Console.NewBar()
 	defer b.Done()
@@ -207,7 +207,7 @@ func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status
 	return st, err
 }
 
-// progressLine is how far a job is, beside what needs no model.
+// progressLine formats a job's progressive loss and accuracy next to their baselines.
 func progressLine(st jobs.Status) string {
 	p := st.Progress
 	s := fmt.Sprintf("%s rows: progressive loss %s, a constant's %s", display.Count(st.Examples), display.Number(p.Loss), display.Number(p.PriorLoss))

@@ -19,7 +19,7 @@ func (l *learner) nodeRunning(ctx context.Context) bool {
 	}
 	if l.Target.DataDir != "" || os.Getenv("TIDEMILL_DATA_DIR") != "" {
 		if info, err := node.ReadInfo(connect.DataDir(l.Target.DataDir)); err != nil || info.RPC == "" {
-			return false // the default address would be somebody else's
+			return false // a node at the default address would belong to another data directory
 		}
 	}
 	c, err := l.Target.Connect()
@@ -33,7 +33,7 @@ func (l *learner) nodeRunning(ctx context.Context) bool {
 	return err == nil || !errors.Is(err, tidemill.ErrUnavailable)
 }
 
-// runEmbedded runs a node in this process, learns there, and serves until ctx ends.
+// runEmbedded starts a node in this process and trains on it. Unless l.Exit is set, the node then serves until ctx ends.
 func (l *learner) runEmbedded(ctx context.Context) error {
 	l.Node.Node.DataDir, l.Node.Node.Security, l.Node.Node.DrainTimeout = l.Target.DataDir, l.Target.Security, 20*time.Second
 	cfg, err := l.Node.Config()

@@ -22,8 +22,9 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// Result is the JSON that learn prints. Served is the headline figure. The other figures are progressive: means over all rows, each
-// predicted before it was learned. A figure without meaning for the label is null.
+// Result is the outcome of Run, and the JSON output of learn. Served is the headline figure. The other figures are
+// progressive: means over all rows, each predicted before it was trained on. A figure that does not apply to the task is
+// null.
 type Result struct {
 	Model         string            `json:"model"`
 	Rows          int64             `json:"rows"`
@@ -32,14 +33,14 @@ type Result struct {
 	Accuracy      *float64          `json:"accuracy"`
 	AUC           *float64          `json:"auc"`
 	RelativeError *float64          `json:"relative_error"`
-	ServedVersion int64             `json:"served_version"` // 0: none
-	Decision      string            `json:"decision"`       // on the version that serves, or else on the newest; "" without any
-	Reason        string            `json:"reason"`         // of the decision
-	Columns       map[string]string `json:"columns"`        // name → what it was taken for
+	ServedVersion int64             `json:"served_version"` // number of the champion; 0 if no version serves
+	Decision      string            `json:"decision"`       // the gate's decision on Version; empty if there is no version
+	Reason        string            `json:"reason"`         // reason for Decision
+	Columns       map[string]string `json:"columns"`        // inferred use of each column, by name
 	Notes         []string          `json:"notes"`
 	RowsPerSecond float64           `json:"rows_per_second"`
-	Task          string            `json:"task"`    // what the label was taken for
-	Classes       []string          `json:"classes"` // the label's values in the order of predictions; of two, the second one's probability is predicted
+	Task          string            `json:"task"`    // binary, regression or multiclass
+	Classes       []string          `json:"classes"` // label values in the order of the predictions; a binary model predicts the second
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
@@ -54,7 +55,7 @@ type Result struct {
 	Example     Example              `json:"-"` // set if Options.Examples is true and a version serves
 }
 
-// result prints what came of it.
+// result collects the outcome of a finished job, and writes the job file.
 func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status, speed float64) (*Result, error) {
 	p := st.Progress
 	r := Result{
@@ -126,7 +127,7 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	return &r, nil
 }
 
-// classes are the label's values in the order of predictions, where the job names them.
+// classes returns the label's values in the order of the predictions, or nil if the job does not list them.
 func classes(l tidemill.LabelSpec) []string {
 	if len(l.Positive) > 0 && len(l.Negative) > 0 {
 		return []string{l.Negative[0], l.Positive[0]}
@@ -142,7 +143,8 @@ func ModelLoss(s *tidemill.ServedLoss) float64 {
 	return s.Loss
 }
 
-// leakWarning names columns that may have made a model look too good, and how to learn without them; "" where there are none.
+// leakWarning names the columns that may leak the label, and the command that trains without them. It returns "" if there
+// are none.
 func (l *learner) leakWarning(c *tidemill.Choice) string {
 	if c == nil {
 		return ""
@@ -169,7 +171,7 @@ func (l *learner) leakWarning(c *tidemill.Choice) string {
 		strings.Join(names, ", "), verb, 100*most, l.files(), display.ShellWord(l.Job.Label), display.ShellWord(strings.TrimSuffix(ignore.String(), "\n")))
 }
 
-// files are the files as words of a shell.
+// files returns the names of the input files as shell words.
 func (l *learner) files() string {
 	var words []string
 	for _, f := range l.Table.Files {
@@ -180,7 +182,7 @@ func (l *learner) files() string {
 
 // verdict compares the model with the baseline in a sentence. It uses the progressive loss only if there is no headline figure.
 func (l *learner) verdict(r Result) string {
-	const worth = 0.005 // less is no difference to speak of
+	const worth = 0.005 // a smaller relative difference counts as none
 	loss, baseline := r.Loss, r.ConstantLoss
 	if s := r.Served; s != nil {
 		loss, baseline = ModelLoss(s), s.Baseline
@@ -190,7 +192,7 @@ func (l *learner) verdict(r Result) string {
 		return "A constant makes no error here: there was one label only."
 	case gain >= worth:
 		return fmt.Sprintf("The model is better than a constant: its loss is %s smaller.", display.Percent(gain))
-	case r.Loss < 0.8*r.ConstantLoss: // the columns do predict the label of the next row
+	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label
 		return "The model is no better than a constant on later rows, although it is on the very next ones: the data change over time. A job that keeps learning may do better."
 	case gain > -worth:
 		return fmt.Sprintf("The model is as good as a constant and no better: the columns say little about %q, or the rows are too few.", l.Job.Label)
@@ -199,7 +201,8 @@ func (l *learner) verdict(r Result) string {
 	}
 }
 
-// jobFileName is where the job is written: beside the first file, under a name that is free or was ours.
+// jobFileName returns the path for the job file, next to the data file. It never returns the name of a file that learn did
+// not write.
 func jobFileName(data, model string) string {
 	dir := filepath.Dir(data)
 	for i := 1; ; i++ {

@@ -18,14 +18,15 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// submit starts the job, or takes up the one that has learned from these rows before. before is how many rows it had learned.
+// submit starts a job, or returns an earlier job that was trained on the same rows. before is the number of examples
+// trained before this call.
 func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
 	job := &jobs.Submission{File: "the job", UntilEnd: true}
-	asked := l.Job.Model
+	requested := l.Job.Model
 	for i := 0; ; i++ {
-		name := asked
+		name := requested
 		if i > 0 {
-			name = jobfile.Name(asked + "-" + l.Job.Label)
+			name = jobfile.Name(requested + "-" + l.Job.Label)
 		}
 		if i > 1 {
 			name = fmt.Sprintf("%s-%d", name, i)
@@ -51,7 +52,7 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 		}
 		if was.Topic != l.Job.Topic || !l.sameIgnored(was.Choice) || !sameDelay {
 			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.Job.Topic {
-				continue // still learning from elsewhere, or of the same rows with other columns or another delay
+				continue // that job is still training on another topic, or has the same rows with other columns or another delay
 			}
 			if !sameDelay {
 				l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, with another label delay than before: its versions go on", name))
@@ -85,16 +86,17 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 		}
 		break
 	}
-	if l.named && l.Job.Model != asked {
-		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or still learns: this one is %s", asked, l.Job.Model))
+	if l.named && l.Job.Model != requested {
+		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or still learns: this one is %s", requested, l.Job.Model))
 	}
 	st, err = l.start(ctx, c, job)
 	l.submitted = err == nil
 	return st, before, err
 }
 
-// start submits the job. The default delay is left out where it is refused: by older programs in the cluster, or for a job that continues
-// one of an older edition. A trainer of an older program reports that only as an unknown key.
+// start submits the job. If the cluster refuses the default label delay, start submits the job again without it. That
+// happens if the cluster runs an older release, or the job continues one with an older edition of the rules. An older
+// trainer reports the delay only as an unknown key.
 func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.Job.YAML()
 	sub, err := c.Submit(ctx, job)
@@ -109,7 +111,8 @@ func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submi
 	return sub.Status, err
 }
 
-// sameDelay reports whether a job has the label delay that this command asks for. Without --delay, so does any job of an edition without delays.
+// sameDelay reports whether a job has the requested label delay. Without --delay, it is also true for a job whose edition
+// of the rules has no delays.
 func (l *learner) sameDelay(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
 	s, err := submittedSpec(ctx, c, st.Job)
 	if err != nil {
@@ -131,8 +134,8 @@ func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemi
 	return doc.Spec, nil
 }
 
-// sameTarget reports whether a job has the label and the task that this command asks for. Without --task, a job whose task was inferred too
-// keeps it, even if the table now suggests another one.
+// sameTarget reports whether a job has the requested label and task. Without --task, a job with an inferred task matches
+// even if the table now suggests another task.
 func (l *learner) sameTarget(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
 	if st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
 		return false, nil
@@ -147,7 +150,7 @@ func (l *learner) sameTarget(ctx context.Context, c *connect.Cluster, st jobs.St
 	return cmp.Or(s.Label.Type, tidemill.Binary) == l.task, nil
 }
 
-// sameIgnored reports whether a job leaves out the columns that this command ignores, and was told to ignore no others.
+// sameIgnored reports whether a job leaves out every column in l.Job.Ignore, and ignores no other column explicitly.
 func (l *learner) sameIgnored(c *tidemill.Choice) bool {
 	return !slices.ContainsFunc(c.Columns, func(u tidemill.ColumnUse) bool {
 		if slices.Contains(l.Job.Ignore, u.Name) {
@@ -165,7 +168,7 @@ func (l *learner) sameColumns(ctx context.Context, stream source.Stream, st jobs
 		return false, nil
 	}
 	topic, err := stream.Open(ctx, st.Topic)
-	if errors.Is(err, tidemill.ErrNotFound) { // the old types are unknown, so types that a schema file sets may be new
+	if errors.Is(err, tidemill.ErrNotFound) { // the old types are unknown, so assume that a schema file has changed them
 		return len(l.Table.Read.Columns) == 0, nil
 	}
 	if err != nil {

@@ -41,7 +41,7 @@ func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 	if err != nil {
 		return jobs.Imported{}, err
 	}
-	if _, err := foreign.Read(data); err != nil && !exported.Known(data) { // before anything is sent
+	if _, err := foreign.Read(data); err != nil && !exported.Known(data) { // reject an unreadable file before uploading it
 		return jobs.Imported{}, fmt.Errorf("%s: %w", path, err)
 	}
 	c, err := opts.Target.Connect()
@@ -62,7 +62,7 @@ func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 	return connect.Call(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.Jobs.Import(ctx, o) })
 }
 
-// checkedRows is how many rows of the file of --check are read.
+// checkedRows is the number of rows that are read from the file of --check.
 const checkedRows = 1000
 
 // rowsToCheck encodes the first rows of a file. The model's inputs get the types that they have in the topic.
@@ -79,7 +79,8 @@ func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([
 	defer topic.Release()
 	opts := file.Options{Parquet: imp.Parquet, Names: colname.Of(topic.Schema()), Types: map[string]arrow.DataType{}}
 	for _, j := range preview.Joins {
-		if f, _ := colname.Field(topic.Schema(), j.Column); f.Type != nil && !arrow.IsInteger(f.Type.ID()) { // pandas writes integers with gaps as 7.0
+		// Integer columns are inferred, because pandas writes 7 as 7.0 in a column with missing values.
+		if f, _ := colname.Field(topic.Schema(), j.Column); f.Type != nil && !arrow.IsInteger(f.Type.ID()) {
 			opts.Types[f.Name] = f.Type
 		}
 	}

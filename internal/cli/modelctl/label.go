@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// awaitLabel waits until the node of the data directory answers to a label, so that the next command can use it. Other nodes hear of it as
-// soon; nobody waits where none can be asked.
+// awaitLabel waits until the local serving node accepts requests for a label, so that the next command can use it. It
+// returns at once if the target is not a local node.
 func awaitLabel(ctx context.Context, p *connect.Target, model, label string) {
 	if p.Server != "" {
 		return

@@ -19,14 +19,14 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Report is what a report is made of.
+// Report holds the contents of a model's report.
 type Report struct {
 	Model      string             `json:"model"`
 	Serves     string             `json:"serves"`
 	History    *history.Model     `json:"history"`
 	Evaluation *replay.Evaluation `json:"evaluation,omitempty"`
-	Figures    []chart.Figure     `json:"figures"`        // what the page draws
-	HTML       string             `json:"html,omitempty"` // the file that was written
+	Figures    []chart.Figure     `json:"figures"`        // data of the page's charts
+	HTML       string             `json:"html,omitempty"` // path of the written page; set by the caller
 	Page       *chart.Report      `json:"-"`
 }
 
@@ -57,7 +57,7 @@ func NewReport(ctx context.Context, o predict.Options, metrics replay.Options) (
 	return &out, nil
 }
 
-// modelHistory asks how a model has done so far, and what serves.
+// modelHistory returns a model's history, and a sentence that names its champion.
 func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
 	judged, err := history.Ask(ctx, commander{c}, model, nil)
 	if err != nil {
@@ -90,7 +90,7 @@ func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*histo
 	return m, "No job trains it", nil
 }
 
-// commander gives commands, and explains what nobody answers.
+// commander adapts a Cluster to the Command interface that package history uses.
 type commander struct{ c *connect.Cluster }
 
 func (a commander) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
@@ -99,7 +99,7 @@ func (a commander) Command(ctx context.Context, job, verb string, args map[strin
 	return raw, err
 }
 
-// page returns what is drawn; rows is where labelled ones are from.
+// page returns the HTML report. rows names the file or topic of the evaluated rows.
 func (r *Report) page(rows string) *chart.Report {
 	page := &chart.Report{Model: r.History, Serves: r.Serves, Zone: time.Local}
 	if e := r.Evaluation; e != nil {
@@ -111,5 +111,5 @@ func (r *Report) page(rows string) *chart.Report {
 	return page
 }
 
-// maxGroups is how many values of a column a report has.
+// maxGroups is the maximum number of values of --by in a report.
 const maxGroups = 50

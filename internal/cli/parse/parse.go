@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Model reads MODEL or MODEL@V; version is "" for the champion.
+// Model parses MODEL or MODEL@V. version is "" for the champion.
 func Model(s string) (model, version string, err error) {
 	model, version, has := strings.Cut(s, "@")
 	if err := snapshot.CheckName("model", model); err != nil {
@@ -34,7 +34,7 @@ func Model(s string) (model, version string, err error) {
 	return model, version, nil
 }
 
-// ModelOrLabel reads MODEL, MODEL@V or MODEL@LABEL, for requests.
+// ModelOrLabel parses MODEL, MODEL@V, MODEL@previous or MODEL@LABEL.
 func ModelOrLabel(s string) (model, version string, err error) {
 	if model, name, has := strings.Cut(s, "@"); has && (name == "previous" || registry.CheckLabel(name) == nil) {
 		return model, name, snapshot.CheckName("model", model)
@@ -42,7 +42,7 @@ func ModelOrLabel(s string) (model, version string, err error) {
 	return Model(s)
 }
 
-// Bytes reads a size such as 500MB or 20GiB.
+// Bytes parses a size such as 500MB or 20GiB.
 func Bytes(s string) (int64, error) {
 	digits := strings.TrimRight(s, "BKMGTIbkmgti ")
 	unit := strings.ToLower(strings.TrimSpace(s[len(digits):]))
@@ -58,7 +58,7 @@ func Bytes(s string) (int64, error) {
 	return n * scale, nil
 }
 
-// Age reads a duration that may be in days or weeks.
+// Age parses a duration, and also accepts whole days (7d) and weeks (4w).
 func Age(s string) (time.Duration, error) {
 	for unit, hours := range map[string]int{"d": 24, "w": 7 * 24} {
 		if n, err := strconv.Atoi(strings.TrimSuffix(s, unit)); err == nil && strings.HasSuffix(s, unit) && n > 0 && n < 1e5 {
@@ -68,7 +68,7 @@ func Age(s string) (time.Duration, error) {
 	return time.ParseDuration(s)
 }
 
-// Keep reads what --keep says: an age, a size, room, or several with commas between them, or all.
+// Keep parses a retention setting: "all", or a comma-separated list of an age, a size and "room".
 func Keep(s string) (source.Keep, error) {
 	var k source.Keep
 	if s == "all" {
@@ -92,7 +92,7 @@ func Keep(s string) (source.Keep, error) {
 	return k, nil
 }
 
-// GossipKey reads a gossip key: hex, base64, or the name of a file that holds one.
+// GossipKey parses a gossip key in hex or base64. s may also name a file that holds the key.
 func GossipKey(s string) ([]byte, error) {
 	if s == "" {
 		return nil, nil
@@ -109,6 +109,6 @@ func GossipKey(s string) ([]byte, error) {
 	if b, err := base64.StdEncoding.DecodeString(s); valid(b, err) {
 		return b, nil
 	}
-	// The key itself is not repeated: it may end up in a log.
+	// The error does not quote the key, because it may be logged.
 	return nil, tidemill.Invalid("the gossip key is neither 16, 24 or 32 bytes in hex or base64, nor a file with them", "make one with: openssl rand -hex 32")
 }

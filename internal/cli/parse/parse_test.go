@@ -48,7 +48,7 @@ func TestBytes(t *testing.T) {
 	}
 }
 
-// TestParseKey: each way of writing a key gives its bytes, and no error repeats it.
+// Each way of writing a key gives its bytes, and no error quotes the key.
 func TestGossipKey(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {

@@ -19,20 +19,23 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Explanation is what explain prints of a row.
+// Explanation explains the prediction for one row.
 type Explanation struct {
-	Row     int64 `json:"row"` // from 0
+	Row     int64 `json:"row"` // index of the row in the input, from 0
 	Version int64 `json:"version"`
-	// Columns are those that the model made of the row, in the job's order.
+	// Columns holds the values of the computed columns, in the job's order.
 	Columns json.RawMessage `json:"columns"`
-	// MemoryThrough is when the newest row was appended that columns remember; null where none do.
+	// MemoryThrough is the append time of the newest row that the windowed aggregates include. It is null if the model has
+	// none.
 	MemoryThrough *time.Time `json:"memory_through"`
-	// Stale says that what they remember is no longer kept up, or that the version is older than the node wants.
+	// Stale is true if the windowed aggregates are no longer updated, or the version is older than the node's
+	// --max-staleness.
 	Stale      bool `json:"stale,omitempty"`
-	Prediction any  `json:"prediction"` // as predict prints it
-	// Contributions and the base value add up to the score that the prediction is made of: the log-odds of a probability, those of each class
-	// relative to the mean over classes, or the number itself.
-	Contributions []Contribution `json:"contributions,omitempty"` // the largest first
+	Prediction any  `json:"prediction"` // same as Prediction.Prediction
+	// Contributions holds the contribution of each column, the largest first. Together with the base value they add up to
+	// the score. The score is the log-odds of a binary model, each class's score relative to the mean over classes, or the
+	// predicted number.
+	Contributions []Contribution `json:"contributions,omitempty"`
 	Base          any            `json:"base_value,omitempty"`
 	// Class is the positive class of a binary model, or the likeliest of several. Classes names the entries of a multiclass model's lists.
 	Class   string   `json:"class,omitempty"`
@@ -45,13 +48,14 @@ type Explanation struct {
 	Summary Summary `json:"-"`
 }
 
-// Contribution is what a column adds to the score that a prediction is made of.
+// Contribution is the amount that one column adds to a prediction's score.
 type Contribution struct {
 	Column string `json:"column"`
 	Value  any    `json:"contribution"` // a number, or one per class
 }
 
-// explainedRows is how many rows a request for contributions has: each takes as long as thousands of predictions.
+// explainedRows is the number of rows per request for contributions. It is small because each row takes as long as
+// thousands of predictions.
 const explainedRows = 16
 
 // Explain requests an explanation of each row's prediction, and passes the explanations to each in the order of the rows.
@@ -78,7 +82,7 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 		made = append(made, c.Name)
 	}
 	detail := oipclient.OfWords
-	if slices.Contains(made, oipclient.Contributing) { // a column of the model has that name
+	if slices.Contains(made, oipclient.Contributing) { // a computed column has the name of the output for contributions
 		detail = oipclient.NoDetail
 	}
 	request := func(columns []string, part arrow.RecordBatch) (*oipclient.Explained, error) {
@@ -101,7 +105,8 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 		for from := int64(0); from < c.Rows.NumRows(); from += explainedRows {
 			part := file.Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, min(from+explainedRows, c.Rows.NumRows()))}
 			e, err := request(columns, part.Rows)
-			for detail > oipclient.NoDetail && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) { // the node or the version is older, or the row is wrong
+			// The node or the version is too old for this detail, or the row is invalid.
+			for detail > oipclient.NoDetail && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
 				why := err
 				detail--
 				if e, err = request(columns, part.Rows); err == nil && detail == oipclient.NoDetail {
@@ -132,7 +137,8 @@ func likeliest(e *oipclient.Explained, i int) int {
 	return slices.Index(row, slices.Max(row))
 }
 
-// className returns the class that the tables of row i are about: the positive one, or the likeliest of several. It is "" for regression.
+// className returns the class that the explanation of row i refers to: the positive class, or the likeliest of several. It
+// returns "" for a regression.
 func className(e *oipclient.Explained, i int) string {
 	switch {
 	case e.Contributions == nil || e.Contributions.Classes == nil:
@@ -143,7 +149,7 @@ func className(e *oipclient.Explained, i int) string {
 	return e.Contributions.Classes[likeliest(e, i)]
 }
 
-// contributionsOf returns those to the prediction of row i, the largest first, and the base value.
+// contributionsOf returns the contributions to the prediction of row i, the largest first, and the base value.
 func contributionsOf(e *oipclient.Explained, i int) (all []Contribution, base any) {
 	if e.Contributions == nil {
 		return nil, nil

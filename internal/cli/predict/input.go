@@ -39,7 +39,7 @@ func (q *session) openInput() (err error) {
 	return nil
 }
 
-// typedRows turns --row flags into csv, or into lines of JSON where they are objects.
+// typedRows converts the values of --row to CSV, or to JSON lines if they are JSON objects.
 func typedRows(typed []string) (io.Reader, file.Format, error) {
 	if objects := slices.IndexFunc(typed, isObject); objects >= 0 {
 		if other := slices.IndexFunc(typed, func(t string) bool { return !isObject(t) }); other >= 0 {

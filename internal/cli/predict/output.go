@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// Written is what predict --output says of a table.
+// Written describes the table that Write wrote.
 type Written struct {
 	Output string `json:"output"`
 	Rows   int64  `json:"rows"`
@@ -44,18 +44,18 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 	return Written{Output: path, Rows: out.rows}, err
 }
 
-// output is a table of rows with their predictions beside them. It has its name once it is whole.
+// output writes rows and their predictions to a temporary file, which close renames.
 type output struct {
 	name       string
 	format     file.Format
 	newParquet input.NewParquet
 	f          *os.File
-	w          file.Writer // nil before the first rows
+	w          file.Writer // nil until the first rows are added
 	schema     *arrow.Schema
 	rows       int64
 }
 
-// newOutput begins a table in a file whose name tells the format.
+// newOutput creates an output table. The extension of name selects the format.
 func newOutput(name string, newParquet input.NewParquet) (*output, error) {
 	format, err := input.OutputFormat(name)
 	if err != nil {
@@ -68,7 +68,8 @@ func newOutput(name string, newParquet input.NewParquet) (*output, error) {
 	return &output{name: name, format: format, newParquet: newParquet, f: f}, nil
 }
 
-// add writes rows and their predictions: a column prediction, or prediction_0, prediction_1, … of several classes, and version.
+// add writes rows with the added columns prediction and version. A multiclass model has prediction_0, prediction_1 and so
+// on instead of prediction.
 func (s *output) add(c file.Chunk, ans oipclient.Answer) error {
 	if s.w == nil {
 		if err := s.begin(c.Rows.Schema(), ans); err != nil {
@@ -120,7 +121,7 @@ func (s *output) begin(rows *arrow.Schema, first oipclient.Answer) (err error) {
 	outputs := first.Outputs
 	fields := append([]arrow.Field(nil), rows.Fields()...)
 	add := func(name string, t arrow.DataType) {
-		for rows.HasField(name) { // the rows have been scored before
+		for rows.HasField(name) { // the input already has such a column, for example from an earlier run
 			name += "_"
 		}
 		fields = append(fields, arrow.Field{Name: name, Type: t})
@@ -141,7 +142,7 @@ func (s *output) begin(rows *arrow.Schema, first oipclient.Answer) (err error) {
 	return err
 }
 
-// close gives the table its name, or removes it after an error.
+// close renames the table to its final name, or removes it if err is not nil or writing fails.
 func (s *output) close(err error) error {
 	if s.w != nil {
 		err = errors.Join(err, s.w.Close())

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
-// Rows are written with their predictions beside them, in every format, and nothing is left of a table that was not finished.
+// Rows are written with their predictions in every format, and an unfinished table leaves no file.
 func TestOutput(t *testing.T) {
 	dir := t.TempDir()
 	rows := func() file.Chunk {

@@ -41,13 +41,14 @@ type Options struct {
 	Console display.Console
 }
 
-// Prediction is the answer to one row.
+// Prediction is the prediction for one row.
 type Prediction struct {
-	Row     int64 `json:"row"` // from 0
+	Row     int64 `json:"row"` // index of the row in the input, from 0
 	Version int64 `json:"version"`
-	// Cut is what was learned, as offsets by partition, where that is more than the version of that number knows.
+	// Cut holds the offsets, by partition, up to which live updates have trained the version. It is empty if there were no
+	// live updates.
 	Cut string `json:"cut,omitempty"`
-	// Prediction is a probability or value, or one per class.
+	// Prediction is a probability, a number, or a list with one probability per class.
 	Prediction any `json:"prediction"`
 	// Text is Prediction formatted for people.
 	Text string `json:"-"`
@@ -124,7 +125,7 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 	return input.EachChunk(ctx, rows, q.signature.RequestRows(), each)
 }
 
-// jsonValue is the prediction of row i for JSON.
+// jsonValue returns the prediction of row i as a JSON value.
 func jsonValue(ans oipclient.Answer, i int) any {
 	if ans.Wide != nil {
 		return ans.Wide[i]
@@ -135,7 +136,7 @@ func jsonValue(ans oipclient.Answer, i int) any {
 	return ans.Predictions[i*ans.Outputs : (i+1)*ans.Outputs]
 }
 
-// formatPrediction is the prediction of row i for people.
+// formatPrediction formats the prediction of row i as text.
 func formatPrediction(ans oipclient.Answer, i int) string {
 	if ans.Wide != nil {
 		return fmt.Sprintf("%.15g", ans.Wide[i])

@@ -29,17 +29,17 @@ func FuzzTypedRows(f *testing.F) {
 			}
 			return
 		}
-		if format == file.JSONL { // as the reader checks
+		if format == file.JSONL { // the JSON reader validates these rows
 			return
 		}
-		// What comes out is csv with a header and rows as long as it.
+		// The result must be CSV whose rows are as long as its header.
 		if _, err := csv.NewReader(r).ReadAll(); err != nil && !strings.Contains(one+two, "\r") {
 			t.Fatal(err)
 		}
 	})
 }
 
-// unready is a serving node without a version; whoever asks gives up after one answer.
+// unready is a serving node without a version. It cancels the caller's context on the first request.
 type unready struct {
 	grpc.ClientConnInterface
 	giveUp func()

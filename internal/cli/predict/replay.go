@@ -28,7 +28,8 @@ import (
 // replayRows is the number of a file's rows that are read at a time.
 const replayRows = 4096
 
-// pinnedVersion returns the record and the spec of a pinned version. For a constant they are those of the newest version.
+// pinnedVersion returns the record and the spec of the pinned version. If the baseline serves, it returns those of the
+// newest version.
 func pinnedVersion(ctx context.Context, c *connect.Cluster, q *session) (judge.Explanation, error) {
 	number, err := q.pinned.Version, error(nil)
 	switch number {
@@ -47,8 +48,8 @@ func pinnedVersion(ctx context.Context, c *connect.Cluster, q *session) (judge.E
 	return e, err
 }
 
-// resolveVersion pins the version that q names on a replica of an earlier release, which does not tell its number. For a constant it returns
-// the newest version.
+// resolveVersion finds and pins the version that q names, for a replica of an earlier release that does not report version
+// numbers. If the baseline serves, it returns the newest version.
 func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64, error) {
 	versions, err := c.Versions(ctx, q.model, false)
 	if err != nil {
@@ -87,8 +88,8 @@ func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.
 	return e.Version, r, func() { done(); c.Close() }, nil
 }
 
-// newReplay returns a Replay for a version's job, and the function that closes its connections. Unless needsStream is set, a stream
-// that cannot be reached is no error: the Replay then does without the topic.
+// newReplay returns a Replay for a version's job, and the function that closes its connections. Unless needsStream is set,
+// an unreachable stream is not an error: the Replay then works without the topic.
 func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (replay.Replay, func(), error) {
 	r := replay.Replay{Spec: v.Spec, Job: v.Job}
 	if !needsStream && !windowed.Needed(v.Spec) && v.Spec.Where == "" {
@@ -113,8 +114,8 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 	return r, func() {}, nil
 }
 
-// replayOptions returns q.opts with a job's column settings. The columns of its condition get the topic's types, so that
-// a text of digits stays a text.
+// replayOptions returns q.opts with the job's column names added. The columns in the job's where condition get the topic's
+// types, so that a text column of digits is not read as numbers.
 func (q *session) replayOptions(ctx context.Context, r *replay.Replay) file.Options {
 	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
@@ -122,7 +123,7 @@ func (q *session) replayOptions(ctx context.Context, r *replay.Replay) file.Opti
 	if q.file != nil {
 		fields = q.file.Schema.Fields()
 	} else if r.Stream != nil && r.Spec.Where != "" {
-		if l, err := r.OpenLog(ctx, r.Spec.Stream.Topic); err == nil { // else the types are inferred
+		if l, err := r.OpenLog(ctx, r.Spec.Stream.Topic); err == nil { // if the topic cannot be opened, the types are inferred
 			defer l.Topic.Close()
 			fields = l.Info.Schema.Fields()
 		}
@@ -194,7 +195,8 @@ func openTable(con display.Console, name string, in io.Reader, opts file.Options
 	}}, closeAll, nil
 }
 
-// replayInput is the body of predict --replay. It calls ask with the rows of an input and their windowed aggregates.
+// replayInput computes the windowed aggregates along the input, and calls send with each chunk of rows and their
+// aggregates.
 func (q *session) replayInput(ctx context.Context, send func(file.Chunk) error) error {
 	_, r, disconnect, err := q.openReplay(ctx, false)
 	if err != nil {

@@ -49,7 +49,7 @@ func (q *session) close() {
 	}
 }
 
-// newSession connects to a serving node, and returns the context for requests to it. The caller closes the question.
+// newSession connects to a serving node, and returns the context for requests to it. The caller closes the session.
 func newSession(ctx context.Context, r *Options) (context.Context, *session, error) {
 	p, of := &r.Target, r.Model
 	if exported.IsFile(of) {
@@ -81,7 +81,7 @@ func newSession(ctx context.Context, r *Options) (context.Context, *session, err
 	return ctx, q, nil
 }
 
-// fileSession is newQuestion for an exported model, which this process serves to itself.
+// fileSession is like newSession for an exported model, which this process serves to itself.
 func fileSession(ctx context.Context, r *Options, path string) (*session, error) {
 	f, err := exported.Open(ctx, path)
 	if err != nil {
@@ -97,8 +97,8 @@ func fileSession(ctx context.Context, r *Options, path string) (*session, error)
 	return q, nil
 }
 
-// arrowTypes maps datatypes of tensors to the columns that are read for them. The others are
-// inferred: a whole number may also be a moment, written as a date.
+// arrowTypes maps the datatype of a model's input to the type with which its column is read. Integer inputs are missing
+// here and are inferred, because such an input may be a time that is written as a date.
 var arrowTypes = map[string]arrow.DataType{
 	"FP64": arrow.PrimitiveTypes.Float64, "FP32": arrow.PrimitiveTypes.Float32, "FP16": arrow.PrimitiveTypes.Float32,
 	"BOOL": arrow.FixedWidthTypes.Boolean, "BYTES": arrow.BinaryTypes.String,

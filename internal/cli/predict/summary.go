@@ -92,7 +92,7 @@ func sortTerms(terms []Term) {
 	slices.SortStableFunc(terms, func(a, b Term) int { return cmp.Compare(math.Abs(b.Contribution), math.Abs(a.Contribution)) })
 }
 
-// scoreName says what contributions add up to, which follows from the prediction.
+// scoreName names the scale of the score sum, which it derives by comparing sum with the prediction.
 func scoreName(prediction []float32, sum float64, class string) string {
 	p := float64(prediction[0])
 	switch {

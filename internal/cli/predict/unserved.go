@@ -14,8 +14,9 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// diagnoseUnserved says why no version of a model serves, and what to do about it. The error is ErrNotReady where the first version is on its way.
-// It is nil where one has served for long, or where nobody can tell.
+// diagnoseUnserved returns an error that explains why no version of a model serves, with a remedy. The error wraps
+// ErrNotReady if a version is about to serve. It returns nil if the model has had a champion for some time, or the cause
+// cannot be determined.
 func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -70,13 +71,13 @@ func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) erro
 	return &unservedError{what, fmt.Sprintf("see how it goes with tidemill job %s watch", st.Job), kind}
 }
 
-// Times after a version was made.
+// These limits are ages of a version, counted from its creation.
 const (
-	judgedWithin = 5 * time.Second  // that of a running job may get its decision without more rows
-	loadedWithin = 30 * time.Second // replicas may still be loading the one that serves
+	judgedWithin = 5 * time.Second  // a younger version of a running job may get its decision without more rows
+	loadedWithin = 30 * time.Second // replicas may still be loading a younger champion
 )
 
-// unservedError is that a model cannot be asked.
+// unservedError explains why a model has no serving version.
 type unservedError struct {
 	what, remedy string
 	kind         error

@@ -10,12 +10,13 @@ import (
 	"github.com/tidemill/tidemill/internal/scorer"
 )
 
-// ScorerCommand is what a node starts this program with to have it score in a process of its own.
+// ScorerCommand is the hidden subcommand that a node starts to compute predictions in a separate process.
 const ScorerCommand = "scorer"
 
+// TrialCommand is the hidden subcommand that a trainer starts to test-run a graph in a separate process.
 const TrialCommand = "graph-trial"
 
-// compile makes a model with the engine that its spec asks for.
+// compile compiles a model with the engine that its spec names.
 func compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 	d, err := model.Driver(s)
 	if err != nil {
@@ -24,7 +25,7 @@ func compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Mod
 	return d.Compile(s, shape, o)
 }
 
-// tryGraph tries a job's graph in a process of this program.
+// tryGraph test-runs a job's graph in a subprocess of this program.
 func tryGraph(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error {
 	program, err := os.Executable()
 	if err != nil {

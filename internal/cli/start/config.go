@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// Options are the flags of start as they were typed.
+// Options holds the flags of start and serve. The strings are unparsed flag values.
 type Options struct {
 	Node         node.Config
 	Listen       string
@@ -29,7 +29,8 @@ type Options struct {
 	Logs         io.Writer // destination of the node's log
 }
 
-// Config checks the flags.
+// Config validates the options and returns the node's configuration. It sets the environment variable DeviceEnvironment if
+// Device is set.
 func (f *Options) Config() (node.Config, error) {
 	c := f.Node
 	c.DataDir = connect.DataDir(c.DataDir)
@@ -74,7 +75,8 @@ func (f *Options) Config() (node.Config, error) {
 	return c, err
 }
 
-// useDevice tells what computes, here and in the processes that this one starts, on what, and sees that it can.
+// useDevice passes f.Device to the engines of this process and its subprocesses through the environment. It fails if a GPU
+// is required and none is usable.
 func (f *Options) useDevice() error {
 	if f.Device == "" {
 		return nil
@@ -91,7 +93,7 @@ func (f *Options) useDevice() error {
 	return cuda.Driver().Err
 }
 
-// addresses spreads --listen and fills in hosts that were left out.
+// addresses applies --listen to every address without its own flag, and adds the host to addresses that have only a port.
 func (f *Options) addresses(c *node.Config) error {
 	host, port := f.Listen, ""
 	if strings.Contains(host, ":") && net.ParseIP(host) == nil {
@@ -128,14 +130,14 @@ func (f *Options) addresses(c *node.Config) error {
 		public = public || ip != nil && ip.IsUnspecified()
 	}
 	if public && c.Advertise == "" {
-		// Others cannot dial "all interfaces".
+		// Other nodes cannot dial a wildcard address.
 		c.Advertise = ownAddress()
 	}
 	return nil
 }
 
-// ownAddress returns an address of this machine that others may reach it at: a private one
-// before a public one, "" when there is only loopback.
+// ownAddress returns an IPv4 address of this machine, and prefers a private one. It returns "" if the machine has only
+// loopback addresses.
 func ownAddress() string {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {

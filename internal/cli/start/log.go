@@ -13,6 +13,7 @@ var (
 	LogFormats = []string{"text", "json"}
 )
 
+// NewLogger returns a logger that writes to w, given one of LogLevels and one of LogFormats.
 func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
@@ -28,8 +29,8 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	return nil, tidemill.Invalid("--log-format %q", "use "+strings.Join(LogFormats, ", "), format)
 }
 
-// plainError writes an error as its text: the text format would add where in the source some
-// libraries' errors were made.
+// plainError logs an error attribute as its message only. The text handler would add the stack traces that some libraries
+// attach.
 func plainError(_ []string, a slog.Attr) slog.Attr {
 	if a.Value.Kind() == slog.KindAny {
 		if err, ok := a.Value.Any().(error); ok {

@@ -8,12 +8,13 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 )
 
-// Deletion is what delete topic prints.
+// Deletion describes a deleted topic.
 type Deletion struct {
 	Topic   string `json:"topic"`
 	Rows    int64  `json:"rows"`
 	Deleted bool   `json:"deleted"`
-	// Jobs were trained on the topic. Their versions, snapshots and dead letters still hold some of its rows.
+	// Jobs lists the jobs that were trained on the topic. Their versions, snapshots and dead letters still hold some of its
+	// rows.
 	Jobs []string `json:"jobs,omitempty"`
 }
 

@@ -51,7 +51,7 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 	return nil
 }
 
-// cursor is a partition being read row by row.
+// cursor reads a partition row by row.
 type cursor struct {
 	r   source.Reader
 	end int64
@@ -59,7 +59,7 @@ type cursor struct {
 	at  int
 }
 
-// next returns a batch and which of its rows is the next one; nil at the end.
+// next returns the batch that holds the next row, and the row's index in it. The batch is nil at the end of the partition.
 func (p *cursor) next(ctx context.Context, most int) (arrow.RecordBatch, int, error) {
 	for p.rec == nil || p.at >= int(p.rec.NumRows()) {
 		p.release()

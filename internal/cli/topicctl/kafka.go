@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// kafkaJob returns a job that reads a topic as the flags say, or nil if they do not mention Kafka.
+// kafkaJob returns a spec whose stream is the Kafka topic that the options describe, or nil if they set neither Kafka nor
+// Job.
 func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 	k, p, topic := o.Kafka, &o.Target, o.Name
 	switch {
@@ -29,7 +30,7 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 		if k.Format, err = kafka.Detect(ctx, kafka.Config{Spec: k}, topic); err != nil {
 			return nil, err
 		}
-		k.Compacted = true // showing a topic replays nothing
+		k.Compacted = true // a compacted topic is acceptable, because it is only shown
 		return &tidemill.Spec{Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: topic, Kafka: k}}, nil
 	case o.Job == "":
 		return nil, nil

@@ -15,13 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/topics"
 )
 
-// Column is one column of a topic, for people and JSON.
+// Column is the name and the type of a topic's column.
 type Column struct {
 	Name string `json:"name"`
 	Type string `json:"type"`
 }
 
-// Columns lists a schema.
+// Columns lists the columns of a schema.
 func Columns(s *arrow.Schema) []Column {
 	out := []Column{}
 	for _, f := range s.Fields() {
@@ -30,11 +30,11 @@ func Columns(s *arrow.Schema) []Column {
 	return out
 }
 
-// Description is what topic prints.
+// Description is the JSON output of the command topic.
 type Description struct {
 	Topic      string       `json:"topic"`
 	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // numbers of partitions before it grew
+	Former     []int        `json:"former,omitempty"` // earlier numbers of partitions, oldest first
 	Identity   string       `json:"identity"`
 	First      tidemill.Cut `json:"first"`
 	Next       tidemill.Cut `json:"next"`
@@ -42,7 +42,7 @@ type Description struct {
 	Keep       *Retention   `json:"keep,omitempty"`
 }
 
-// Retention is source.Keep as topic prints it.
+// Retention is the JSON form of source.Keep.
 type Retention struct {
 	Age   string `json:"age,omitempty"`
 	Bytes int64  `json:"bytes,omitempty"`

@@ -9,16 +9,16 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// stream asks the node in the data directory how much room its stream has left.
+// stream checks the free space of the stream, using the metrics of the node in the data directory.
 func (e *exam) stream(ctx context.Context) {
 	if !e.running || e.info.HTTP == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := e.ask(ctx, http.MethodGet)
+	resp, err := e.requestMetrics(ctx, http.MethodGet)
 	if err != nil {
-		return // who does not answer is reported with the cluster
+		return // the cluster check reports a node that does not answer
 	}
 	defer resp.Body.Close()
 	m, err := process.ParseMetrics(resp.Body)
@@ -27,7 +27,7 @@ func (e *exam) stream(ctx context.Context) {
 	}
 	stored, bound := int64(m.Sum("tidemill_stream_stored_bytes")), int64(m.Sum("tidemill_stream_bound_bytes"))
 	if bound == 0 {
-		return // it is elsewhere
+		return // another node hosts the stream
 	}
 	largest := diskspace.Topic{}
 	for _, s := range m {
@@ -37,16 +37,16 @@ func (e *exam) stream(ctx context.Context) {
 	}
 	const detail = "%.1f of %.1f MiB are used"
 	mib := func(n int64) float64 { return float64(n) / (1 << 20) }
-	who, remedy := "", "give the stream more room (--max-store, --max-disk, a larger disk)"
+	largestTopic, remedy := "", "give the stream more space (--max-store, --max-disk, a larger disk)"
 	if largest.Stay > 0 {
-		who = fmt.Sprintf("; topic %s keeps %.1f MiB, since %s", largest.Topic, mib(largest.Stay), largest.Why())
+		largestTopic = fmt.Sprintf("; topic %s keeps %.1f MiB, since %s", largest.Topic, mib(largest.Stay), largest.Why())
 		remedy = largest.Remedy() + ", or " + remedy
 	}
 	switch diskspace.Decide(diskspace.State{Limit: bound, Stored: stored}).Level {
 	case diskspace.Full:
-		e.note("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), who)
+		e.note("stream", Fail, detail+", and new rows are refused%s", remedy, mib(stored), mib(bound), largestTopic)
 	case diskspace.Tight:
-		e.note("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), who)
+		e.note("stream", Warn, detail+"%s", remedy, mib(stored), mib(bound), largestTopic)
 	default:
 		e.note("stream", OK, detail, "", mib(stored), mib(bound))
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// A stream that fills is reported with the topic that keeps the room, why, and the commands that free it.
+// The finding for a nearly full stream names the topic that retains the most, the reason, and the commands that free
+// the space.
 func TestFullStreamNamesTheTopic(t *testing.T) {
 	for _, c := range []struct {
 		stored  int
