@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +33,7 @@ func newBacktest(a *app) *cobra.Command {
 		Use:   "backtest JOB… [FILE|TOPIC]",
 		Short: "Replay history and measure what clients would have got from jobs and model files",
 		Long: `Replay labelled rows in event time, and print the loss of the answers that clients would have got,
-in all and by period. Each loss is compared with a constant, with the last known label and with the
+in all and by period. Each loss is compared with the baseline, with the last known label and with the
 other JOBs, with a 95 % confidence interval for each difference. The cluster is not changed, and is
 not needed if all arguments are files.
 
@@ -73,10 +72,10 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl := cmd.Flags()
 	fl.StringVar(&f.from, "from", "", "where scoring begins; earlier rows only train (default: after a tenth of the rows)")
 	fl.StringVar(&f.until, "until", "", "where scoring ends (default: after the last row)")
-	fl.StringVar(&f.delay, "delay", "", "how late labels arrive: 0, a duration such as 7d, a count such as '50 rows', or forever (default: as the jobs say)")
+	fl.StringVar(&f.delay, "delay", "", "how late labels arrive: 0, a duration such as 7d, a count such as '50 rows', or forever (default: the jobs' label delay)")
 	fl.StringVar(&f.period, "period", "", "length of a period, such as 1d or '5000 rows' (default: at most 24 periods)")
 	fl.StringVar(&f.time, "time", "", "column with the event time (default: the jobs' time column, or a timestamp column whose values rise)")
-	fl.Int64Var(&f.step, "step", 0, "labels between two updates of the served model (default: as many as hardly change the loss)")
+	fl.Int64Var(&f.step, "step", 0, "labels between two updates of the served model (default: the most that barely changes the loss)")
 	fl.StringVar(&f.html, "html", "", "also write the tables and charts to this file")
 	fl.StringVar(&in.Rows, "rows", "", "file or topic with the rows, instead of the last argument")
 	fl.StringVar(&in.Labels, "labels", "", "file or topic with the labels of a label join (default: the topic in the statement)")
@@ -84,6 +83,7 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	fl.StringVar(&in.Import.Label, "label", "", "column that model files predict, if no JOB is a job")
 	fl.StringSliceVar(&in.Import.Columns, "columns", nil, "input columns in order, for model files that do not name them")
 	fl.StringVar(&in.Import.Positive, "positive", "", "class in the model files that corresponds to the positive label (default: the class of the same name)")
+	group(cmd, inputGroup, "format")
 	return cmd
 }
 
@@ -143,24 +143,21 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 	}
 	return a.result(r, func(w io.Writer) {
 		for _, line := range r.Summary() {
-			fmt.Fprintln(w, display.Cell(line))
+			display.Paragraph(w, "", display.Cell(line))
 		}
 		for _, t := range r.Tables() {
 			fmt.Fprintf(w, "\n%s\n", t.Title)
-			columns := tabwriter.NewWriter(w, 0, 0, 0, ' ', 0)
-			for _, row := range append([][]string{t.Head}, t.Rows...) {
-				for _, text := range row[:len(row)-1] {
-					fmt.Fprintf(columns, "  %s\t", display.Cell(text))
-				}
-				fmt.Fprintf(columns, "  %s\n", display.Cell(row[len(row)-1]))
+			rows := append([][]string{t.Head}, t.Rows...)
+			for i, row := range rows {
+				rows[i] = append([]string{"  " + row[0]}, row[1:]...)
 			}
-			_ = columns.Flush()
+			display.Grid(w, rows[0], rows[1:])
 		}
 		if len(r.Notes) > 0 {
 			fmt.Fprintln(w)
 		}
 		for _, note := range r.Notes {
-			fmt.Fprintln(w, "note:", display.Cell(note))
+			display.Paragraph(w, "note: ", display.Cell(note))
 		}
 		if page != "" {
 			fmt.Fprintf(w, "\nThe charts are in %s.\n", page)

@@ -37,7 +37,7 @@ must host the object store (role stream); otherwise name the store with --store.
 				a.notef("retention was not suspended during the backup, which is complete nevertheless: %s", t.NotHeld)
 			}
 			return a.result(t, func(w io.Writer) {
-				fmt.Fprintf(w, "backup %d of %s: %s files and %s appends were new, %.1f MiB\n", t.Number, display.Time(t.At), display.Count(int64(t.Blobs)), display.Count(t.Messages), float64(t.Bytes)/(1<<20))
+				fmt.Fprintf(w, "backup %d of %s: copied %s new files and %s new appends, %.1f MiB\n", t.Number, display.Time(t.At), display.Count(int64(t.Blobs)), display.Count(t.Messages), float64(t.Bytes)/(1<<20))
 			})
 		},
 	}

@@ -45,13 +45,13 @@ With --prune, delete the old backups and the files that only they use. A backup 
 			case prune && (verify || cmd.Flags().Changed("at")):
 				return tidemill.Invalid("--prune cannot be combined with --verify or --at", "run the command twice")
 			case byCount && last < 1:
-				return tidemill.Invalid("--keep-last %d", "keep at least 1 backup", last)
+				return tidemill.Invalid("--keep-last %d is too small", "keep at least 1 backup", last)
 			}
 			keep := backup.Keep{Last: last}
 			if byAge {
 				d, err := parse.Age(age)
 				if err != nil || d <= 0 {
-					return tidemill.Invalid("--keep-for %q is no age", "write it as 36h, 7d or 4w", age)
+					return tidemill.Invalid("--keep-for %q is not a duration", "write it as 36h, 7d or 4w", age)
 				}
 				keep.Since = time.Now().Add(-d)
 			}

@@ -52,11 +52,11 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if seconds < 1 || runs < 1 || rate < 1 || every <= 0 {
-				return tidemill.Invalid("--seconds, --runs, --rate and --every are above 0", "leave them out for their defaults")
+				return tidemill.Invalid("--seconds, --runs, --rate and --every must be above 0", "leave them out for their defaults")
 			}
 			for _, k := range kinds {
 				if !slices.Contains(bench.FaultKinds(), k) {
-					return tidemill.Invalid("--faults %q", "use "+strings.Join(bench.FaultKinds(), ", "), k)
+					return tidemill.Invalid("unknown fault %q", "use "+strings.Join(bench.FaultKinds(), ", "), k)
 				}
 			}
 			if !cmd.Flags().Changed("seed") {
@@ -82,7 +82,7 @@ process exited unexpectedly. In that case the logs of all processes are kept.`,
 				}
 			}
 			if failed > 0 {
-				return fmt.Errorf("%d of %d runs did wrong: %w", failed, runs, tidemill.ErrCorrupt)
+				return fmt.Errorf("%d of %d runs have failed; see the problems above: %w", failed, runs, tidemill.ErrCorrupt)
 			}
 			return nil
 		},
@@ -121,7 +121,7 @@ func printChaos(w io.Writer, r *bench.ChaosResult) {
 	}
 	slices.Sort(faults)
 	fmt.Fprintf(w, "  faults    %s\n", strings.Join(faults, ", "))
-	fmt.Fprintf(w, "  requests  %s, %d answered by the second replica asked, %d failed; %d versions answered\n",
+	fmt.Fprintf(w, "  requests  %s, %d retried on the second replica, %d failed; %d versions answered\n",
 		display.Count(r.Requests), r.RequestsRetried, r.RequestsFailed, r.Versions)
 	if r.RequestsDuringRestore > 0 {
 		fmt.Fprintf(w, "            %d got no answer while the replicas loaded a restored store\n", r.RequestsDuringRestore)
@@ -159,12 +159,12 @@ processes. Clients request predictions throughout.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Rows < 1 || cfg.Repeat < 1 || cfg.Rate < 1 {
-				return tidemill.Invalid("--rows, --repeat and --rate are at least 1", "leave them out for their defaults")
+				return tidemill.Invalid("--rows, --repeat and --rate must be at least 1", "leave them out for their defaults")
 			}
 			known := []string{"worker", "ps", "trainer", bench.RoleAll}
 			for _, r := range cfg.Roles {
 				if !slices.Contains(known, r) {
-					return tidemill.Invalid("--role %q", "use "+strings.Join(known, ", "), r)
+					return tidemill.Invalid("unknown role %q", "use "+strings.Join(known, ", "), r)
 				}
 			}
 			cfg.Events = a.event
@@ -191,7 +191,7 @@ func printRecovery(w io.Writer, r *bench.RecoveryResult, roles []string) {
 		s := r.RecoverySeconds[role]
 		fmt.Fprintf(w, "  %-8s median %.2f s of %d, at most %.2f s\n", role, s.Median, s.Count, s.Max)
 	}
-	fmt.Fprintf(w, "  serving  %s requests, %d asked again, %d failed\n", display.Count(r.Requests), r.RequestsRetried, r.RequestsFailed)
+	fmt.Fprintf(w, "  serving  %s requests, %d retried, %d failed\n", display.Count(r.Requests), r.RequestsRetried, r.RequestsFailed)
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  PROBLEM  %s\n", p)
 	}

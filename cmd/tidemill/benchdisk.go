@@ -36,7 +36,7 @@ kept.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if seconds < 1 || cfg.Kills < 0 {
-				return tidemill.Invalid("--seconds is above 0, and --kills not below", "leave them out for their defaults")
+				return tidemill.Invalid("--seconds must be above 0, and --kills must not be negative", "leave them out for their defaults")
 			}
 			if cfg.Disk, err = parse.Bytes(disk); err != nil {
 				return err
@@ -56,7 +56,7 @@ kept.`,
 				return err
 			}
 			if !res.Passed() {
-				return fmt.Errorf("the node did wrong: %w", tidemill.ErrCorrupt)
+				return fmt.Errorf("the run has failed; see the problems above: %w", tidemill.ErrCorrupt)
 			}
 			return nil
 		},
@@ -73,13 +73,13 @@ kept.`,
 }
 
 func printDisk(w io.Writer, r *bench.SmallDiskResult) {
-	fmt.Fprintf(w, "a disk of %s, %s of rows in %.0f s: %s rows acknowledged, %s appends refused and made again\n",
+	fmt.Fprintf(w, "a disk of %s, %s of rows in %.0f s: %s rows acknowledged, %s appends refused and retried\n",
 		display.Size(r.Disk), display.Size(r.Produced), r.Seconds, display.Count(r.Rows), display.Count(r.Refused))
-	fmt.Fprintf(w, "  in use    %s at most, %s on average once it had filled, %s at the end\n", display.Size(r.Most), display.Size(r.Mean), display.Size(r.Last))
+	fmt.Fprintf(w, "  disk use  %s at most, %s on average once the disk had filled, %s at the end\n", display.Size(r.Most), display.Size(r.Mean), display.Size(r.Last))
 	fmt.Fprintf(w, "  requests  %s, answered by %s versions; the longest took %.2f s\n", display.Count(r.Requests), display.Count(int64(r.Versions)), r.LongestAnswer)
-	fmt.Fprintf(w, "  pauses    of training %.2f s at most, between versions that answered %.2f s\n", r.LongestTraining, r.LongestVersion)
+	fmt.Fprintf(w, "  pauses    at most %.2f s in training, and %.2f s between serving versions\n", r.LongestTraining, r.LongestVersion)
 	for _, k := range r.Kills {
-		fmt.Fprintf(w, "  killed    with %s in use: ready after %.1f s, trained on after %.1f s, answered with a newer version after %.1f s\n", display.Size(k.Used), k.Ready, k.Trained, k.Version)
+		fmt.Fprintf(w, "  killed    with %s in use: ready after %.1f s, training after %.1f s, answered with a newer version after %.1f s\n", display.Size(k.Used), k.Ready, k.Trained, k.Version)
 	}
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  PROBLEM   %s\n", p)

@@ -44,7 +44,7 @@ print only the first table.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cfg.Candidates < 1 || rows < 1 || !(cfg.Gate.Alpha > 0 && cfg.Gate.Alpha < 1) {
-				return tidemill.Invalid("--candidates and --rows are above 0, and --alpha between 0 and 1", "leave them out for their defaults")
+				return tidemill.Invalid("--candidates and --rows must be above 0, and --alpha between 0 and 1", "leave them out for their defaults")
 			}
 			changed := cmd.Flags().Changed
 			narrowed := changed("streams") || changed("candidates")

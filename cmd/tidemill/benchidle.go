@@ -72,8 +72,8 @@ memory of the idle process.`,
 }
 
 func printIdle(w io.Writer, r *bench.IdleResult) {
-	fmt.Fprintf(w, "%s models, %s jobs, nothing to do for %.0f s\n", display.Count(int64(r.Models)), display.Count(int64(r.Jobs)), r.Seconds)
+	fmt.Fprintf(w, "%s models, %s jobs, idle for %.0f s\n", display.Count(int64(r.Models)), display.Count(int64(r.Jobs)), r.Seconds)
 	fmt.Fprintf(w, "  CPU      %.2f %% of a core\n", r.CPUPercent)
-	fmt.Fprintf(w, "  memory   %.0f MB, %.2f MB a model; %.0f MB without any\n", float64(r.Bytes)/1e6, r.BytesPerModel/1e6, float64(r.EmptyBytes)/1e6)
+	fmt.Fprintf(w, "  memory   %.0f MB, %.2f MB per model; %.0f MB without models\n", float64(r.Bytes)/1e6, r.BytesPerModel/1e6, float64(r.EmptyBytes)/1e6)
 	fmt.Fprintf(w, "  threads  %s goroutines\n", display.Count(int64(r.Goroutines)))
 }

@@ -29,7 +29,7 @@ and how much memory each process needs.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Jobs < 1 || cfg.Rows < 1 || cfg.Rounds < 1 {
-				return tidemill.Invalid("--jobs, --rows and --rounds are at least 1", "leave them out for their defaults")
+				return tidemill.Invalid("--jobs, --rows and --rounds must be at least 1", "leave them out for their defaults")
 			}
 			cfg.Events = a.event
 			res, err := benchrun.ManyJobs(cmd.Context(), a.console(), cfg, dir)
@@ -75,7 +75,7 @@ row or counted one twice.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Rate < 1 || cfg.Pairs < 1 || cfg.Period <= 0 {
-				return tidemill.Invalid("--rate, --backups and --period are above 0", "leave them out for their defaults")
+				return tidemill.Invalid("--rate, --backups and --period must be above 0", "leave them out for their defaults")
 			}
 			cfg.Events = a.event
 			res, err := benchrun.Backup(cmd.Context(), a.console(), cfg, dir)

@@ -38,7 +38,7 @@ every round.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Rules < 1 || cfg.Rows < 1 || cfg.Rate < 1 {
-				return tidemill.Invalid("--rules, --rows and --rate are at least 1", "leave them out for their defaults")
+				return tidemill.Invalid("--rules, --rows and --rate must be at least 1", "leave them out for their defaults")
 			}
 			if cfg.Dir, err = benchrun.Dir("", "partitions"); err != nil {
 				return err

@@ -40,7 +40,7 @@ op=http post JSON lines and CSV from two clients, in requests of 1,000 rows with
 			}
 			if data != "" {
 				if cmd.Flags().Changed("generator") {
-					return tidemill.Invalid("--data and --generator at once", "give one or the other")
+					return tidemill.Invalid("--data and --generator cannot be combined", "give one or the other")
 				}
 				opened, err := generators.OpenFile(data, cfg.Rows, parquet.Open)
 				if err != nil {
@@ -124,7 +124,7 @@ all copies, and the time of the copies and the kernels separately.` + suiteOutpu
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if device != "" && device != tidemill.DeviceCPU {
 				if gpu.Device = device; gpu.Batch < 1 || gpu.Steppers < 1 {
-					return tidemill.Invalid("--batch and --steppers are at least 1", "leave them out for their defaults")
+					return tidemill.Invalid("--batch and --steppers must be at least 1", "leave them out for their defaults")
 				}
 				return a.suite(&f, func(string) (*report.Report, error) {
 					gpu.Runs, gpu.Least = f.Runs, cfg.Least
@@ -138,7 +138,7 @@ all copies, and the time of the copies and the kernels separately.` + suiteOutpu
 			for _, name := range levels {
 				l, ok := kernel.ParseLevel(name)
 				if !ok || l > kernel.Best() {
-					return tidemill.Invalid("--level %q", "this machine has "+strings.Join(offered, ", "), name)
+					return tidemill.Invalid("--level %q is not supported", "this machine has "+strings.Join(offered, ", "), name)
 				}
 				cfg.Levels = append(cfg.Levels, l)
 			}

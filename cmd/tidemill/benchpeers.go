@@ -45,7 +45,7 @@ Use --only to leave it out.`,
   tidemill bench peers --models logistic,deepfm --sources parquet
   tidemill bench peers --models history --ratings ml-100k-events.csv
   tidemill bench peers --models deepfm --batch 512,2048,8192 --html peers.html
-  tidemill bench peers --models deepfm-tensorflow --batch 2048 # the engine tensorflow beside TensorFlow alone`,
+  tidemill bench peers --models deepfm-tensorflow --batch 2048 # the engine tensorflow against plain TensorFlow`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if cfg.Binary, err = benchrun.Executable(); err != nil {

@@ -40,15 +40,15 @@ Losses are means: log loss, or half the squared error. With --json the output is
 The table of the first two protocols has these columns.
 
   LOSS      loss of the model in training
-  CONSTANT  loss of the best constant prediction
-  SERVED    loss that clients would have seen; the constant answers until a version serves
+  BASELINE  loss of the best constant prediction
+  SERVED    loss that clients would have seen; the baseline answers until a version serves
   NEWEST    the same if every version had served as soon as it was created
   BEHIND    median number of rows between a row and the first version trained on it
   LATER     loss on the last 30 % of the rows, of the version serving after the first 70 %
   BOOSTING  the same for gradient boosting
 
 The stream protocol has a table of its own. STALE is the share of the rows that were answered by the
-constant, or by a model that lacked earlier chunks.
+baseline, or by a model that lacked earlier chunks.
 
 By default the online protocol trains at full speed, so versions lag by more rows than they would in
 production. With --rate N a node receives N rows per second, and a prediction is requested for each
@@ -68,7 +68,7 @@ package index.`,
 		Args: args(0, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
 			if (len(given) > 0) != (cfg.Label != "") {
-				return tidemill.Invalid("a file and its label go together", "give FILE --label COLUMN, or neither")
+				return tidemill.Invalid("FILE and --label must be given together", "give FILE --label COLUMN, or neither")
 			}
 			if len(given) > 0 {
 				if err := input.Check(given); err != nil {
@@ -79,7 +79,7 @@ package index.`,
 				}
 			}
 			if cfg.Rate < 0 {
-				return tidemill.Invalid("--rate is not negative", "leave it out to learn as fast as that goes")
+				return tidemill.Invalid("--rate must not be negative", "leave it out to train at full speed")
 			}
 			if cfg.Binary == "" {
 				if cfg.Binary, err = benchrun.Executable(); err != nil {
@@ -155,7 +155,7 @@ func printQualityStreams(w io.Writer, results []bench.QualityResult) {
 		}
 		rows = append(rows, append(row, cmp.Or(r.Error, r.Missing["stream"])))
 	}
-	display.Table(w, "SET PREDICTED SERVED STALE CONSTANT LAST-LABEL BEST-RIVER LIGHTGBM NOTE", rows)
+	display.Table(w, "SET PREDICTED SERVED STALE BASELINE LAST-LABEL BEST-RIVER LIGHTGBM NOTE", rows)
 }
 
 // leastLoss returns the least loss among the peers whose names begin with prefix.
@@ -177,9 +177,9 @@ func printQuality(w io.Writer, results []bench.QualityResult) {
 		return display.Short(*x)
 	}
 	several := slices.ContainsFunc(results, func(r bench.QualityResult) bool { return r.WorstServed != nil })
-	head := "SET ROWS LOSS CONSTANT SERVED NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
+	head := "SET ROWS LOSS BASELINE SERVED NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
 	if several {
-		head = "SET ROWS LOSS CONSTANT SERVED WORST/CONSTANT NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
+		head = "SET ROWS LOSS BASELINE SERVED WORST/BASELINE NEWEST BEHIND LATER BOOSTING BEST-PEER PEER"
 	}
 	var rows [][]string
 	for _, r := range results {

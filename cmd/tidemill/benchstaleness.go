@@ -37,11 +37,11 @@ served, and the only snapshot is taken at the end.`,
 			}
 			for _, s := range cfg.Staleness {
 				if s < -1 {
-					return tidemill.Invalid("--staleness %d", "give 0, a number of batches, or -1 for no bound", s)
+					return tidemill.Invalid("--staleness %d is out of range", "give 0, a number of batches, or -1 for no bound", s)
 				}
 			}
 			if cfg.Partitions < 1 || cfg.Slots < 1 || cfg.Runs < 1 || cfg.Batch < 0 || cfg.Rows < 0 {
-				return tidemill.Invalid("--partitions, --slots and --runs are at least 1, --batch and --rows not negative", "leave them out for their defaults")
+				return tidemill.Invalid("--partitions, --slots and --runs must be at least 1, and --batch and --rows must not be negative", "leave them out for their defaults")
 			}
 			dir, err := benchrun.Dir("", "staleness")
 			if err != nil {

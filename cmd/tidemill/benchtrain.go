@@ -41,7 +41,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if runs < 1 || cfg.Rows < 1 || cfg.Partitions < 1 || cfg.Slots < 1 || job.Batch < 0 {
-				return tidemill.Invalid("--rows, --runs, --partitions, --slots and --batch are at least 1", "leave them out for their defaults")
+				return tidemill.Invalid("--rows, --runs, --partitions, --slots and --batch must be at least 1", "leave them out for their defaults")
 			}
 			if file != "" {
 				err = benchrun.ReadJob(&cfg, file)
@@ -59,7 +59,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 			}
 			if profile != "" || memory != "" {
 				if runs > 1 {
-					return tidemill.Invalid("profiles of %d runs", "profile one run", runs)
+					return tidemill.Invalid("cannot profile %d runs", "profile one run", runs)
 				}
 				for name, w := range map[string]*io.Writer{profile: &cfg.Profile, memory: &cfg.Memory} {
 					if name == "" {
@@ -77,7 +77,7 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 			cfg.MemoryLimit = int64(max(0, limit)) << 20
 			b := a.console().NewBar()
 			cfg.Producing = func(rows int64) {
-				b.Show(float64(rows)/float64(cfg.Rows), fmt.Sprintf("%s of %s rows made", display.Count(rows), display.Count(cfg.Rows)))
+				b.Show(float64(rows)/float64(cfg.Rows), fmt.Sprintf("%s of %s rows generated", display.Count(rows), display.Count(cfg.Rows)))
 			}
 			for range runs {
 				res, err := bench.Train(cmd.Context(), cfg)

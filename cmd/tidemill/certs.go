@@ -2,11 +2,9 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,7 +42,7 @@ this key can sign a certificate for any role.`,
 		Args: args(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			if days < 1 || days > 36500 {
-				return tidemill.Invalid("--days %d", "give 1 or more", days)
+				return tidemill.Invalid("--days %d is out of range", "give a number from 1 to 36500", days)
 			}
 			cfg.Life = time.Duration(days) * 24 * time.Hour
 			made, err := rpc.MakeCerts(cfg)
@@ -74,13 +72,13 @@ this key can sign a certificate for any role.`,
 }
 
 func showCerts(w io.Writer, made []rpc.Certificate) {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	var rows [][]string
 	for _, c := range made {
 		roles := strings.Join(slices.Concat(c.Roles, c.Rights), ", ")
 		if roles == "" {
-			roles = "the authority"
+			roles = "certificate authority"
 		}
-		fmt.Fprintf(tw, "%s\t%s\tuntil %s\t%s\n", c.Cert, c.Key, display.Time(c.Expires), roles)
+		rows = append(rows, []string{c.Cert, c.Key, "until " + display.Time(c.Expires), roles})
 	}
-	_ = tw.Flush()
+	display.Grid(w, nil, rows)
 }

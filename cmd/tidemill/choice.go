@@ -47,7 +47,7 @@ func showChoice(w io.Writer, c *tidemill.Choice) {
 		fmt.Fprintf(w, "  … and %d more (%s)\n", len(c.Columns)-columnsShown, strings.Join(parts, ", "))
 	}
 	for _, n := range c.Notes {
-		fmt.Fprintf(w, "  note: %s\n", n)
+		display.Paragraph(w, "  note: ", n)
 	}
 }
 

@@ -66,17 +66,4 @@ func programName(name string) string {
 }
 
 // text returns the writer for results in text form.
-func (a *app) text() io.Writer { return commandWriter{a.out, a.commands} }
-
-// commandWriter applies commands.rewrite to the text of each write. A suggested command must not be split across writes.
-type commandWriter struct {
-	w        io.Writer
-	commands commands
-}
-
-func (c commandWriter) Write(p []byte) (int, error) {
-	if _, err := io.WriteString(c.w, c.commands.rewrite(string(p))); err != nil {
-		return 0, err
-	}
-	return len(p), nil
-}
+func (a *app) text() io.Writer { return display.Rewriter{W: a.out, Rewrite: a.commands.rewrite} }

@@ -23,6 +23,7 @@ func securityFlags(cmd *cobra.Command, s *rpc.Security) {
 	f.StringVar(&s.CA, "tls-ca", "", "PEM file of the trusted certificate authorities")
 	for _, name := range []string{"tls-cert", "tls-key", "tls-ca"} {
 		_ = cmd.MarkFlagFilename(name, "pem", "crt", "key")
+		group(cmd, tlsGroup, name)
 	}
 }
 
@@ -38,14 +39,17 @@ func accessFlags(cmd *cobra.Command, a *broker.Access) {
 	f.StringVar(&a.TLS.CA, "stream-tls-ca", "", "PEM file of the CA that signed the stream's certificate, if it differs from --tls-ca")
 	f.StringVar(&a.TLS.Cert, "stream-tls-cert", "", "PEM file of a client certificate for the stream")
 	f.StringVar(&a.TLS.Key, "stream-tls-key", "", "PEM file of the key for --stream-tls-cert")
+	group(cmd, natsGroup, "stream-user")
 	for _, name := range []string{"stream-password-file", "stream-token-file", "stream-nkey", "stream-creds", "stream-tls-ca", "stream-tls-cert", "stream-tls-key"} {
 		_ = cmd.MarkFlagFilename(name)
+		group(cmd, natsGroup, name)
 	}
 }
 
 // streamFlags adds --stream-url and the flags for authenticating to the stream.
 func streamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 	cmd.Flags().StringVar(url, "stream-url", "", "nats://HOST:PORT of the stream; separate several servers with commas (default: that of the node in --data-dir)")
+	group(cmd, natsGroup, "stream-url")
 	accessFlags(cmd, &p.Access)
 }
 
@@ -53,6 +57,7 @@ func streamFlags(cmd *cobra.Command, p *connect.Target, url *string) {
 func targetFlags(cmd *cobra.Command, p *connect.Target) {
 	cmd.Flags().StringVar(&p.Server, "server", "", "RPC address of any node, HOST:PORT (default: that of the node in --data-dir, else "+node.DefaultRPC+")")
 	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its address is read")
+	group(cmd, serverGroup, "server", "data-dir")
 	securityFlags(cmd, &p.Security)
 }
 
@@ -64,4 +69,12 @@ func completeModel(p *connect.Target) cobra.CompletionFunc {
 		}
 		return p.JobNames(cmd.Context()), cobra.ShellCompDirectiveNoFileComp
 	}
+}
+
+// streamTargetFlags adds the flags of a command that connects only to the stream.
+func streamTargetFlags(cmd *cobra.Command, p *connect.Target, url *string) {
+	streamFlags(cmd, p, url)
+	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
+	group(cmd, serverGroup, "data-dir")
+	securityFlags(cmd, &p.Security)
 }

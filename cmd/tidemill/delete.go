@@ -66,7 +66,7 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if ok, err := a.confirm("Delete " + describeDeletion(d) + ", for good?"); err != nil || !ok {
+				if ok, err := a.confirm("Delete " + describeDeletion(d) + ", permanently?"); err != nil || !ok {
 					return err
 				}
 			}
@@ -86,7 +86,7 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 // describeDeletion lists the contents of a deleted job or model in one phrase.
 func describeDeletion(d jobs.Deletion) string {
 	if d.Kind == "pipe" {
-		return fmt.Sprintf("pipe %s (the topic that it has filled stays)", d.Name)
+		return fmt.Sprintf("pipe %s (the topic that it has filled is kept)", d.Name)
 	}
 	s := fmt.Sprintf("%s %s with ", d.Kind, d.Name)
 	if d.Kind == jobs.DeletesModel {
@@ -127,7 +127,7 @@ and snapshots still hold some of its rows, until you delete the models and jobs 
 		RunE: func(cmd *cobra.Command, given []string) error {
 			name := given[0]
 			confirm := func(rows int64, partitions int) (bool, error) {
-				return a.confirm(fmt.Sprintf("Delete topic %s with its %s rows in %d partitions, for good?", name, display.Count(rows), partitions))
+				return a.confirm(fmt.Sprintf("Delete topic %s with its %s rows in %d partitions, permanently?", name, display.Count(rows), partitions))
 			}
 			if yes {
 				confirm = nil

@@ -52,7 +52,7 @@ example in a script, the demo exits after the last event unless you pass --exit=
 				return err
 			}
 			if rows < 0 || rate < 0 {
-				return tidemill.Invalid("--rows and --rate are not negative", "leave them out for the whole stream at its own pace")
+				return tidemill.Invalid("--rows and --rate must not be negative", "leave them out for the whole stream at its own pace")
 			}
 			log := slog.New(slog.DiscardHandler)
 			if logLevel != "" {
@@ -80,11 +80,11 @@ example in a script, the demo exits after the last event unless you pass --exit=
 func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) {
 	dir, err := os.MkdirTemp("", "tidemill-demo-")
 	if err != nil {
-		return fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", patherr.Cause(err))
+		return fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", patherr.Cause(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("the temporary directory is left behind: %w", patherr.Cause(rerr))
+			err = fmt.Errorf("cannot remove the temporary directory: %w", patherr.Cause(rerr))
 		}
 	}()
 	cfg.DataDir = dir
@@ -104,7 +104,7 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 		if exit {
 			return nil
 		}
-		showNextSteps(commandWriter{out, a.commands}, r)
+		showNextSteps(display.Rewriter{W: out, Rewrite: a.commands.rewrite}, r)
 		<-ctx.Done()
 		return nil
 	}
@@ -125,12 +125,12 @@ func (a *app) demo(ctx context.Context, cfg demo.Config, exit bool) (err error) 
 // showDemoResult prints the quality, the versions and the freshness of a finished demo.
 func showDemoResult(w io.Writer, r *demo.Result) {
 	fmt.Fprintf(w, "\n%s: %s events in %.1f s\n", r.Demo, display.Count(r.Examples), r.Seconds)
-	display.Table(w, "  WHAT ACCURACY LOGLOSS", [][]string{
-		{"  predicted before training on it", display.Number(r.Accuracy), display.Number(r.LogLoss)},
-		{"  answered by what served at the time", display.Number(r.ServedAccuracy), display.Number(r.ServedLogLoss)},
-		{"  by the newest version, without a gate", display.Number(r.NewestAccuracy), display.Number(r.NewestLogLoss)},
+	display.Table(w, "  PREDICTOR ACCURACY LOG-LOSS", [][]string{
+		{"  model in training (progressive)", display.Number(r.Accuracy), display.Number(r.LogLoss)},
+		{"  served predictions", display.Number(r.ServedAccuracy), display.Number(r.ServedLogLoss)},
+		{"  newest version, without the gate", display.Number(r.NewestAccuracy), display.Number(r.NewestLogLoss)},
 		{"  repeating the last label", display.Number(r.NoChangeAccuracy), ""},
-		{"  knowing only how often each label is", "", display.Number(r.PriorLogLoss)},
+		{"  constant baseline", "", display.Number(r.PriorLogLoss)},
 	})
 	fmt.Fprintf(w, "  %d versions, of which %d passed the gate; version %d serves\n", len(r.Versions), r.Published, r.Champion)
 	fmt.Fprintf(w, "  %s requests answered, %d failed", display.Count(r.Requests-r.RequestsFailed), r.RequestsFailed)
@@ -138,20 +138,20 @@ func showDemoResult(w io.Writer, r *demo.Result) {
 		fmt.Fprintf(w, " (%s)", r.FirstError)
 	}
 	fmt.Fprintln(w)
-	fresh := "  from an event to a version that knows it: "
+	fresh := "  time until a version trained on an event serves: "
 	if r.FreshnessP50 != nil {
-		fresh += fmt.Sprintf("half of all events within %.2g s", *r.FreshnessP50)
+		fresh += fmt.Sprintf("median %.2g s", *r.FreshnessP50)
 	} else {
-		fresh += "less than half of all events made it into a version that served"
+		fresh += "unknown, as fewer than half of the events reached a serving version"
 	}
 	if r.FreshnessP90 != nil {
-		fresh += fmt.Sprintf(", nine in ten within %.2g s", *r.FreshnessP90)
+		fresh += fmt.Sprintf(", 90th percentile %.2g s", *r.FreshnessP90)
 	}
 	fmt.Fprintln(w, fresh)
 	if r.BehindP50 != nil {
-		fmt.Fprintf(w, "  events that came meanwhile: %s in the median", display.Count(*r.BehindP50))
+		fmt.Fprintf(w, "  the same delay in events: median %s", display.Count(*r.BehindP50))
 		if r.BehindP90 != nil {
-			fmt.Fprintf(w, ", %s for the slowest tenth", display.Count(*r.BehindP90))
+			fmt.Fprintf(w, ", 90th percentile %s", display.Count(*r.BehindP90))
 		}
 		fmt.Fprintln(w)
 	}
@@ -160,7 +160,8 @@ func showDemoResult(w io.Writer, r *demo.Result) {
 // showNextSteps suggests commands to try while the demo's node is running.
 func showNextSteps(w io.Writer, r *demo.Result) {
 	fmt.Fprintf(w, `
-The demo is over. Its node stays up until you press Ctrl-C. See it in a browser at http://%[3]s/, or try in another terminal:
+The demo is over, and its node runs until you press Ctrl-C.
+Open http://%[3]s/ in a browser, or try these commands in another terminal:
   tidemill explain %[1]s --server %[2]s
   tidemill versions %[1]s --server %[2]s
   tidemill job %[1]s --server %[2]s

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/doctor"
 )
 
@@ -54,9 +55,9 @@ Each check reports ok, warn or fail, with a remedy. The exit code is 1 if a chec
 
 func showFindings(w io.Writer, found []doctor.Finding) {
 	for _, f := range found {
-		fmt.Fprintf(w, "%-4s  %s: %s\n", f.Status, f.Check, f.Detail)
+		display.Paragraph(w, fmt.Sprintf("%-4s  ", f.Status), f.Check+": "+f.Detail)
 		if f.Remedy != "" {
-			fmt.Fprintf(w, "      → %s\n", f.Remedy)
+			display.Paragraph(w, "      → ", f.Remedy)
 		}
 	}
 }

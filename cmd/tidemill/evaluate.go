@@ -38,6 +38,8 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	for _, name := range []string{"precision", "recall", "share"} {
 		fl.Lookup(name).DefValue = "" // the help would print []
 	}
+	group(cmd, inputGroup, "format")
+	group(cmd, serverGroup, "serving")
 	cmd.ValidArgsFunction = completeModel(p)
 }
 
@@ -47,14 +49,14 @@ func (f *evaluateFlags) check(cmd *cobra.Command) error {
 	case !cmd.Flags().Changed("bins"):
 		f.Bins = evaluate.AutoBins
 	case f.By == "":
-		return tidemill.Invalid("--bins without --by", "name the column to bin with --by")
+		return tidemill.Invalid("--bins needs --by", "name the column to bin with --by")
 	case f.Bins < 0 || f.Bins > evaluate.MaxGroups:
-		return tidemill.Invalid("--bins %d", "give a number from 0 to 1000", f.Bins)
+		return tidemill.Invalid("--bins %d is out of range", "give a number from 0 to 1000", f.Bins)
 	}
 	for i, metric := range []string{evaluate.Precision, evaluate.Recall, evaluate.Share} {
 		for _, wanted := range [][]float64{f.precision, f.recall, f.share}[i] {
 			if !(wanted > 0 && wanted <= 1) {
-				return tidemill.Invalid("--%s %v", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
+				return tidemill.Invalid("--%s %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
 			}
 			f.Goals = append(f.Goals, evaluate.Goal{Metric: metric, Wanted: wanted})
 		}

@@ -15,11 +15,11 @@ import (
 func showEvaluation(w io.Writer, e *replay.Evaluation) {
 	who := "version " + strconv.FormatInt(e.Version, 10)
 	if e.Version == 0 {
-		who = "the constant that answers in its place"
+		who = "the baseline, which serves in place of a version"
 	}
 	fmt.Fprintf(w, "%s, %s, on %s rows\n", e.Model, who, display.Count(e.Rows))
 	for _, remark := range e.Remarks(display.Count) {
-		fmt.Fprintf(w, "  %s\n", display.Cell(remark))
+		display.Paragraph(w, "  ", display.Cell(remark))
 	}
 	var lines [][]string
 	line := func(what string, v, constant *float64) {
@@ -37,15 +37,15 @@ func showEvaluation(w io.Writer, e *replay.Evaluation) {
 	line("mean absolute error", e.MAE, nil)
 	line("mean error", e.MeanError, nil)
 	line("R²", e.R2, nil)
-	display.Table(w, "WHAT MODEL CONSTANT", lines)
+	display.Table(w, "METRIC MODEL BASELINE", lines)
 	showThresholds(w, e)
 	if len(e.Calibration) > 0 {
 		lines = nil
 		for _, b := range e.Calibration {
 			lines = append(lines, []string{fmt.Sprintf("%.1f to %.1f", b.From, b.To), display.Count(b.Rows), display.Figure(&b.Mean), display.Figure(&b.True)})
 		}
-		fmt.Fprintf(w, "\nWhat was predicted, and how often it was %s\n", e.Positive)
-		display.Table(w, "PREDICTED ROWS MEAN TRUE", lines)
+		fmt.Fprintf(w, "\nCalibration: predicted probability and observed rate of %s\n", e.Positive)
+		display.Table(w, "PROBABILITY ROWS PREDICTED OBSERVED", lines)
 	}
 	if len(e.Classes) > 0 {
 		lines = nil
@@ -68,7 +68,7 @@ func showThresholds(w io.Writer, e *replay.Evaluation) {
 		lines = append(lines, []string{display.Figure(&t.At), display.Figure(t.Precision), display.Figure(t.Recall), display.Figure(&t.Share)})
 	}
 	fmt.Fprintf(w, "\nPrecision and recall of %s by threshold (%s positive rows)\n", e.Positive, display.Count(*e.Positives))
-	display.Table(w, "FROM PRECISION RECALL SHARE-OF-ROWS", lines)
+	display.Table(w, "THRESHOLD PRECISION RECALL FLAGGED", lines)
 	if len(e.Choices) == 0 {
 		return
 	}
@@ -81,7 +81,7 @@ func showThresholds(w io.Writer, e *replay.Evaluation) {
 		lines = append(lines, line)
 	}
 	fmt.Fprintln(w)
-	display.Table(w, "WANTED THRESHOLD PRECISION RECALL SHARE-OF-ROWS", lines)
+	display.Table(w, "GOAL THRESHOLD PRECISION RECALL FLAGGED", lines)
 }
 
 func showGroups(w io.Writer, e *replay.Evaluation) {
@@ -100,17 +100,17 @@ func showGroups(w io.Writer, e *replay.Evaluation) {
 		line := []string{display.Clip(s.Value, 40), display.Count(s.Rows)}
 		switch {
 		case e.RMSE != nil:
-			head, line = "RMSE CONSTANT MAE MEAN-ERROR", append(line, display.Figure(s.RMSE), display.Figure(s.ConstantRMSE), display.Figure(s.MAE), display.Figure(s.MeanError))
+			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.Figure(s.RMSE), display.Figure(s.ConstantRMSE), display.Figure(s.MAE), display.Figure(s.MeanError))
 		case s.Positives != nil:
-			head = "POSITIVES LOG-LOSS CONSTANT AUC AVERAGE-PRECISION ACCURACY"
+			head = "POSITIVES LOG-LOSS BASELINE AUC AVERAGE-PRECISION ACCURACY"
 			line = append(line, display.Count(*s.Positives), display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.AveragePrecision), display.Figure(s.Accuracy))
 		default:
-			head, line = "LOG-LOSS CONSTANT AUC ACCURACY", append(line, display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.Accuracy))
+			head, line = "LOG-LOSS BASELINE AUC ACCURACY", append(line, display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.Accuracy))
 		}
 		lines = append(lines, line)
 	}
 	fmt.Fprintln(w)
-	display.Table(w, strings.ReplaceAll(e.By, " ", "\u00a0")+" ROWS "+head, lines)
+	display.Grid(w, append([]string{e.By, "ROWS"}, strings.Fields(head)...), lines)
 	if more := len(e.Slices) - len(shown); more > 0 {
 		fmt.Fprintf(w, "%d more values: --json lists them\n", more)
 	}

@@ -48,5 +48,5 @@ func listEvents(w io.Writer, all []jobrecord.Event) {
 	for _, h := range all {
 		rows = append(rows, []string{display.Time(h.At), h.Kind, h.What})
 	}
-	display.Table(w, "TIME EVENT WHAT", rows)
+	display.Table(w, "TIME EVENT DETAILS", rows)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/start"
+	"github.com/tidemill/tidemill/internal/errtext"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
@@ -66,7 +67,7 @@ func exitCode(err error) int {
 
 // fail prints err on standard error. With --json it also prints an error object on standard output.
 func (a *app) fail(err error) {
-	text := a.commands.rewrite(message(err))
+	text := a.commands.rewrite(errtext.WithoutKind(message(err)))
 	fmt.Fprintf(a.err, "tidemill: %s\n", strings.ReplaceAll(text, "\n", "\n  "))
 	if a.json {
 		_ = json.NewEncoder(a.out).Encode(struct {
@@ -108,6 +109,10 @@ func usageError(cmd *cobra.Command, err error) error {
 	return &tidemill.InputError{What: what, Remedy: remedy}
 }
 
+// otherCommands maps the commands that users know from other tools to the closest command of this program.
+var otherCommands = map[string]string{"models": "jobs", "status": "jobs", "list": "jobs", "stop": "job", "train": "learn", "fit": "learn"}
+
+// nearestCommand returns the command to suggest for the parser's error what, or "" if there is none.
 func nearestCommand(cmd *cobra.Command, what string) string {
 	quoted := strings.SplitN(what, `"`, 3)
 	if len(quoted) < 3 {
@@ -118,6 +123,9 @@ func nearestCommand(cmd *cobra.Command, what string) string {
 		if !c.Hidden {
 			names = append(names, c.Name())
 		}
+	}
+	if name := otherCommands[quoted[1]]; slices.Contains(names, name) {
+		return name
 	}
 	return tidemill.Nearest(quoted[1], names)
 }

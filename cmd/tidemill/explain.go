@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 func newExplain(a *app) *cobra.Command {
@@ -28,13 +29,13 @@ stream it was trained on, and its parent version. Without @V this is the serving
 newest one if none serves.
 
 With --row or --file, explain a prediction instead. The rows are sent to serving, as with tidemill
-predict. For each row, the first table shows the columns that the model computed (such as a card's
+predict. For each row, the first part shows the columns that the model computed (such as a card's
 number of payments in the last hour), the time up to which windowed aggregates are current, and the
 prediction.
 
-The second table shows each column's contribution to the prediction (Shapley values). The base value
+The second part shows each column's contribution to the prediction (Shapley values). The base value
 is the mean output on a sample of the topic's recent rows. The base value and the contributions add
-up to the log-odds of the named class, or to the predicted number. A third table shows the words of
+up to the log-odds of the named class, or to the predicted number. A third part shows the words of
 a text that change the prediction the most.`,
 		Example: `  tidemill explain clicks
   tidemill explain clicks@12 --json
@@ -47,7 +48,7 @@ a text that change the prediction the most.`,
 			}
 			for _, name := range []string{"serving", "format"} {
 				if cmd.Flags().Changed(name) {
-					return tidemill.Invalid("--%s without rows", "add --row or --file to name the rows to explain", name)
+					return tidemill.Invalid("--%s needs rows to explain", "add --row or --file to name the rows to explain", name)
 				}
 			}
 			model, version, err := parse.Model(given[0])
@@ -90,7 +91,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 	case e.Serves:
 		fmt.Fprint(w, "it serves.\n")
 	case len(e.Constant) > 0:
-		fmt.Fprintf(w, "it was withdrawn, and %s answers in its place until a version does better.\n", baselineText(e.Constant))
+		fmt.Fprintf(w, "it was withdrawn, and %s serves in its place until a version does better.\n", baselineText(e.Constant))
 	case e.Withdrawn:
 		fmt.Fprint(w, "it was withdrawn, and another version serves now.\n")
 	case e.Decision == tidemill.Published:
@@ -99,33 +100,33 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 		fmt.Fprintf(w, "it does not serve; it is %s.\n", e.Decision)
 	}
 	if e.Served != nil {
-		fmt.Fprintf(w, "Served: %s.\n", e.Served)
+		display.Paragraph(w, "Served: ", e.Served.String()+".")
 	}
 	if len(e.Labels) > 0 {
 		fmt.Fprintf(w, "Requests can select it by label: %s.\n", strings.Join(e.Labels, ", "))
 	}
-	fmt.Fprintf(w, "\nWhy\n  %s", e.Decision)
+	fmt.Fprint(w, "\nWhy\n")
+	why := e.Decision
 	if e.By != "" {
-		fmt.Fprintf(w, " by %s", e.By)
+		why += " by " + e.By
 	}
 	if n := len(e.Decisions); n > 0 {
-		fmt.Fprintf(w, " on %s", display.Time(e.Decisions[n-1].At))
+		why += " on " + display.Time(e.Decisions[n-1].At)
 	}
-	fmt.Fprintf(w, ": %s\n", e.Reason)
+	display.Paragraph(w, "  ", why+": "+e.Reason)
 	if e.Waits != "" {
-		fmt.Fprintf(w, "  %s\n", e.Waits)
+		display.Paragraph(w, "  ", e.Waits)
 	}
 	if c := e.Champion; c != nil {
-		fmt.Fprintf(w, "  made live by %s (%s) on %s, champion record %d", c.By, c.Kind, display.Time(c.At), c.Seq)
+		text := championChange(c) + " on " + display.Time(c.At)
 		if c.Why != "" && c.Why != e.Reason {
-			fmt.Fprintf(w, ": %s", c.Why)
+			text += ": " + c.Why
 		}
-		fmt.Fprintln(w)
+		display.Paragraph(w, "  ", text)
 	}
+
 	fmt.Fprint(w, "\nOrigin\n")
-	row := func(name, format string, args ...any) {
-		fmt.Fprintf(w, "  %-10s %s\n", name, fmt.Sprintf(format, args...))
-	}
+	row := fields(w, 10)
 	row("examples", "%s, up to offsets %v", display.Count(e.Examples), []int64(e.Cut))
 	if e.Watermark > 0 {
 		row("watermark", "every event up to %s", display.Time(time.UnixMilli(e.Watermark)))
@@ -138,7 +139,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 	if e.Imported() {
 		row("import", "a model file, imported %s", display.Time(e.Created))
 	} else {
-		row("snapshot", "%d of job %s, lineage %s, made %s", e.Snapshot, e.Job, e.Lineage, display.Time(e.Created))
+		row("snapshot", "%d of job %s, lineage %s, taken %s", e.Snapshot, e.Job, e.Lineage, display.Time(e.Created))
 	}
 	row("spec", "%s", e.SpecHash)
 	row("digest", "%s", e.Digest)
@@ -157,7 +158,7 @@ func showExplanation(w io.Writer, e judge.Explanation) {
 	if n := len(e.Decisions); n > 1 {
 		fmt.Fprint(w, "\nEarlier decisions\n")
 		for _, d := range e.Decisions[:n-1] {
-			fmt.Fprintf(w, "  %s  %s by %s: %s\n", display.Time(d.At), d.Decision, d.By, d.Reason)
+			display.Paragraph(w, "  "+display.Time(d.At)+"  ", fmt.Sprintf("%s by %s: %s", d.Decision, d.By, d.Reason))
 		}
 	}
 }
@@ -168,5 +169,20 @@ func baselineText(values []float32) string {
 	for i, v := range values {
 		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)
 	}
-	return "the constant " + strings.Join(words, " ")
+	return "the baseline (" + strings.Join(words, " ") + ")"
+}
+
+// championChange describes the event that a champion record stands for.
+func championChange(c *tidemill.Champion) string {
+	switch c.Kind {
+	case registry.ChampionGate:
+		return "made champion by the gate"
+	case judge.VerbPromote:
+		return "promoted to champion by " + c.By
+	case judge.VerbRollback:
+		return "made champion in a rollback by " + c.By
+	case gate.KindWithdraw:
+		return "withdrawn by " + c.By
+	}
+	return fmt.Sprintf("made champion by %s (%s)", c.By, c.Kind)
 }

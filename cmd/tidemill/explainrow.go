@@ -27,18 +27,22 @@ func (a *app) printExplainedRow(e *predict.Explanation) error {
 	for _, c := range s.Computed {
 		lines = append(lines, []string{display.Clip(c.Column, 40), c.Value})
 	}
-	if e.MemoryThrough != nil {
-		upTo := display.Time(*e.MemoryThrough)
-		if e.Stale {
-			upTo += ", which is stale"
-		}
-		lines = append(lines, []string{"memory through", upTo})
+	if len(lines) > 0 {
+		display.Table(a.out, "COLUMN VALUE", lines)
+		fmt.Fprintln(a.out)
 	}
-	lines = append(lines, []string{"prediction", fmt.Sprintf("%s, by version %d", s.Prediction, e.Version)})
+	lines = [][]string{{"prediction", fmt.Sprintf("%s, by version %d", s.Prediction, e.Version)}}
 	if e.Class != "" {
 		lines = append(lines, []string{"class", fmt.Sprintf("%s, with probability %.4g", display.Clip(e.Class, 40), s.Probability)})
 	}
-	display.Table(a.out, "COLUMN VALUE", lines)
+	if e.MemoryThrough != nil {
+		upTo := "include the rows appended up to " + display.Time(*e.MemoryThrough)
+		if e.Stale {
+			upTo += ", and are stale"
+		}
+		lines = append(lines, []string{"windowed aggregates", upTo})
+	}
+	display.Grid(a.out, nil, lines)
 	showContributions(a.out, s)
 	showWords(a.out, s.Words)
 	return nil

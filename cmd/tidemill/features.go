@@ -57,12 +57,11 @@ same name.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&o.Output, "output", "", "table to write: a name that ends in .parquet, .arrow or .csv")
-	streamFlags(cmd, &o.Target, &o.StreamURL)
-	dataDirFlag(cmd, &o.Target.DataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &o.Target.Security)
+	streamTargetFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&format, "format", "", "format of FILE: csv, tsv, jsonl, libsvm, arrow or parquet (default: by the file's name)")
 	readFlags(cmd, &o.Read)
 	_ = cmd.MarkFlagFilename("output", "parquet", "arrow", "csv")
+	group(cmd, inputGroup, "format")
 	return cmd
 }
 

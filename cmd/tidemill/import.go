@@ -30,7 +30,7 @@ JSON or UBJSON. FILE may also be a model that tidemill export wrote.
 
 The new version is a challenger. It is compared with the serving version on labelled rows that
 arrive from now on, and replaces it once it proves better. It is withdrawn if it later does worse
-than a constant prediction or than the newest versions of the model's own job.
+than the baseline or than the newest versions of the model's own job.
 
 Columns are matched to the file's inputs by name. If the inputs have no names, as with a matrix in
 ONNX, the file gets the topic's numeric columns in order, or the columns in --columns. For a new
@@ -66,12 +66,12 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 	f.StringVar(&o.Label, "label", "", "column that a new model predicts")
 	f.StringVar(&o.UnseenFrom, "unseen-from", "", "the file was not trained on rows from this event time on, such as 2026-12-01T00:00:00Z (default: now)")
 	f.StringVar(&check, "check", "", "file of rows with the library's predictions; the import is refused if its answers differ")
-	f.BoolVar(&o.NoCheck, "no-check", false, "accept the file even if a sample of the topic speaks against it")
+	f.BoolVar(&o.NoCheck, "no-check", false, "accept the file even if it fails the checks on a sample of the topic")
 	f.StringSliceVar(&o.Classes, "classes", nil, "values of the label in the order of the file's classes")
-	f.StringVar(&o.Scale, "scale", "", "scale of the outputs, if the file does not tell: probability or log-odds; for a regression, value or log")
+	f.StringVar(&o.Scale, "scale", "", "scale of the outputs, if the file does not state it: probability or log-odds; for a regression, value or log")
 	f.Float64Var(&missing, "missing", 0, "number that stood for a missing value in training, as XGBoost's missing=")
 	f.BoolVar(&o.Codes, "codes", false, "categorical columns hold the codes that the model was trained on (XGBoost before 3.1)")
-	f.StringSliceVar(&o.Categorical, "categorical", nil, "columns that were pandas categories, if a LightGBM file leaves that open")
+	f.StringSliceVar(&o.Categorical, "categorical", nil, "columns that were pandas categories, if a LightGBM file does not identify them")
 	return cmd
 }
 
@@ -79,7 +79,7 @@ func showImport(w io.Writer, file string, out *jobs.Imported) {
 	fmt.Fprintf(w, "%s is version %d of model %s\n\n", file, out.Version, out.Model)
 	var rows [][]string
 	for i, j := range out.Joins {
-		rows = append(rows, []string{cmp.Or(j.Input, fmt.Sprint("number ", i+1)), j.Column})
+		rows = append(rows, []string{cmp.Or(j.Input, fmt.Sprint("input ", i+1)), j.Column})
 	}
 	display.Table(w, "INPUT COLUMN", rows)
 	for _, j := range out.Joins {
@@ -91,7 +91,7 @@ func showImport(w io.Writer, file string, out *jobs.Imported) {
 		fmt.Fprintf(w, "\n%s\n", n)
 	}
 	if len(out.Answers) > 0 {
-		fmt.Fprint(w, "\nto the topic's first rows it answers")
+		fmt.Fprint(w, "\npredictions for the topic's first rows:")
 		for i, x := range out.Answers {
 			sep := ","
 			if i == 0 || len(out.Answers) > 3 && i%(len(out.Answers)/3) != 0 { // a multiclass model has one value per class and row
@@ -101,9 +101,9 @@ func showImport(w io.Writer, file string, out *jobs.Imported) {
 		}
 		fmt.Fprintln(w)
 	}
-	against := "a constant prediction"
+	against := "the baseline"
 	if out.Against != 0 {
 		against = fmt.Sprintf("version %d, which serves", out.Against)
 	}
-	fmt.Fprintf(w, "\nit is compared with %s, on the rows with a label that come from now on: tidemill versions %s\n", against, out.Model)
+	fmt.Fprintf(w, "\nit is compared with %s, on new labelled rows; follow the comparison with: tidemill versions %s\n", against, out.Model)
 }

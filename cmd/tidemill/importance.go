@@ -23,7 +23,7 @@ func showImportance(w io.Writer, e *replay.Evaluation) {
 	if i.Loss == "rmse" {
 		loss = "RMSE"
 	}
-	fmt.Fprintf(w, "\nBy how much the %s grows when the values of a column are shuffled (on %s rows, where it is %s)\n", loss, display.Count(i.Rows), display.Figure(&i.Value))
+	fmt.Fprintf(w, "\nPermutation importance: increase in %s when a column is shuffled (on %s rows, starting from %s)\n", loss, display.Count(i.Rows), display.Figure(&i.Value))
 	var lines [][]string
 	for _, c := range i.Columns[:min(importanceShown, len(i.Columns))] {
 		lines = append(lines, []string{display.Clip(c.Name, 40), display.Figure(&c.Importance), "± " + display.Figure(&c.Spread)})
@@ -44,7 +44,7 @@ func showImportance(w io.Writer, e *replay.Evaluation) {
 	if of != "" {
 		of = " of " + of
 	}
-	fmt.Fprintf(w, "\nThe mean prediction%s if all rows had one value in a column\n", of)
+	fmt.Fprintf(w, "\nPartial dependence: mean prediction%s if all rows had the given value\n", of)
 	lines = nil
 	for _, c := range i.Columns {
 		for _, p := range c.Dependence {

@@ -91,6 +91,10 @@ func showStore(w io.Writer, r *inspect.Report) {
 		fmt.Fprintln(w, "the store has no jobs and no models")
 	}
 	for _, j := range r.Jobs {
+		if j.Model == "" && len(j.Snapshots) == 0 {
+			fmt.Fprintf(w, "job %s (%s): no snapshots; it is a pipe, or has not trained yet\n", j.Job, j.State)
+			continue
+		}
 		fmt.Fprintf(w, "job %s (%s): %s examples, digest %s\n", j.Job, j.State, display.Count(j.Examples), j.Digest)
 		fmt.Fprintf(w, "  model %s, topic %s, lineage %s, spec %s\n", j.Model, j.Topic, j.Lineage, j.SpecHash)
 		var rows [][]string
@@ -120,7 +124,7 @@ func showStore(w io.Writer, r *inspect.Report) {
 		display.Table(w, "  RECORD VERSION KIND BY AT WHY", rows)
 	}
 	if r.Verified && len(r.Damage) == 0 {
-		fmt.Fprintf(w, "store files checked: %s; every checksum is right\n", display.Count(int64(r.Checked)))
+		fmt.Fprintf(w, "store files checked: %s; all checksums match\n", display.Count(int64(r.Checked)))
 	}
 	if n := len(r.LeftOver); n > 0 {
 		fmt.Fprintf(w, "not checked: files that no record names, such as %s: %d (they are being written, left from failed attempts, or not Tidemill's)\n", display.Cell(r.LeftOver[0]), n)

@@ -26,7 +26,7 @@ func (a *app) inspectFile(name string) error {
 		return input.FileError(name, err)
 	}
 	if info.Size() > graphfile.MaxBytes {
-		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("a file of %d bytes", info.Size()),
+		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the file has %d bytes, which is too large", info.Size()),
 			Remedy: fmt.Sprintf("give a store's directory, or a graph file, which has at most %d", graphfile.MaxBytes)}
 	}
 	data, err := input.ReadWhole(name, "a model file", graphfile.MaxBytes)
@@ -76,5 +76,5 @@ func showGraph(w io.Writer, f *graphfile.File) {
 		}
 		rows = append(rows, []string{p.Kind, p.Name, fmt.Sprint(p.Shape), begins})
 	}
-	display.Table(w, "PARAMETER NAME SHAPE BEGINS", rows)
+	display.Table(w, "PARAMETER NAME SHAPE INITIAL-VALUE", rows)
 }

@@ -57,7 +57,7 @@ func showModel(w io.Writer, r *modelReport) {
 		}
 		rows = append(rows, []string{fmt.Sprint(i + 1), cmp.Or(c.Name, "–"), takes})
 	}
-	display.Table(w, "INPUT COLUMN TAKES", rows)
+	display.Table(w, "INPUT COLUMN TYPE", rows)
 }
 
 // firstOf joins at most the first most strings, and appends the number of the others.

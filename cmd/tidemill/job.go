@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/docs/guide"
 	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -29,6 +30,12 @@ var jobVerbs = []struct{ name, what string }{
 	{"cancel", "end the job without a last snapshot"},
 }
 
+// otherVerbs maps the verbs that users know from other tools to the verbs of job.
+var otherVerbs = map[string]string{
+	"stop": "finish to end the job with a last snapshot, pause to continue later, or cancel",
+	"kill": "cancel", "start": "resume", "restart": "resume", "status": "show", "delete": "tidemill delete job NAME",
+}
+
 func newJob(a *app) *cobra.Command {
 	var (
 		p      connect.Target
@@ -44,8 +51,9 @@ func newJob(a *app) *cobra.Command {
 	fmt.Fprint(long, "Show or control a job. VERB is one of the following.\n\n")
 	for _, v := range jobVerbs {
 		verbs = append(verbs, v.name)
-		fmt.Fprintf(long, "  %-16s %s\n", v.name, v.what)
+		display.Paragraph(long, fmt.Sprintf("  %-16s ", v.name), v.what)
 	}
+	fmt.Fprint(long, "\nFor the keys of a job file, run: tidemill help job")
 	cmd := &cobra.Command{
 		Use:   "job NAME [VERB [LABEL]]",
 		Short: "Show, watch, pause, resume, finish or cancel a job",
@@ -65,7 +73,9 @@ func newJob(a *app) *cobra.Command {
 			}
 			if !slices.Contains(verbs, verb) {
 				remedy := "use " + strings.Join(verbs, ", ")
-				if near := tidemill.Nearest(verb, verbs); near != "" {
+				if instead := otherVerbs[verb]; instead != "" {
+					remedy = "use " + instead
+				} else if near := tidemill.Nearest(verb, verbs); near != "" {
 					remedy = fmt.Sprintf("did you mean %q?", near)
 				}
 				return tidemill.Invalid("unknown verb %q", remedy, verb)
@@ -75,7 +85,7 @@ func newJob(a *app) *cobra.Command {
 			}
 			if budget != "" {
 				if verb != "resume" {
-					return tidemill.Invalid("--max-bad-rows with %s", "it belongs to resume", verb)
+					return tidemill.Invalid("--max-bad-rows cannot be used with %s", "it belongs to resume", verb)
 				}
 				if _, err := tidemill.ParseBadBudget(budget); err != nil {
 					return err
@@ -93,7 +103,7 @@ func newJob(a *app) *cobra.Command {
 				set  bool
 			}{{"yaml", yaml}, {"sql", inSQL}} {
 				if f.set && verb != "show" {
-					return tidemill.Invalid("--%s with %s", "it belongs to show", f.name, verb)
+					return tidemill.Invalid("--%s cannot be used with %s", "it belongs to show", f.name, verb)
 				}
 			}
 			for _, f := range [][2]string{{"state", "wait"}, {"examples", "wait"}, {"champion", "wait"}, {"timeout", "wait"}, {"why", "savepoint"}} {
@@ -141,9 +151,6 @@ func newJob(a *app) *cobra.Command {
 		}
 		return completeModel(&p)(cmd, given, "")
 	}
-	cmd.SetHelpFunc(func(c *cobra.Command, given []string) {
-		c.Root().HelpFunc()(c, given)
-		fmt.Fprintln(c.OutOrStdout(), "\n"+guide.Job())
-	})
+	cmd.Annotations = map[string]string{referenceKey: guide.Job()}
 	return cmd
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/errtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -18,8 +19,8 @@ func newJobs(a *app) *cobra.Command {
 		Use:   "jobs",
 		Short: "List all jobs",
 		Long: `List all jobs. SERVED-LOSS is the loss of the served predictions on rows that they were not trained on,
-at the job's label delay. BASELINE is the loss of a constant on the same rows. PROGRESSIVE and ACCURACY
-are of the last 5,000 rows, each predicted just before it was trained on.`,
+at the job's label delay. BASELINE is the constant baseline's loss on the same rows. PROGRESSIVE and
+ACCURACY are measured on the last 5,000 rows, each predicted just before it was trained on.`,
 		Example: `  tidemill jobs
   tidemill jobs --json | jq -r .job`,
 		Args: args(0, 0),
@@ -46,14 +47,14 @@ are of the last 5,000 rows, each predicted just before it was trained on.`,
 
 func listJobs(w io.Writer, list []jobs.Status) {
 	if len(list) == 0 {
-		fmt.Fprintln(w, "no jobs yet; begin one with: tidemill submit JOB.yaml")
+		fmt.Fprintln(w, "no jobs yet; submit one with: tidemill submit JOB.yaml")
 		return
 	}
 	var rows [][]string
 	early := false // whether any loss was measured before its job's label delay
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
-			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", cmp.Or(j.Reason, j.Trouble)})
+			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", errtext.WithoutKind(cmp.Or(j.Reason, j.Trouble))})
 			continue
 		}
 		accuracy := "–" // a regression has no accuracy
@@ -68,7 +69,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		}
 		rows = append(rows, []string{
 			j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline,
-			measure(j.Recent.Examples, j.Recent.Loss), accuracy, cmp.Or(j.Reason, j.Trouble),
+			measure(j.Recent.Examples, j.Recent.Loss), accuracy, errtext.WithoutKind(cmp.Or(j.Reason, j.Trouble)),
 		})
 	}
 	display.Table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/errtext"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
@@ -17,20 +18,18 @@ import (
 func showJob(w io.Writer, st jobs.Status) {
 	fmt.Fprintf(w, "job %s is %s", st.Job, st.State)
 	if st.Reason != "" {
-		fmt.Fprintf(w, ": %s", st.Reason)
+		fmt.Fprintf(w, ": %s", errtext.WithoutKind(st.Reason))
 	}
 	fmt.Fprintln(w)
 	if st.State == tidemill.JobFailed {
 		fmt.Fprintf(w, "  Remove the cause, then continue with: tidemill job %s resume\n", st.Job)
 	}
-	row := func(name, format string, args ...any) {
-		fmt.Fprintf(w, "  %-11s %s\n", name, fmt.Sprintf(format, args...))
-	}
+	row := fields(w, 11)
 	if st.Trouble != "" {
 		row("trouble", "%s", st.Trouble)
 	}
 	for _, n := range st.Notices {
-		row("notice", "%s", n.What)
+		fmt.Fprintf(w, "  %-11s %s\n", "notice", n.What) // not wrapped, so that grep finds a whole notice
 	}
 	if st.Pipe != nil {
 		showPipe(row, st)
@@ -52,7 +51,7 @@ func showJob(w io.Writer, st jobs.Status) {
 	}
 	row("topic", "%s, partitions: %d", st.Topic, max(len(st.Cut), len(st.Partitions))) // there is no cut before the first snapshot
 	if rows, seconds := totalLag(st.Lag); rows > 0 {
-		row("behind", "%s rows, the oldest for %.0f s", display.Count(rows), seconds)
+		row("behind", "%s rows; the oldest has waited %.0f s", display.Count(rows), seconds)
 	}
 	if st.Gradients != "" {
 		row("gradients", "%s", st.Gradients)

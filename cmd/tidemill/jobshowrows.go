@@ -44,7 +44,7 @@ func showBad(row func(name, format string, args ...any), st jobs.Status) {
 		where = fmt.Sprintf("%s in topic %s", display.Count(b.Letters), b.Topic)
 	}
 	if b.Waiting > 0 {
-		where += fmt.Sprintf(", %s to come", display.Count(int64(b.Waiting)))
+		where += fmt.Sprintf(", %s not yet written", display.Count(int64(b.Waiting)))
 	}
 	if b.Trouble != "" {
 		where += ": " + b.Trouble
@@ -56,30 +56,30 @@ func showBad(row func(name, format string, args ...any), st jobs.Status) {
 func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	row("reads", "topic %s, %s rows", st.Topic, display.Count(st.Examples))
 	if rows, seconds := totalLag(st.Lag); rows > 0 {
-		row("behind", "%s rows, the oldest for %.0f s", display.Count(rows), seconds)
+		row("behind", "%s rows; the oldest has waited %.0f s", display.Count(rows), seconds)
 	}
 	row("fills", "topic %s, %s rows", st.Pipe.Into, display.Count(st.Pipe.Written))
 	if st.Pipe.Labels != "" {
 		row("labels", "topic %s", st.Pipe.Labels)
 	}
 	if n := st.Pipe.Waiting; n > 0 {
-		row("waiting", "%s rows, whose labels may still come", display.Count(n))
+		row("waiting", "%s rows, whose labels may still arrive", display.Count(n))
 	}
 	for _, text := range wire.DescribeLeftOut(st.Pipe.LeftOut) {
 		row("left out", "%s", text)
 	}
 	for _, why := range slices.Sorted(maps.Keys(st.Pipe.OddLabels)) {
 		row("odd labels", "%s %s", display.Count(st.Pipe.OddLabels[why]), map[string]string{
-			"early": "came before their row", "outside": "came after its time was over", "late": "came when it was settled", "lone": "have no row",
+			"early": "arrived before their row", "outside": "arrived after the join's interval", "late": "arrived after their row was written", "lone": "have no row",
 		}[why])
 	}
 	for _, column := range slices.Sorted(maps.Keys(st.Pipe.NotNumbers)) {
-		row("missing", "%s values of %s, as what was computed is no number", display.Count(st.Pipe.NotNumbers[column]), expr.Quote(column))
+		row("missing", "%s values of %s, because the computed value is not a number", display.Count(st.Pipe.NotNumbers[column]), expr.Quote(column))
 	}
 	for _, model := range slices.Sorted(maps.Keys(st.Pipe.Versions)) {
 		by := display.Version(st.Pipe.Versions[model])
 		if st.Pipe.Versions[model] == 0 {
-			by = "a constant, since no version does better"
+			by = "the baseline, since no version does better"
 		}
 		row("scores", "by %s: %s", model, by)
 	}

@@ -87,10 +87,10 @@ type replayFlags struct {
 
 func (f *replayFlags) validate(verb string) error {
 	if verb != jobs.VerbReplayDead && (f.reason != "" || f.limit != 0) {
-		return tidemill.Invalid("--reason or --limit with %s", "they belong to replay-dead", verb)
+		return tidemill.Invalid("--reason and --limit cannot be used with %s", "they belong to replay-dead", verb)
 	}
 	if f.limit < 0 {
-		return tidemill.Invalid("--limit %d", "give a number of rows, or leave it out for all", f.limit)
+		return tidemill.Invalid("--limit %d is negative", "give a number of rows, or leave it out for all", f.limit)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (a *app) replayDead(ctx context.Context, c *connect.Cluster, name string, f
 		for _, x := range []struct {
 			n    int
 			what string
-		}{{st.Before, "were before"}, {st.Undecoded, "still cannot be decoded"}, {st.Left, "are left, beyond the limit"}} {
+		}{{st.Before, "were replayed before"}, {st.Undecoded, "still cannot be decoded"}, {st.Left, "remain because of --limit"}} {
 			if x.n > 0 {
 				fmt.Fprintf(w, "%s %s\n", display.Count(int64(x.n)), x.what)
 			}

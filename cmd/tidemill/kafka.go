@@ -28,6 +28,7 @@ func (f *kafkaFlags) add(cmd *cobra.Command) {
 	fl.StringVar(&f.sasl.Mechanism, "kafka-sasl", "", "SASL mechanism: plain, scram-sha-256 or scram-sha-512")
 	fl.StringVar(&f.sasl.User, "kafka-user", "", "SASL user name")
 	fl.StringVar(&f.sasl.PasswordFile, "kafka-password-file", "", "file that holds the SASL password")
+	group(cmd, kafkaGroup, "kafka", "kafka-tls", "kafka-tls-ca", "kafka-tls-cert", "kafka-tls-key", "kafka-sasl", "kafka-user", "kafka-password-file")
 	_ = cmd.RegisterFlagCompletionFunc("kafka-sasl", cobra.FixedCompletions([]string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -41,7 +42,7 @@ func (f *kafkaFlags) check() (*tidemill.KafkaSpec, error) {
 	}
 	if len(f.spec.Brokers) == 0 {
 		if f.spec.TLS != nil || f.spec.SASL != nil || f.replicas != 0 {
-			return nil, tidemill.Invalid("flags for Kafka and no broker", "name one with --kafka HOST:PORT")
+			return nil, tidemill.Invalid("Kafka flags are given without a broker", "name one with --kafka HOST:PORT")
 		}
 		return nil, nil
 	}

@@ -22,8 +22,8 @@ func newLearn(a *app) *cobra.Command {
 		Long: `Load a table's rows into the stream, infer each column's type, train a model and serve it.
 
 Each row is predicted before it is trained on (progressive validation). The resulting loss is shown
-next to two baselines: a constant prediction, and repeating the last label. The newest version serves
-once the job's versions have proven better than the constant.
+next to that of a constant baseline. A classifier's accuracy is also compared with repeating the last
+label. The newest version serves once the job's versions have proven better than the baseline.
 
 The command uses the node that runs on this machine. If there is none, it starts its own, which
 serves until Ctrl-C and keeps its data.
@@ -31,7 +31,7 @@ serves until Ctrl-C and keeps its data.
 A table that is sorted by its label, or by a column that predicts the label, is first sorted by time
 or shuffled. Running the command again on the same table trains nothing twice. If the table has
 grown, only the new rows are trained. A table with different rows creates new versions of the model.
-Another --label, --task, --ignore or --delay trains anew. Ctrl-C stops training; the same command
+Another --label, --task, --ignore or --delay starts a new job. Ctrl-C stops training; the same command
 continues.
 
 The model is trained to answer rows that come long after the table, without any further labels
@@ -40,7 +40,7 @@ The model is trained to answer rows that come long after the table, without any 
 A job file is written next to the first input file. Edit it to change any inferred setting.
 
 With --json the output is one object: model, rows, loss, constant_loss, accuracy, auc,
-relative_error (for regression: the squared error divided by that of a constant), served_version,
+relative_error (for regression: the squared error divided by that of the baseline), served_version,
 decision, reason, columns, notes, rows_per_second, task and classes (the label's values in the order
 of the predictions).`,
 		Example: `  tidemill learn clicks.csv --label clicked
@@ -64,7 +64,7 @@ of the predictions).`,
 			}
 			l.Console, l.Examples = a.console(), !a.json
 			l.Node.LogFormat = "text"
-			a.completeNode(&l.Node)
+			a.completeNode(cmd, &l.Node)
 			return learn.Run(cmd.Context(), l, func(r *learn.Result) error { return a.printLearned(r, l.Job.Label) })
 		},
 	}
@@ -82,5 +82,7 @@ of the predictions).`,
 	fl.BoolVar(&l.Table.Read.FillShort, "fill-short", false, "accept csv and tsv rows with too few fields; the missing last fields are empty")
 	fl.StringVar(&l.Node.LogLevel, "log-level", "error", "log level of the node that this command starts: debug, info, warn or error")
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(start.LogLevels, cobra.ShellCompDirectiveNoFileComp))
+	group(cmd, inputGroup, "format", "schema", "fill-short")
+	group(cmd, serverGroup, "log-level")
 	return cmd
 }

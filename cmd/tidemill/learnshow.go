@@ -9,6 +9,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/learn"
+	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/registry"
 )
 
 // printLearned prints the result of learn.
@@ -20,30 +22,30 @@ func (a *app) printLearned(r *learn.Result, label string) error {
 	return a.result(r, func(w io.Writer) {
 		showChoice(w, r.Status.Choice)
 		for _, n := range r.RunNotes {
-			fmt.Fprintf(w, "  note: %s\n", n)
+			display.Paragraph(w, "  note: ", n)
 		}
 		showFigures(w, r, label)
 		showServing(w, r)
 		if r.JobFile != "" {
-			fmt.Fprintf(w, "\nThe job, with every choice written out, is in %s\n", r.JobFile)
+			fmt.Fprintf(w, "\nThe job file with all inferred settings is %s\n", r.JobFile)
 		}
 	})
 }
 
 // showFigures prints the served loss, and below it the progressive loss.
 func showFigures(w io.Writer, r *learn.Result, label string) {
-	fmt.Fprintf(w, "\n%s: %s rows learned, %s a second\n", r.Model, display.Count(r.Rows), display.Count(int64(r.RowsPerSecond)))
+	fmt.Fprintf(w, "\n%s: trained on %s rows, %s rows/s\n", r.Model, display.Count(r.Rows), display.Count(int64(r.RowsPerSecond)))
 	if r.Served != nil {
-		fmt.Fprintf(w, "  served       %s\n", r.Served)
+		display.Paragraph(w, "  served       ", r.Served.String())
 	}
 	p := r.Status.Progress
-	fmt.Fprintf(w, "  progressive  loss %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was learned\n", display.Short(r.Loss), display.Short(r.ConstantLoss), p.NE)
+	fmt.Fprintf(w, "  progressive  loss %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", display.Short(r.Loss), display.Short(r.ConstantLoss), p.NE)
 	if r.Task != tidemill.Regression {
-		fmt.Fprintf(w, "               accuracy %s; repeating the last label has %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
+		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
-	fmt.Fprintf(w, "\n%s\n", r.Verdict)
+	display.Paragraph(w, "", "\n"+r.Verdict)
 	if s := r.Served; s != nil && r.Task == tidemill.Regression {
-		fmt.Fprintf(w, "Predictions of %q are off by %s (root mean square), and the mean is off by %s.\n", label, display.Short(math.Sqrt(2*learn.ModelLoss(s))), display.Short(math.Sqrt(2*s.Baseline)))
+		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(math.Sqrt(2*learn.ModelLoss(s))), display.Short(math.Sqrt(2*s.Baseline)))
 	}
 	fmt.Fprint(w, r.LeakWarning)
 }
@@ -53,33 +55,30 @@ func showServing(w io.Writer, r *learn.Result) {
 	st, v := &r.Status, r.Version
 	switch {
 	case v == nil:
-		fmt.Fprintf(w, "\nNo version was made: %s rows are too few for one.\n", display.Count(st.Examples))
+		fmt.Fprintf(w, "\nNo version was created: %s rows are too few.\n", display.Count(st.Examples))
 		return
 	case !v.Serves:
-		fmt.Fprintf(w, "\nNo version serves yet. Version %d is %s: %s\n", v.Number, v.Decision, v.Reason)
+		display.Paragraph(w, "", fmt.Sprintf("\nNo version serves yet. Version %d is %s: %s", v.Number, v.Decision, v.Reason))
 		if !strings.Contains(v.Reason, "tidemill promote") {
 			fmt.Fprintf(w, "To serve it anyway: tidemill promote %s@%d\n", st.Model, v.Number)
 		}
 		return
 	}
-	fmt.Fprintf(w, "\nVersion %d serves: %s\n", v.Number, v.Reason)
-	var rows [][]string
-	for _, e := range v.Evidence {
-		rows = append(rows, []string{"  " + e.Name, e.Status, e.Detail})
-	}
-	if len(rows) > 0 {
-		display.Table(w, "  CHECK STATUS FINDING", rows)
+	if v.Provisional || v.By != registry.ChampionGate || gateLosses(v.Evidence) == nil {
+		display.Paragraph(w, "", fmt.Sprintf("\nVersion %d serves: %s", v.Number, v.Reason))
+	} else {
+		display.Paragraph(w, "", fmt.Sprintf("\nVersion %d serves: it passed the gate. For the evidence, run: tidemill explain %s", v.Number, st.Model))
 	}
 	predict, curl, err := r.Example.Predict, r.Example.Curl, r.Example.Err
 	if err != nil {
-		fmt.Fprintf(w, "\nIt cannot be asked yet: %v\n", err)
+		fmt.Fprintf(w, "\nThe model does not answer requests yet: %s\n", errtext.WithoutKind(err.Error()))
 		return
 	}
 	if r.NodeStops {
-		fmt.Fprintf(w, "\nServe it and ask it:\n  tidemill start\n  %s\n", predict)
+		fmt.Fprintf(w, "\nServe it and request a prediction:\n  tidemill start\n  %s\n", predict)
 		return // omit the curl command, because the next node may have another address
 	}
-	fmt.Fprintf(w, "\nAsk it:\n  %s\n", predict)
+	fmt.Fprintf(w, "\nRequest a prediction:\n  %s\n", predict)
 	if curl != "" {
 		fmt.Fprintf(w, "  %s\n", curl)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -37,25 +36,27 @@ requested from its shards. If a node cannot connect to other nodes, these are li
 			if a.json {
 				return printEach(a, all)
 			}
-			return showNodes(a.text(), all)
+			showNodes(a.text(), all)
+			return nil
 		},
 	}
 	targetFlags(cmd, &p)
 	return cmd
 }
 
-func showNodes(out io.Writer, all []jobctl.Node) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tROLES\tADDRESS\tVERSION\tPARTITIONS\tSHARDS\tROWS/S\t")
+func showNodes(w io.Writer, all []jobctl.Node) {
+	var rows [][]string
 	for _, n := range all {
 		note := ""
 		if n.Leaving {
-			note = "leaves"
+			note = "leaving the cluster"
 		}
 		if len(n.Unreached) > 0 {
 			note = "cannot connect to " + strings.Join(n.Unreached, ", ")
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", n.ID, strings.Join(n.Roles, ","), n.Addr, cmp.Or(n.Version, "–"), n.Partitions, n.Shards, display.Count(n.Rows), note)
+		rows = append(rows, []string{
+			n.ID, strings.Join(n.Roles, ","), n.Addr, cmp.Or(n.Version, "–"), fmt.Sprint(n.Partitions), fmt.Sprint(n.Shards), display.Count(n.Rows), note,
+		})
 	}
-	return w.Flush()
+	display.Table(w, "NODE ROLES ADDRESS VERSION PARTITIONS SHARDS ROWS/S NOTE", rows)
 }

@@ -16,9 +16,7 @@ func TestNodes(t *testing.T) {
 		{Session: wire.Session{Member: tidemill.Member{ID: "b", Addr: "10.0.0.2:7947"}}, Rows: 1500},
 	}
 	var out bytes.Buffer
-	if err := showNodes(&out, all); err != nil {
-		t.Fatal(err)
-	}
+	showNodes(&out, all)
 	for _, want := range []string{"worker,ps", "10.0.0.2:7947", "0.9", "1,500", "cannot connect to b"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is missing in:\n%s", want, &out)

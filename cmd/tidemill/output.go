@@ -1,12 +1,15 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"golang.org/x/term"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/errtext"
 )
 
 // terminal returns the file behind w and its width when it is a terminal, else nil.
@@ -39,4 +42,16 @@ func printEach[T any](a *app, list []T) error {
 		}
 	}
 	return nil
+}
+
+// typeText formats the name of a column's type. Arrow's large strings, which pandas writes, are shown as text.
+func typeText(name string) string {
+	return display.Cell(strings.ReplaceAll(name, "large_utf8", "text"))
+}
+
+// fields returns a function that prints a name and its value as one row of an indented list. Names are padded to width.
+func fields(w io.Writer, width int) func(name, format string, args ...any) {
+	return func(name, format string, args ...any) {
+		display.Paragraph(w, fmt.Sprintf("  %-*s ", width, name), errtext.WithoutKind(fmt.Sprintf(format, args...)))
+	}
 }

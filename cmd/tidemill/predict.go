@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -38,7 +39,7 @@ files are retained. Rows from --row or standard input go to the model as it serv
 Each row is an independent request. Its windowed aggregates cover the topic as it is now, and not the
 other rows of the input. With --replay they are computed along the input instead, starting from the
 topic's rows before it, as tidemill evaluate does.`,
-		Example: `  tidemill predict elec2 --row nswprice=0.06,nswdemand=0.44,period=0.02,vicprice=0.003,vicdemand=0.42,transfer=0.41
+		Example: `  tidemill predict fraud --row card=c0441,shop=s03,country=home,amount=80
   tidemill predict clicks --file new.csv --json
   tidemill predict clicks --file new.csv --output scored.parquet
   tidemill predict fraud --file yesterday.csv --replay
@@ -51,10 +52,10 @@ topic's rows before it, as tidemill evaluate does.`,
 	}
 	targetFlags(cmd, &r.Target)
 	streamFlags(cmd, &r.Target, &r.StreamURL)
-	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
 	rowFlags(cmd, &r)
 	readFlags(cmd, &r.Read)
 	cmd.Flags().StringVar(&output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
+	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
 	cmd.ValidArgsFunction = completeModel(&r.Target)
 	return cmd
@@ -67,6 +68,8 @@ func rowFlags(cmd *cobra.Command, r *predict.Options) {
 	fl.StringArrayVar(&r.Rows, "row", nil, "a row, COLUMN=VALUE,… or a JSON object (repeatable; quote values with commas as in csv)")
 	fl.StringVar(&r.Path, "file", "", "file with rows; - is the standard input")
 	fl.StringVar(&r.Format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")
+	group(cmd, inputGroup, "format")
+	group(cmd, serverGroup, "serving")
 }
 
 // predict prints the predictions of the rows, or writes them to the table output if that is not empty.
@@ -83,9 +86,15 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 	if a.json {
 		return predict.Run(ctx, o, func(p predict.Prediction) error { return a.printJSON(p) })
 	}
-	o.Begin = func() { fmt.Fprintln(a.out, "PREDICTION  VERSION") }
-	return predict.Run(ctx, o, func(p predict.Prediction) error {
+	// The header waits for the first prediction, so that an error is not printed below an empty table.
+	header := sync.OnceFunc(func() { fmt.Fprintln(a.out, "PREDICTION  VERSION") })
+	err := predict.Run(ctx, o, func(p predict.Prediction) error {
+		header()
 		fmt.Fprintf(a.out, "%-10s  %d\n", p.Text, p.Version)
 		return nil
 	})
+	if err == nil {
+		header()
+	}
+	return err
 }

@@ -80,7 +80,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 			cfg.Topic = given[0]
 			if given[1] == "-" {
 				if len(given) > 2 {
-					return tidemill.Invalid("- and files at once", "give one or the other")
+					return tidemill.Invalid("standard input (-) and files cannot be combined", "give one or the other")
 				}
 				cfg.Stdin = a.in
 			} else if cfg.Files, err = input.Expand(given[1:]); err != nil {
@@ -107,9 +107,7 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 		},
 	}
 	fl := cmd.Flags()
-	streamFlags(cmd, &o.Target, &o.StreamURL)
-	dataDirFlag(cmd, &o.Target.DataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &o.Target.Security)
+	streamTargetFlags(cmd, &o.Target, &o.StreamURL)
 	fl.StringVar(&o.Target.Server, "server", "", "RPC address of a trainer or stream node, HOST:PORT; a certificate with rights sends its rows there")
 	kafka.add(cmd)
 	cmd.Flags().IntVar(&kafka.replicas, "kafka-replicas", 0, "replication factor if the Kafka topic has to be created (default: the brokers' setting)")
@@ -128,13 +126,16 @@ float64, float32, bool, text, timestamp, and skip, which drops the column.`,
 	fl.IntVar(&cfg.BatchRows, "batch", 0, "maximum rows per append (default 4096)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions([]string{"csv", "tsv", "jsonl", "libsvm", "vw", "arrow", "parquet"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("key", cobra.NoFileCompletions)
+	group(cmd, inputGroup, "format", "schema", "fill-short")
+	group(cmd, serverGroup, "server")
+	group(cmd, kafkaGroup, "kafka-replicas")
 	return cmd
 }
 
 // printProduced prints the result of produce, and notes on the rows that the topic already had.
 func (a *app) printProduced(res *ingest.Result, cfg *produce.Config) error {
 	if res.Skipped > 0 && !a.json {
-		a.notef("%s rows were left out: they are in %s already, as the first rows of the same input; --id NAME adds them again", display.Count(res.Skipped), cfg.Topic)
+		a.notef("%s rows were skipped: they are in %s already, from an earlier run on the same input; --id NAME adds them again", display.Count(res.Skipped), cfg.Topic)
 	}
 	if flags := ingest.ValueFlags(&cfg.Read); res.Skipped > 0 && len(flags) > 0 {
 		a.notef("warning: %s had no effect on the %s rows that the topic holds already. To read them differently, produce into a new topic",
@@ -143,7 +144,7 @@ func (a *app) printProduced(res *ingest.Result, cfg *produce.Config) error {
 	return a.result(res, func(w io.Writer) {
 		fmt.Fprintf(w, "topic %s, partitions: %d\n", res.Topic, res.Partitions)
 		for _, c := range res.Schema {
-			fmt.Fprintf(w, "  %s: %s\n", display.Cell(c.Name), display.Cell(c.Type))
+			fmt.Fprintf(w, "  %s: %s\n", display.Cell(c.Name), typeText(c.Type))
 		}
 		fmt.Fprintf(w, "%s rows produced, %s were there already, %s malformed, in %.1f s\n", display.Count(res.Rows), display.Count(res.Skipped), display.Count(res.Bad), res.Seconds)
 	})

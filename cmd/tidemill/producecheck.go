@@ -59,11 +59,11 @@ func showFileReport(w io.Writer, l *ingest.FileReport) {
 	fmt.Fprintf(w, "%s: %s\n", display.Cell(l.File), strings.Join(settings, ", "))
 	lines := make([][]string, 0, len(l.Columns))
 	for _, c := range l.Columns {
-		lines = append(lines, []string{c.Name, c.Type, display.Clip(strings.Join(c.Samples, " · "), 48), c.Note})
+		lines = append(lines, []string{c.Name, typeText(c.Type), display.Clip(strings.Join(c.Samples, " · "), 48), c.Note})
 	}
 	display.Table(w, "COLUMN TYPE VALUES NOTE", lines)
 	for _, d := range l.Warnings {
-		fmt.Fprintln(w, "not sure:", display.Cell(d))
+		fmt.Fprintln(w, "ambiguous:", display.Cell(d))
 	}
 	fmt.Fprintf(w, "%s rows would be produced, %s refused\n", display.Count(l.Rows), display.Count(l.Bad))
 	for _, r := range l.Refused {
@@ -74,6 +74,6 @@ func showFileReport(w io.Writer, l *ingest.FileReport) {
 		}
 	}
 	if l.Bad > 0 && l.Refused[0].Remedy != "" {
-		fmt.Fprintf(w, "To produce the file, %s; or put such rows aside with --dead-letter.\n", l.Refused[0].Remedy)
+		fmt.Fprintf(w, "To produce the file, %s; or write such rows to a file with --dead-letter.\n", l.Refused[0].Remedy)
 	}
 }

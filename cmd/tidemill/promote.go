@@ -59,12 +59,12 @@ func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
 		}
 		switch {
 		case newest && version != "":
-			return tidemill.Invalid("version %s and --newest", "give one of them", version)
+			return tidemill.Invalid("version %s and --newest cannot be combined", "give one of them", version)
 		case verb == judge.VerbPromote && version == "" && !newest:
 			return tidemill.Invalid("promote needs a version", fmt.Sprintf("name one of `tidemill versions %s`, as %s@N, or give --newest", model, model))
 		}
 		if strings.TrimSpace(why) == "" {
-			return tidemill.Invalid("--why is missing", "say why; it is kept with the record")
+			return tidemill.Invalid("--why is missing", "give a reason; it is recorded with the decision")
 		}
 		c, err := p.Connect()
 		if err != nil {
@@ -82,7 +82,7 @@ func (a *app) manualOverride(verb string, cmd *cobra.Command) *cobra.Command {
 			return err
 		}
 		return a.result(rec, func(w io.Writer) {
-			fmt.Fprintf(w, "version %d of %s serves now: %s by %s, champion record %d\n", rec.Version, rec.Model, rec.Kind, rec.By, rec.Seq)
+			fmt.Fprintf(w, "version %d of %s serves now: %s\n", rec.Version, rec.Model, championChange(&rec))
 		})
 	}
 	targetFlags(cmd, &p)

@@ -22,6 +22,7 @@ func readFlags(cmd *cobra.Command, o *file.Options) {
 	fl.StringVar(&o.Encoding, "encoding", "", "encoding of a text file, such as iso-8859-2 or shift_jis (default: detected)")
 	fl.Var(decimalFlag{&o.Decimal}, "decimal", "decimal mark of csv and tsv, point or comma (default: detected per column)")
 	fl.Var(datesFlag{&o.Dates}, "dates", "order of dates such as 01/02/2024: dmy (1 February) or mdy (default: detected per column)")
+	group(cmd, inputGroup, "sheet", "no-header", "header", "missing", "encoding", "decimal", "dates")
 	_ = cmd.RegisterFlagCompletionFunc("decimal", cobra.FixedCompletions([]string{"point", "comma"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("dates", cobra.FixedCompletions([]string{string(file.DayFirst), string(file.MonthFirst)}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("encoding", cobra.NoFileCompletions)

@@ -54,12 +54,12 @@ role stream.`,
 			cfg := rebuild.Config{Model: model, Since: rebuild.Nearest, Slots: slots, Logger: slog.New(slog.DiscardHandler)}
 			if version != "" {
 				if cfg.Version, err = strconv.ParseInt(version, 10, 64); err != nil {
-					return tidemill.Invalid("version %q", "write MODEL@N with N from 1 on", version)
+					return tidemill.Invalid("%q is not a version number", "write MODEL@N with N from 1 on", version)
 				}
 			}
 			if since != "" {
 				if cfg.Since, err = strconv.ParseInt(since, 10, 64); err != nil || cfg.Since < 0 {
-					return tidemill.Invalid("--since %q", "give a snapshot's number, or 0 for the job's beginning", since)
+					return tidemill.Invalid("--since %q is not a snapshot number", "give a snapshot's number, or 0 for the job's beginning", since)
 				}
 			}
 			r, err := modelctl.Rebuild(cmd.Context(), modelctl.RebuildOptions{Config: cfg, Target: p, StreamURL: url, StoreURL: store, Console: a.console()})
@@ -86,16 +86,14 @@ role stream.`,
 }
 
 func showRebuilt(w io.Writer, r *rebuild.Result) {
-	row := func(name, format string, args ...any) {
-		fmt.Fprintf(w, "  %-9s %s\n", name, fmt.Sprintf(format, args...))
-	}
+	row := fields(w, 9)
 	switch r.Outcome {
 	case rebuild.Same:
-		fmt.Fprintf(w, "version %d of %s, made again, is the same to the bit\n", r.Version, r.Model)
+		fmt.Fprintf(w, "version %d of %s was rebuilt, and is identical bit for bit\n", r.Version, r.Model)
 	case rebuild.Different:
-		fmt.Fprintf(w, "version %d of %s, made again, is another one\n", r.Version, r.Model)
+		fmt.Fprintf(w, "version %d of %s was rebuilt, and differs\n", r.Version, r.Model)
 	default:
-		fmt.Fprintf(w, "version %d of %s cannot be made again\n", r.Version, r.Model)
+		fmt.Fprintf(w, "version %d of %s cannot be rebuilt\n", r.Version, r.Model)
 	}
 	from := "the beginning"
 	if r.Since > 0 {

@@ -42,7 +42,7 @@ job's condition and the values of the --by column, but no other data from the ro
 				return err
 			}
 			if f.rows.Path == "" && (f.By != "" || f.All || f.Label != "" || len(f.Goals) > 0) {
-				return tidemill.Invalid("--by, --all, --label and the flags for thresholds are about labelled rows", "name a file or topic that has them")
+				return tidemill.Invalid("--by, --all, --label and the threshold flags need labelled rows", "name a file or topic that has them")
 			}
 			f.Importance = true
 			f.rows.Model, f.rows.Stdin, f.rows.Console = given[0], a.in, a.console()

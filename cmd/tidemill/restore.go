@@ -46,7 +46,7 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 				a.notef("cannot resume: %s", missing)
 			}
 			return a.result(r, func(w io.Writer) {
-				fmt.Fprintf(w, "cluster %s as of %s: %s files, %s appends, %.1f MiB\nstart it with `tidemill start`, and %s\n",
+				fmt.Fprintf(w, "cluster %s as of %s: %s files, %s appends, %.1f MiB\nstart it with `tidemill start` and %s\n",
 					r.Cluster, display.Time(r.At), display.Count(int64(r.Blobs)), display.Count(r.Messages), float64(r.Bytes)/(1<<20), flags)
 			})
 		},
@@ -61,5 +61,6 @@ snapshot in the backup. Serving replicas that kept running load the versions in 
 	f.IntVar(&o.Replicas, "stream-replicas", 0, "with --stream: replicas of each topic (default 3, or 1 if the cluster has fewer servers)")
 	accessFlags(cmd, &o.Target.Access)
 	securityFlags(cmd, &o.Target.Security)
+	group(cmd, natsGroup, "stream", "stream-url", "stream-replicas")
 	return cmd
 }

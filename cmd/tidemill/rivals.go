@@ -19,10 +19,12 @@ func newRivals(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rivals MODEL",
 		Short: "Compare a model's job with its rivals, imports and labelled versions",
-		Long: `Compare everything that competes for a model in one table: its own job, rival jobs (submit --rival-of), imported
-files (tidemill import) and labelled versions. The figures are measured on the newest 5,000 labelled rows, or on those of
-them that a contender has not learned. LOSS is the log loss, of a regression the RMSE. BASELINE is the loss of the best
-constant prediction for the same rows. The arrow marks the champion.`,
+		Long: `Compare everything that competes for a model in one table: its own job, rival jobs (submit --rival-of),
+imported files (tidemill import) and labelled versions. The arrow marks the champion.
+
+The figures are measured on the newest 5,000 labelled rows, without those that a contender was trained
+on. LOSS is the log loss, or the RMSE of a regression. BASELINE is the loss of the best constant
+prediction for the same rows.`,
 		Example: `  tidemill submit deeper.yaml --rival-of fraud
   tidemill rivals fraud`,
 		Args: args(1, 1, "MODEL"),

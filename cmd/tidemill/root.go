@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/errtext"
 )
 
 // app holds the streams and the shared flags of one invocation of the program.
@@ -50,6 +51,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON on stdout and human-readable text on stderr")
 	root.SetVersionTemplate("tidemill {{.Version}}\n")
 	root.SuggestionsMinimumDistance = 2
+	root.SetHelpFunc(printHelp)
 	groups := []struct {
 		title    string
 		commands []*cobra.Command
@@ -122,5 +124,5 @@ func (a *app) printJSON(v any) error {
 
 // notef prints a message on standard error.
 func (a *app) notef(format string, args ...any) {
-	fmt.Fprintln(a.err, a.commands.rewrite(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(a.err, a.commands.rewrite(errtext.WithoutKind(fmt.Sprintf(format, args...))))
 }

@@ -47,10 +47,10 @@ func (a *app) savepoint(ctx context.Context, c *connect.Cluster, job, verb, labe
 		}
 		return a.result(s, func(w io.Writer) {
 			if s.Problem != "" {
-				fmt.Fprintf(w, "savepoint %s of job %s, which was damaged, is deleted; what it kept may be collected\n", s.Name, s.Job)
+				fmt.Fprintf(w, "savepoint %s of job %s, which was damaged, is deleted; its snapshot may be garbage-collected\n", s.Name, s.Job)
 				return
 			}
-			fmt.Fprintf(w, "savepoint %s of job %s is deleted; snapshot %d may be collected\n", s.Name, s.Job, s.Snapshot)
+			fmt.Fprintf(w, "savepoint %s of job %s is deleted; snapshot %d may be garbage-collected\n", s.Name, s.Job, s.Snapshot)
 		})
 	}
 	st, err := connect.Call(ctx, c, func(ctx context.Context) (jobs.SavepointStatus, error) {

@@ -90,7 +90,7 @@ func (s *screen) decided(d tidemill.Decision) {
 	if s.width > 0 {
 		s.draw()
 	} else {
-		fmt.Fprintf(s.w, "  version %d is %s: %s\n", d.Version, d.Decision, d.Reason)
+		fmt.Fprintf(s.w, "  version %d is %s: %s\n", d.Version, d.Decision, briefReason(d))
 	}
 }
 
@@ -119,7 +119,7 @@ func (s *screen) draw() {
 			100*done, display.Count(p.Status.Examples), display.Count(int64(s.total)), display.Count(int64(s.rate)), p.Elapsed.Seconds()),
 		"",
 		fmt.Sprintf("  accuracy  %s   repeating the last label     %s", measure(r.Examples, r.Accuracy), measure(r.Examples, r.NoChangeAccuracy)),
-		fmt.Sprintf("  log loss  %s   knowing only label frequency %s", measure(r.Examples, r.Loss), measure(r.Examples, r.PriorLoss)),
+		fmt.Sprintf("  log loss  %s   constant baseline            %s", measure(r.Examples, r.Loss), measure(r.Examples, r.PriorLoss)),
 		fmt.Sprintf("  live      %-6s   newest event to served in    %s", display.Version(p.Live), fresh),
 		fmt.Sprintf("  requests  %s answered, %d failed", display.Count(p.Requests-p.Failed), p.Failed),
 		"",
@@ -129,7 +129,7 @@ func (s *screen) draw() {
 		line := ""
 		if i < len(s.decisions) {
 			d := s.decisions[i]
-			line = fmt.Sprintf("    %-5s %-10s %s", display.Version(d.Version), d.Decision, display.Cell(d.Reason))
+			line = fmt.Sprintf("    %-5s %-10s %s", display.Version(d.Version), d.Decision, display.Cell(briefReason(d)))
 		}
 		lines = append(lines, line)
 	}
@@ -146,4 +146,13 @@ func (s *screen) draw() {
 	}
 	s.lines = len(lines)
 	fmt.Fprint(s.w, b.String())
+}
+
+// briefReason returns the losses on which the gate published a version, or the reason for any other decision.
+func briefReason(d tidemill.Decision) string {
+	v := gateLosses(d.Evidence)
+	if v == nil || d.Decision != tidemill.Published || d.Provisional {
+		return d.Reason
+	}
+	return fmt.Sprintf("loss %s, baseline %s, on %s rows", display.Short(v["loss"]), display.Short(v["constant_loss"]), display.Count(int64(v["rows"])))
 }

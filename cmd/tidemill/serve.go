@@ -35,7 +35,7 @@ Requests for a model with windows must contain the windowed aggregates.`,
   tidemill serve clicks.tidemill --http 127.0.0.1:9000 --grpc -`,
 		Args: args(1, 1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			a.completeNode(&f)
+			a.completeNode(cmd, &f)
 			cfg, err := f.Config()
 			if err != nil {
 				return err
@@ -64,6 +64,7 @@ func servingFlags(cmd *cobra.Command, f *start.Options) {
 	fl.StringSliceVar(&c.Origins, "cors", nil, "origins allowed to request predictions from a browser, such as https://shop.example; * for all (default none)")
 	fl.StringVar(&f.ScorerMemory, "scorer-memory", "", "memory limit of each scoring subprocess, which some engines need for serving and the gate (default 4GiB)")
 	fl.DurationVar(&c.ServeGrace, "serve-grace", time.Second, "time after SIGTERM during which serving reports not ready but still answers requests")
-	fl.StringVar(&f.LogLevel, "log-level", "info", "debug, info, warn or error")
+	fl.StringVar(&f.LogLevel, "log-level", "", "debug, info, warn or error (default: warn at a terminal, else info)")
 	fl.StringVar(&f.LogFormat, "log-format", "text", "text or json")
+	group(cmd, tlsGroup, "insecure")
 }

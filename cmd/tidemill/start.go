@@ -40,9 +40,9 @@ or --insecure.`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("lease") && f.Node.Lease == 0 {
-				return tidemill.Invalid("--lease 0", "give whole seconds from 2s to 10m")
+				return tidemill.Invalid("--lease 0 is out of range", "give whole seconds from 2s to 10m")
 			}
-			a.completeNode(&f)
+			a.completeNode(cmd, &f)
 			return start.Run(cmd.Context(), f, func(info node.Info) {
 				if err := a.result(info, func(w io.Writer) { printInfo(w, info) }); err != nil {
 					a.notef("the addresses could not be printed: %v", err)
@@ -52,6 +52,7 @@ or --insecure.`,
 	}
 	fl := cmd.Flags()
 	c := &f.Node
+	dataDirFlag(cmd, &c.DataDir, "directory for all of the node's data, created if missing")
 	fl.StringSliceVar(&c.Roles, "role", nil, "roles of this node: "+strings.Join(node.KnownRoles(), ", ")+" (default all but the last)")
 	fl.StringSliceVar(&c.Join, "join", nil, "gossip addresses of nodes to join, HOST:PORT")
 	servingFlags(cmd, &f)
@@ -69,7 +70,6 @@ or --insecure.`,
 	fl.StringVar(&c.Registry, "registry", "", "URL of the schema registry for Avro and Protobuf records in Kafka, for jobs that do not name one")
 	fl.StringVar(&c.StoreURL, "store", "", "URL of the object store: "+strings.Join(snapshot.StoreURLs(), ", ")+"; with role stream, - means that a node with role store hosts it")
 	fl.StringVar(&c.BeginAnew, "begin-anew", "", "name of a cluster whose stream or store is permanently lost: accept empty ones in their place (the startup error gives the name)")
-	dataDirFlag(cmd, &c.DataDir, "directory for all of the node's data, created if missing")
 	fl.StringVar(&f.GossipKey, "gossip-key", "", "gossip encryption key: 16, 24 or 32 bytes in hex or base64, or a file that holds them (default $TIDEMILL_GOSSIP_KEY)")
 	securityFlags(cmd, &c.Security)
 	fl.DurationVar(&c.MaxStaleness, "max-staleness", 0, "mark responses as stale if the version's newest event is older than this, such as 15m (default: no limit)")
@@ -88,6 +88,13 @@ or --insecure.`,
 	fl.DurationVar(&c.DrainTimeout, "drain-timeout", 20*time.Second, "time allowed after SIGTERM for handing over shards and partitions; 0 skips the handover")
 	fl.BoolVar(&c.KeepPlacement, "keep-placement", false, "do not move shards off an overloaded parameter server while this node's trainer leads")
 	fl.StringVar(&c.ID, "id", "", "name of the node (default: its previous name, or a new one)")
+	group(cmd, servingGroup, "models", "open-predictions", "access", "cors", "host", "max-staleness", "refuse-stale", "log-requests", "log-share",
+		"queue-timeout", "max-connection-age", "serve-grace", "scorer-memory")
+	group(cmd, addressGroup, "grpc", "http", "rpc", "gossip", "stream-listen", "advertise")
+	group(cmd, clusterGroup, "id", "gossip-key", "lease", "drain-timeout", "keep-placement", "begin-anew")
+	group(cmd, storageGroup, "store", "max-store", "max-disk")
+	group(cmd, natsGroup, "stream", "stream-replicas")
+	group(cmd, kafkaGroup, "registry")
 	for flag, values := range map[string][]string{
 		"role": node.KnownRoles(), "device": start.Devices(), "log-level": start.LogLevels, "log-format": start.LogFormats,
 	} {
@@ -99,8 +106,8 @@ or --insecure.`,
 func printInfo(w io.Writer, i node.Info) {
 	fmt.Fprintf(w, "node %s is ready\n  roles   %s\n", i.ID, strings.Join(i.Roles, ", "))
 	for _, l := range []struct{ name, addr, what string }{
-		{"grpc", i.GRPC, "predictions"}, {"http", i.HTTP, "a page for browsers, predictions, /metrics"}, {"rpc", i.RPC, "nodes and commands (--server)"},
-		{"gossip", i.Gossip, "for others to --join"}, {"stream", i.Stream, ""},
+		{"grpc", i.GRPC, "predictions"}, {"http", i.HTTP, "web page, predictions, /metrics"}, {"rpc", i.RPC, "nodes and commands (--server)"},
+		{"gossip", i.Gossip, "other nodes (--join)"}, {"stream", i.Stream, ""},
 	} {
 		if l.addr != "" {
 			fmt.Fprintf(w, "  %-7s %-28s %s\n", l.name, l.addr, l.what)
@@ -108,7 +115,15 @@ func printInfo(w io.Writer, i node.Info) {
 	}
 }
 
-// completeNode sets the options of a node that no flag gives.
-func (a *app) completeNode(o *start.Options) {
+// completeNode sets the options of a node that cmd's flags have left open. By default a node logs only warnings at a terminal, where its
+// log would bury the output of other commands.
+func (a *app) completeNode(cmd *cobra.Command, o *start.Options) {
 	o.Node.Version, o.Logs = buildVersion().Version, a.err
+	if o.LogLevel != "" || cmd.Flags().Changed("log-level") {
+		return
+	}
+	o.LogLevel = "info"
+	if f, _ := terminal(a.err); f != nil {
+		o.LogLevel = "warn"
+	}
 }

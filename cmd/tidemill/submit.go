@@ -22,7 +22,7 @@ func newSubmit(a *app) *cobra.Command {
 		Use:   "submit {JOB.yaml | JOB.sql | --topic TOPIC --label COLUMN}",
 		Short: "Validate a job's spec and start training",
 		Long: `Validate a job's spec against its topic, then start the job. All errors are reported together, each
-with line, column and the nearest valid name. If there is an error, nothing is started.
+with line, column and the nearest valid name. If the job is refused, it leaves nothing running.
 
 A job needs only a model name, a topic and a label column, given in a file or as flags. If the spec
 lists no features, they are inferred from up to 1,000 rows of the topic. Each column's inferred type
@@ -63,8 +63,8 @@ stream.from must say where to begin.`,
 		},
 	}
 	targetFlags(cmd, &p)
-	minimalJobFlags(cmd.Flags(), &o.Job)
 	cmd.Flags().StringVar(&o.Job.Topic, "topic", "", "topic to train on; use with --label instead of a file")
+	minimalJobFlags(cmd.Flags(), &o.Job)
 	cmd.Flags().BoolVar(&watch, "watch", false, "follow the job until it ends")
 	cmd.Flags().StringVar(&o.From.Name, "from", "", "start from a savepoint (LABEL, JOB/LABEL), a snapshot (JOB/NUMBER) or a version (MODEL@V)")
 	cmd.Flags().StringVar(&o.RivalOf, "rival-of", "", "compete with this model: the job serves under its name while it is proven better (see tidemill rivals)")

@@ -57,10 +57,10 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 		Args: args(1, 1, "NAME"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if cmd.Flags().Changed("partitions") && partitions < 1 {
-				return tidemill.Invalid("--partitions %d", "give the number that the topic is to have", partitions)
+				return tidemill.Invalid("--partitions %d is too small", "give the new number of partitions", partitions)
 			}
 			if cmd.Flags().Changed("head") && (head < 1 || partitions > 0) {
-				return tidemill.Invalid("--head %d", "give how many rows to show, at least 1, and no --partitions beside it", head)
+				return tidemill.Invalid("--head %d cannot be used", "give at least 1, and do not combine it with --partitions", head)
 			}
 			if cmd.Flags().Changed("keep") {
 				k, err := parse.Keep(kept)
@@ -86,15 +86,14 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 		},
 	}
 	fl := cmd.Flags()
-	streamFlags(cmd, &o.Target, &o.StreamURL)
-	dataDirFlag(cmd, &o.Target.DataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &o.Target.Security)
+	streamTargetFlags(cmd, &o.Target, &o.StreamURL)
 	inKafka.add(cmd)
 	fl.StringVar(&o.Registry, "registry", "", "with --kafka, URL of the schema registry (default: that of the node in --data-dir)")
 	fl.StringVar(&o.Job, "job", "", "read the topic in Kafka as this job file, or this job of the cluster, does")
 	fl.IntVar(&partitions, "partitions", 0, "raise the number of partitions to this")
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
 	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
+	group(cmd, kafkaGroup, "registry", "job")
 	return cmd
 }
 
@@ -116,9 +115,9 @@ func (a *app) printHead(ctx context.Context, t *topicctl.Topic, n int) error {
 	}
 	var names []string
 	for _, f := range t.Info.Schema.Fields() {
-		names = append(names, strings.ReplaceAll(display.Cell(f.Name), " ", "\\u00a0")) // Table splits its header at spaces
+		names = append(names, f.Name)
 	}
-	display.Table(a.out, strings.Join(names, " "), shown)
+	display.Grid(a.out, names, shown)
 	if len(shown) == 0 {
 		fmt.Fprintln(a.out, "no rows")
 	}
@@ -150,9 +149,9 @@ func showTopic(w io.Writer, info source.Info, kept source.Keep) {
 		fmt.Fprintf(w, "  keeps the newest %s bytes\n", display.Count(kept.Bytes))
 	}
 	if kept.Room {
-		fmt.Fprintln(w, "  its oldest rows go when others need room")
+		fmt.Fprintln(w, "  its oldest rows are deleted when the stream needs space")
 	}
 	for _, c := range topicctl.Columns(info.Schema) {
-		fmt.Fprintf(w, "  column %s: %s\n", display.Cell(c.Name), display.Cell(c.Type))
+		fmt.Fprintf(w, "  column %s: %s\n", display.Cell(c.Name), typeText(c.Type))
 	}
 }

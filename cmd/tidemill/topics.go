@@ -23,7 +23,7 @@ func newTopics(a *app) *cobra.Command {
 		Short: "List all topics with their sizes and the reasons their rows are retained",
 		Long: `List all topics, starting with the one that holds the most space that cannot be freed.
 
-When the stream needs space, it deletes old rows that jobs have already trained on. The column STAYS
+When the stream needs space, it deletes old rows that jobs have already trained on. The column RETAINED
 shows how much of a topic cannot be deleted, and why: a job still needs the rows for training or for
 the gate, or no job has read them. To let unread rows be deleted too, run: tidemill topic
 NAME --keep room`,
@@ -42,15 +42,13 @@ NAME --keep room`,
 			return nil
 		},
 	}
-	streamFlags(cmd, &p, &url)
-	dataDirFlag(cmd, &p.DataDir, "data directory of a local node, from which its stream's address is read")
-	securityFlags(cmd, &p.Security)
+	streamTargetFlags(cmd, &p, &url)
 	return cmd
 }
 
 func listTopics(w io.Writer, all []diskspace.Topic, now time.Time) {
 	if len(all) == 0 {
-		fmt.Fprintln(w, "no topics yet; make one with: tidemill produce NAME FILE")
+		fmt.Fprintln(w, "no topics yet; create one with: tidemill produce NAME FILE")
 		return
 	}
 	var rows [][]string
@@ -63,5 +61,5 @@ func listTopics(w io.Writer, all []diskspace.Topic, now time.Time) {
 			t.Topic, fmt.Sprint(t.Partitions), display.Count(t.Rows), display.Size(t.Bytes), since, display.Size(t.Stay), t.Why(),
 		})
 	}
-	display.Table(w, "TOPIC PARTITIONS ROWS SIZE OLDEST STAYS SINCE", rows)
+	display.Table(w, "TOPIC PARTITIONS ROWS SIZE OLDEST RETAINED REASON", rows)
 }

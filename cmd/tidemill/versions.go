@@ -17,6 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/judge"
 )
@@ -31,7 +33,11 @@ func newVersions(a *app) *cobra.Command {
 		Use:   "versions MODEL",
 		Short: "List a model's versions with the gate's decision on each",
 		Long: `List the newest 50 versions of a model with the gate's decision on each; --json lists all versions.
-For versions retired long ago, only a summary line without evidence is kept.`,
+For versions retired long ago, only a summary line without evidence is kept.
+
+LOSS and BASELINE are the mean losses on which the gate decided: that of the job's newest versions and
+that of the constant baseline, on ROWS rows that were predicted before they were trained on. NOTE gives
+the reason for any decision other than an ordinary publication. tidemill explain MODEL@V has the details.`,
 		Example: `  tidemill versions clicks
   tidemill versions clicks --watch
   tidemill versions clicks --json --evidence | jq 'select(.serves)'`,
@@ -52,7 +58,7 @@ For versions retired long ago, only a summary line without evidence is kept.`,
 			if watch {
 				return a.watchModel(cmd.Context(), c, model)
 			}
-			all, err := c.Versions(cmd.Context(), model, evidence)
+			all, err := c.Versions(cmd.Context(), model, evidence || !a.json) // the table takes its losses from the evidence
 			if err != nil {
 				return err
 			}
@@ -61,11 +67,12 @@ For versions retired long ago, only a summary line without evidence is kept.`,
 			}
 			more := max(0, len(all)-shownVersions)
 			if more > 0 {
-				a.notef("the newest %d; all with: tidemill versions %s --json", shownVersions, model)
+				a.notef("showing the newest %d versions; list all with: tidemill versions %s --json", shownVersions, model)
 			}
 			for _, v := range all {
 				if v.Served != nil {
-					fmt.Fprintf(a.text(), "served: %s\n\n", v.Served)
+					display.Paragraph(a.text(), "served: ", v.Served.String())
+					fmt.Fprintln(a.out)
 				}
 			}
 			listVersions(a.text(), all[more:])
@@ -95,9 +102,9 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 		}
 		switch s := st.Serves; {
 		case s == nil:
-			show("serves", "nothing serves yet")
+			show("serves", "no version serves yet")
 		case len(s.Constant) > 0:
-			show("serves", fmt.Sprintf("%s answers in the place of version %d: %s", baselineText(s.Constant), s.Version, s.Why))
+			show("serves", fmt.Sprintf("%s serves in place of version %d: %s", baselineText(s.Constant), s.Version, s.Why))
 		default:
 			show("serves", fmt.Sprintf("version %d serves: %s", s.Version, s.Why))
 		}
@@ -114,7 +121,7 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 	case ctx.Err() != nil:
 		return nil
 	case errors.As(err, &wire) && wire.Code == codes.Unimplemented:
-		return tidemill.Invalid("the node at %s is older than this program and cannot be watched", "ask it again and again: tidemill versions "+model, c.Addr)
+		return tidemill.Invalid("the node at %s is older than this program and cannot be watched", "upgrade the node, or poll it with: tidemill versions "+model, c.Addr)
 	}
 	return c.AddRemedy(ctx, err)
 }
@@ -138,15 +145,36 @@ func listVersions(w io.Writer, all []judge.VersionStatus) {
 		case v.Withdrawn:
 			decision = "withdrawn"
 		}
+		loss := []string{"–", "–", "–"}
+		if values := gateLosses(v.Evidence); values != nil {
+			loss = []string{display.Short(values["loss"]), display.Short(values["constant_loss"]), display.Count(int64(values["rows"]))}
+			if decision == tidemill.Published && v.By == registry.ChampionGate {
+				reason = "" // the reason only restates the losses
+			} else if decision == tidemill.Superseded {
+				reason, _, _ = strings.Cut(reason, ": ") // as does the text after its colon
+			}
+		}
 		if v.Waits != "" {
 			reason += ": " + v.Waits
 		}
 		if len(v.Constant) > 0 {
-			reason += fmt.Sprintf("; in its place %s answers", baselineText(v.Constant))
+			reason += fmt.Sprintf("; %s serves in its place", baselineText(v.Constant))
 		}
-		rows = append(rows, []string{display.Version(v.Number) + serves, decision, display.Version(v.Parent), display.Count(v.Examples), display.Time(v.Created), reason})
+		row := []string{display.Version(v.Number) + serves, decision, display.Count(v.Examples), display.Time(v.Created.Truncate(time.Second))}
+		rows = append(rows, append(append(row, loss...), strings.TrimLeft(reason, ":; ")))
 	}
-	display.Table(w, "VERSION DECISION PARENT EXAMPLES CREATED WHY", rows)
+	display.Table(w, "VERSION DECISION EXAMPLES CREATED LOSS BASELINE ROWS NOTE", rows)
+}
+
+// gateLosses returns the values of the check that compared a version with the baseline, or nil if the evidence has none.
+func gateLosses(evidence []tidemill.Check) map[string]float64 {
+	for _, c := range evidence {
+		_, hasLoss := c.Values["loss"]
+		if _, hasBaseline := c.Values["constant_loss"]; hasLoss && hasBaseline && c.Name != history.CheckServed {
+			return c.Values
+		}
+	}
+	return nil
 }
 
 // listFollowed prints the quality of imported and labelled versions on the newest rows.

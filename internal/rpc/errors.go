@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/errtext"
 )
 
 // kinds is the one map between the kinds of error and the wire: the code is for every gRPC
@@ -185,6 +186,9 @@ func clean(err error) string {
 	}
 	// Far more than is kept, far less than an error may have.
 	msg = msg[:min(len(msg), 16*maxMessage)]
+	if !errors.Is(err, tidemill.ErrCorrupt) { // the trainer recognizes a damaged snapshot by that kind's name in a fault
+		msg = errtext.WithoutKind(msg)
+	}
 	return truncate(redact(strings.ToValidUTF8(msg, "\uFFFD")))
 }
 

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/errtext"
 )
 
 func TestKindsRoundTrip(t *testing.T) {
@@ -33,8 +34,8 @@ func TestKindsRoundTrip(t *testing.T) {
 				t.Errorf("%v came back as %v", k.kind, other.kind)
 			}
 		}
-		if got.Error() != local.Error() {
-			t.Errorf("message %q, want %q", got, local)
+		if got.Error() != sentText(local) {
+			t.Errorf("message %q, want %q", got, sentText(local))
 		}
 		// A second hop, as when a node passes on what another answered.
 		again := FromStatus(ToStatus(fmt.Errorf("asking ps2: %w", got)))
@@ -183,4 +184,12 @@ func TestWhenToTryAgain(t *testing.T) {
 			t.Errorf("%v came over the wire as %+v", c.err, e)
 		}
 	}
+}
+
+// sentText returns the message that a client should receive for err.
+func sentText(err error) string {
+	if errors.Is(err, tidemill.ErrCorrupt) {
+		return err.Error()
+	}
+	return errtext.WithoutKind(err.Error())
 }

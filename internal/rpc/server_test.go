@@ -131,7 +131,7 @@ func TestErrorsAcrossTheWire(t *testing.T) {
 	for _, k := range kinds {
 		fail = fmt.Errorf("round 7: %w", k.kind)
 		for _, err := range []error{ask(c, ""), stream()} {
-			if !errors.Is(err, k.kind) || err.Error() != fail.Error() {
+			if !errors.Is(err, k.kind) || err.Error() != sentText(fail) {
 				t.Errorf("%v arrived as %v", fail, err)
 			}
 		}

@@ -98,9 +98,9 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 	var err error
 	switch label := in.Import.Label; {
 	case first == nil && (rows == "" || label == ""):
-		return tidemill.Invalid("model files alone do not say which rows and which label to replay", "add a file or topic as the last argument, and --label COLUMN")
+		return tidemill.Invalid("model files alone do not determine the rows and the label to replay", "add a file or topic as the last argument, and --label COLUMN")
 	case first != nil && label != "":
-		return tidemill.Invalid("--label is for model files alone; here they predict the label of %s", "leave it out", first.Name)
+		return tidemill.Invalid("--label applies only if every JOB is a model file; here they predict the label of %s", "leave it out", first.Name)
 	case joined == nil && in.Labels != "":
 		return tidemill.Invalid("--labels is for a statement with a label join, and no JOB is one", "leave it out")
 	case first != nil && first.Stream.Kafka != nil && (rows == "" || rows == first.Stream.Topic && !input.IsFile(rows)):

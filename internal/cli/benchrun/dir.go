@@ -14,7 +14,7 @@ func Dir(dir, what string) (string, error) {
 	if dir == "" {
 		tmp, err := os.MkdirTemp("", "tidemill-"+what+"-")
 		if err != nil {
-			return "", fmt.Errorf("no temporary directory can be made; free space or set TMPDIR: %w", patherr.Cause(err))
+			return "", fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", patherr.Cause(err))
 		}
 		return tmp, nil
 	}
@@ -28,7 +28,7 @@ func Dir(dir, what string) (string, error) {
 func Executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("the program does not find itself: %w", patherr.Cause(err))
+		return "", fmt.Errorf("cannot find this program's executable: %w", patherr.Cause(err))
 	}
 	return path, nil
 }
@@ -48,7 +48,7 @@ func PeersVenv(given string) (string, error) {
 // remove deletes the directory of a run.
 func remove(dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
-		return fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(err))
+		return fmt.Errorf("cannot remove the directory of the run: %w", patherr.Cause(err))
 	}
 	return nil
 }

@@ -22,13 +22,13 @@ type SuiteOptions struct {
 // it on to each. At the end Suite writes all reports to f.HTML, if that is set.
 func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error) error, each func(*report.Report) error) (err error) {
 	if f.Runs < 1 {
-		return tidemill.Invalid("--runs %d", "give at least 1", f.Runs)
+		return tidemill.Invalid("--runs %d is too small", "give at least 1", f.Runs)
 	}
 	var page *os.File
 	if f.HTML != "" {
 		// Create the file first, so that a bad path fails before the benchmark runs.
 		if page, err = os.Create(f.HTML); err != nil {
-			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its rights", filepath.Base(f.HTML), patherr.Cause(err))
+			return tidemill.Invalid("--html: the file %q cannot be written: %v", "check the folder and its permissions", filepath.Base(f.HTML), patherr.Cause(err))
 		}
 		defer page.Close()
 	}
@@ -39,11 +39,11 @@ func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error
 	}
 	dir, err := os.MkdirTemp(f.Dir, "tidemill-bench-")
 	if err != nil {
-		return fmt.Errorf("no temporary directory can be made; free space or give --dir: %w", patherr.Cause(err))
+		return fmt.Errorf("cannot create a temporary directory; free space or give --dir: %w", patherr.Cause(err))
 	}
 	defer func() {
 		if rerr := os.RemoveAll(dir); rerr != nil && err == nil {
-			err = fmt.Errorf("the directory of the run is left behind: %w", patherr.Cause(rerr))
+			err = fmt.Errorf("cannot remove the directory of the run: %w", patherr.Cause(rerr))
 		}
 	}()
 	var all []*report.Report

@@ -58,7 +58,7 @@ func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string
 		return nil
 	}
 	if err := json.Unmarshal(data, v); err != nil {
-		return fmt.Errorf("the answer to %s cannot be read; the node may be of another version: %w: %w", verb, tidemill.ErrCorrupt, err)
+		return fmt.Errorf("the answer to %s cannot be read; check whether the node runs another release: %w: %w", verb, tidemill.ErrCorrupt, err)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 			return nil, err
 		}
 		if info.ID != "" && info.Stream == "" {
-			return nil, tidemill.Invalid("the node in the data directory offers no stream to others", "start it without --stream-listen -, or give --stream-url")
+			return nil, tidemill.Invalid("the node in the data directory does not expose its stream", "start it without --stream-listen -, or give --stream-url")
 		}
 		url = info.Stream
 		if access == (broker.Access{}) {
@@ -67,7 +67,7 @@ func (p *Target) DialStream(ctx context.Context, url string) (*nats.Conn, error)
 		return nil, own.Lacks("the role admin (the stream's own port ignores rights; produce and delete reach a node with --server instead)")
 	}
 	if errors.Is(err, tidemill.ErrDenied) {
-		return nil, fmt.Errorf("%w; see --stream-user and the flags beside it", err)
+		return nil, fmt.Errorf("%w; see --stream-user and the other NATS flags", err)
 	}
 	if err != nil && ctx.Err() == nil {
 		return nil, fmt.Errorf("no stream answers at %s; start a node with `tidemill start`, or name one with --stream-url or --data-dir: %w", url, err)

@@ -147,7 +147,7 @@ func Unreachable(ctx context.Context, err error, who, addr, flag string) error {
 	if strings.HasPrefix(why, "Error while dialing") {
 		return fmt.Errorf("no %s answers at %s; start one with `tidemill start`, or name one with %s or --data-dir: %w", who, addr, flag, tidemill.ErrUnavailable)
 	}
-	return fmt.Errorf("the %s at %s cannot be talked to: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
+	return fmt.Errorf("cannot connect to the %s at %s: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
 }
 
 // WhileNotReady retries f with back-off while it returns ErrNotReady, for at most the given time.

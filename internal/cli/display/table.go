@@ -3,26 +3,146 @@ package display
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
-	"text/tabwriter"
+	"unicode/utf8"
 )
 
-// Table writes rows in aligned columns.
+// Width is the maximum number of characters in a line of a table or of wrapped text.
+const Width = 120
+
+const (
+	gap = 2 // spaces between two columns
+	// minText is the narrowest width to which a last column of text is wrapped. With less room, its text goes below each row.
+	minText = 30
+	// maxKey is the widest first column that is repeated in each part of a split table.
+	maxKey = 40
+)
+
+// Table prints rows in aligned columns. header holds the column names, separated by spaces. Spaces before the first name indent it,
+// and the first cell of each row should then begin with the same spaces. See Grid for tables that are too wide.
 func Table(w io.Writer, header string, rows [][]string) {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, heading(header))
-	for _, r := range rows {
-		cells := make([]string, len(r))
-		for i, c := range r {
-			cells[i] = Cell(c)
-		}
-		fmt.Fprintln(t, strings.Join(cells, "\t"))
-	}
-	_ = t.Flush()
+	names := strings.Fields(header)
+	names[0] = indentOf(header) + names[0]
+	Grid(w, names, rows)
 }
 
-// heading makes columns of a table's words; spaces before the first one indent it.
-func heading(s string) string {
-	words := strings.TrimLeft(s, " ")
-	return s[:len(s)-len(words)] + strings.ReplaceAll(words, " ", "\t")
+// Grid prints a header and rows in aligned columns of at most Width characters in total, without dropping any text. A nil header is
+// not printed.
+//
+// If the table is too wide and its last column holds sentences, they are wrapped. If that is not enough, the table is split into
+// several tables that each repeat the first column.
+func Grid(w io.Writer, header []string, rows [][]string) {
+	rewrite := func(s string) string { return s }
+	if r, ok := w.(Rewriter); ok { // rewriting changes the width of a cell, so it must come before the layout
+		w, rewrite = r.W, r.Rewrite
+	}
+	if header != nil {
+		rows = append([][]string{header}, rows...)
+	}
+	n := 0
+	for _, row := range rows {
+		n = max(n, len(row))
+	}
+	cells, widths, sentences := make([][]string, len(rows)), make([]int, n), false
+	for i, row := range rows {
+		cells[i] = make([]string, n)
+		for k, text := range row {
+			cells[i][k] = rewrite(Cell(text))
+			widths[k] = max(widths[k], length(cells[i][k]))
+			sentences = sentences || k == n-1 && strings.Contains(text, " ")
+		}
+	}
+	if n == 0 {
+		return
+	}
+
+	var notes []string // the last column, if its text goes below each row
+	if room := Width - span(widths[:n-1]) - gap; sentences && n > 1 && widths[n-1] > room {
+		if widths[n-1] = room; room < minText {
+			for i := range cells {
+				notes = append(notes, cells[i][n-1])
+			}
+			if widths = widths[:n-1]; header != nil {
+				notes[0] = ""
+			}
+		}
+	}
+	parts := split(widths)
+	for p, columns := range parts {
+		if p > 0 {
+			fmt.Fprintln(w)
+		}
+		for i, row := range cells {
+			printRow(w, row, columns, widths)
+			if p == len(parts)-1 && notes != nil && notes[i] != "" {
+				indent := indentOf(row[0]) + "    "
+				for _, line := range fit(notes[i], max(minText, Width-len(indent))) {
+					fmt.Fprintln(w, indent+line)
+				}
+			}
+		}
+	}
 }
+
+// split divides the columns into parts that fit Width, and returns the indices of each part's columns. It reduces the width of a column
+// that does not fit even in a part of its own.
+func split(widths []int) [][]int {
+	var key []int
+	start := 0
+	if widths[0] <= maxKey {
+		key, start = []int{0}, widths[0]+gap
+	}
+	parts, used := [][]int{key}, start
+	for k := len(key); k < len(widths); k++ {
+		if widths[k] = min(widths[k], Width-start); used+widths[k] > Width {
+			parts, used = append(parts, slices.Clone(key)), start
+		}
+		parts[len(parts)-1] = append(parts[len(parts)-1], k)
+		used += widths[k] + gap
+	}
+	return parts
+}
+
+// printRow prints the given columns of a row. A cell that is wider than its column continues on further lines.
+func printRow(w io.Writer, row []string, columns, widths []int) {
+	wrapped, height := make([][]string, len(columns)), 1
+	for i, k := range columns {
+		wrapped[i] = fit(row[k], widths[k])
+		height = max(height, len(wrapped[i]))
+	}
+	for y := range height {
+		var line strings.Builder
+		for i, k := range columns {
+			text := ""
+			if y < len(wrapped[i]) {
+				text = wrapped[i][y]
+			}
+			fmt.Fprintf(&line, "%-*s", widths[k]+gap, text)
+		}
+		fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
+	}
+}
+
+// fit is like Wrap, but also cuts a word that is wider than width.
+func fit(text string, width int) (lines []string) {
+	for _, line := range Wrap(text, width) {
+		for r := []rune(line); len(r) > 0; r = r[min(len(r), width):] {
+			lines = append(lines, string(r[:min(len(r), width)]))
+		}
+	}
+	return lines
+}
+
+// span returns the total width of columns, including the gaps between them.
+func span(widths []int) int {
+	total := -gap
+	for _, w := range widths {
+		total += w + gap
+	}
+	return total
+}
+
+func indentOf(s string) string { return s[:len(s)-len(strings.TrimLeft(s, " "))] }
+
+func length(s string) int { return utf8.RuneCountInString(s) }

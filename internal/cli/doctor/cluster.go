@@ -109,6 +109,10 @@ func (e *exam) members(members []wire.Session) {
 	for _, m := range members {
 		roles = append(roles, m.Roles...)
 	}
+	nodes := fmt.Sprintf("%d nodes", len(members))
+	if len(members) == 1 {
+		nodes = "1 node"
+	}
 	var lacking []string
 	for _, r := range []string{"worker", "ps", "serving"} {
 		if !slices.Contains(roles, r) {
@@ -116,14 +120,14 @@ func (e *exam) members(members []wire.Session) {
 		}
 	}
 	if len(lacking) > 0 {
-		e.note("members", Warn, "%d processes, none with role %s", "start a node with it", len(members), strings.Join(lacking, " or "))
+		e.note("members", Warn, "%s, none with role %s", "start a node with that role", nodes, strings.Join(lacking, " or "))
 		return
 	}
 	if spoken := protocols(members); len(spoken) > 1 {
-		e.note("members", Warn, "%d processes, every role is there; they speak protocol versions %s", "finish the upgrade: restart the older ones with the newer program", len(members), strings.Join(spoken, " and "))
+		e.note("members", Warn, "%s, all roles present, with the different protocol versions %s", "finish the upgrade: restart the older ones with the newer program", nodes, strings.Join(spoken, " and "))
 		return
 	}
-	e.note("members", OK, "%d processes, every role is there", "", len(members))
+	e.note("members", OK, "%s, all roles present", "", nodes)
 }
 
 // reach reports the pairs of members that cannot connect to each other.

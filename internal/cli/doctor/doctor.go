@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/tidemill/tidemill/internal/errtext"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/rpc"
 )
@@ -76,5 +77,5 @@ type exam struct {
 }
 
 func (e *exam) note(check string, s Status, detail, remedy string, args ...any) {
-	e.found = append(e.found, Finding{Check: check, Status: s, Detail: fmt.Sprintf(detail, args...), Remedy: remedy})
+	e.found = append(e.found, Finding{Check: check, Status: s, Detail: errtext.WithoutKind(fmt.Sprintf(detail, args...)), Remedy: remedy})
 }

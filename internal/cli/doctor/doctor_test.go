@@ -51,7 +51,7 @@ func TestDirectory(t *testing.T) {
 		want      Status
 		detail    string
 	}{
-		{"not there yet", filepath.Join(base, "none", "yet"), OK, "first start makes it"},
+		{"does not exist yet", filepath.Join(base, "none", "yet"), OK, "first start creates it"},
 		{"below a file", filepath.Join(file, "d"), Fail, ""},
 		{"a file", file, Fail, "it is a file"},
 		{"good", made("good", map[string]string{"store/FORMAT": "1\n"}), OK, "not in use"},

@@ -26,9 +26,9 @@ func (e *exam) engines() {
 		switch {
 		case len(faults) > 0 && len(faults) >= len(d.Devices): // every device has a warning already
 		case errors.As(d.Err, &in):
-			e.note(check, OK, "not here: %s", "", in.What+"; "+in.Remedy)
+			e.note(check, OK, "not available, and needed only by jobs that request it: %s", "", in.What)
 		case d.Err != nil:
-			e.note(check, OK, "not here: %v", "", d.Err)
+			e.note(check, OK, "not available, and needed only by jobs that request it: %v", "", d.Err)
 		case len(d.Devices) > 0:
 			e.note(check, OK, "%s; a test kernel ran on %d of %d; driver for CUDA %s, numerics %s", "",
 				strings.Join(d.Devices, "; "), len(d.Devices)-len(faults), len(d.Devices), d.Version, strings.Join(d.Profiles, ", "))

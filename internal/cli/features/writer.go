@@ -123,16 +123,16 @@ func (t *tableWriter) addNotes(strays int64) {
 	add(o.Excluded > 0, "%s rows are left out, as the job's condition is not true for them", display.Count(o.Excluded))
 	add(o.Repeated > 0, "%s rows are left out, as they repeat the id of an earlier row", display.Count(o.Repeated))
 	for _, name := range slices.Sorted(maps.Keys(o.NotNumbers)) {
-		add(true, "%s: %s values are missing, as they are no numbers or cannot be read", name, display.Count(o.NotNumbers[name]))
+		add(true, "%s: %s values are missing, as they are not numbers or cannot be parsed", name, display.Count(o.NotNumbers[name]))
 	}
-	add(o.Untimed > 0, "%s rows without a time are left out, the first is %s", display.Count(o.Untimed), t.untimed)
-	add(o.Future > 0, "%s rows have times that are still to come, the first is %s: only rows of such times see them", display.Count(o.Future), t.future)
-	add(o.WholeFrom != nil, "the topic no longer holds its first rows: values are whole from %s on", orTime(o.WholeFrom))
-	add(o.Forgotten > 0, "%s values are missing, as there was no room for their keys: raise train.max_rows above %s", display.Count(o.Forgotten), display.Count(int64(t.maxPages)))
-	add(o.Late > 0, "%s rows came late, after some of what they look back at had made room: raise time.max_out_of_order", display.Count(o.Late))
+	add(o.Untimed > 0, "%s rows without a time are left out; the first is %s", display.Count(o.Untimed), t.untimed)
+	add(o.Future > 0, "%s rows have times in the future; the first is %s. They count only in the windows of rows with such times", display.Count(o.Future), t.future)
+	add(o.WholeFrom != nil, "the topic no longer holds its first rows: windowed aggregates are complete from %s on", orTime(o.WholeFrom))
+	add(o.Forgotten > 0, "%s values are missing, as the limit on keys was reached: raise train.max_rows above %s", display.Count(o.Forgotten), display.Count(int64(t.maxPages)))
+	add(o.Late > 0, "%s rows arrived so late that part of their window had been discarded: raise time.max_out_of_order", display.Count(o.Late))
 	add(o.Beyond > 0, "%s numbers are not finite or too large for a sum, and left out of it", display.Count(o.Beyond))
 	add(o.Long > 0, "%s texts are too long for the column that keeps them, and count as null: raise its max_bytes, which is %d by default", display.Count(o.Long), windowed.DefaultBytes)
-	add(strays > 0, "about %d rows in a thousand lie in another partition than others of their key, and do not see those", strays)
+	add(strays > 0, "about %d rows in a thousand are in a different partition from other rows of their key, which their windows therefore miss", strays)
 }
 
 func orTime(t *time.Time) string {

@@ -98,7 +98,7 @@ func appendRows(ctx context.Context, con display.Console, stream source.Stream, 
 	b.Done()
 	if err != nil {
 		if res.Rows > 0 {
-			con.Notef("%s rows are in %s; the same command goes on from there", display.Count(res.Rows+res.Skipped), cfg.Topic)
+			con.Notef("%s rows are in %s; the same command continues from there", display.Count(res.Rows+res.Skipped), cfg.Topic)
 		}
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func openStream(ctx context.Context, o *Options) (stream source.Stream, closeStr
 	p, url, settings := &o.Target, o.StreamURL, o.Kafka
 	if settings != nil {
 		if url != "" {
-			return nil, nil, tidemill.Invalid("--kafka and --stream-url at once", "give one or the other")
+			return nil, nil, tidemill.Invalid("--kafka and --stream-url cannot be combined", "give one or the other")
 		}
 		k, err := kafka.New(kafka.Config{Spec: settings, Replicas: o.KafkaReplicas})
 		if err != nil {

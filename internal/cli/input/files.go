@@ -25,7 +25,7 @@ func Expand(given []string) ([]string, error) {
 				found = slices.DeleteFunc(found, func(f string) bool { return strings.HasPrefix(filepath.Base(f), ".") })
 			}
 			if globErr != nil || len(found) == 0 {
-				return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no file is called so", Remedy: "check the pattern"}
+				return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "no file matches this pattern", Remedy: "check the pattern"}
 			}
 			more, err := Expand(found)
 			if err != nil {
@@ -43,7 +43,7 @@ func Expand(given []string) ([]string, error) {
 			return nil, FileError(name, err)
 		}
 		if len(found) == 0 {
-			return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the folder has no tables", Remedy: "name the files, with --format where their names do not tell"}
+			return nil, &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the folder has no tables", Remedy: "name the files, and add --format if their extensions are unknown"}
 		}
 		all = append(all, found...)
 	}
@@ -79,7 +79,7 @@ func tablesIn(dir string) (all []string, err error) {
 func Check(files []string) error {
 	for _, name := range files {
 		if name == "-" {
-			return tidemill.Invalid("- and files at once", "give one or the other")
+			return tidemill.Invalid("standard input (-) and files cannot be combined", "give one or the other")
 		}
 		st, err := os.Stat(name)
 		if err != nil {

@@ -54,7 +54,7 @@ func OutputFormat(name string) (file.Format, error) {
 	format, err := file.FormatOf(name)
 	plain := !slices.Contains([]string{".gz", ".zst", ".zip", ".xlsx", ".xlsm"}, strings.ToLower(filepath.Ext(name)))
 	if err != nil || !plain || !slices.Contains([]file.Format{file.CSV, file.Arrow, file.Parquet}, format) {
-		return "", tidemill.Invalid("--output %q does not tell the table's format", "let it end in .parquet, .arrow or .csv", name)
+		return "", tidemill.Invalid("--output %q has no known extension", "use .parquet, .arrow or .csv", name)
 	}
 	return format, nil
 }

@@ -33,7 +33,7 @@ func ReadSchema(name string) ([]file.ColumnType, error) {
 		}
 		at := strings.LastIndexByte(line, ':')
 		if at < 1 {
-			return nil, bad(fmt.Sprintf("%q is no column", line), "write NAME: TYPE")
+			return nil, bad(fmt.Sprintf("%q is not a column definition", line), "write NAME: TYPE")
 		}
 		c := file.ColumnType{Name: strings.TrimSpace(line[:at]), Place: place}
 		typ := strings.TrimSpace(line[at+1:])
@@ -45,7 +45,7 @@ func ReadSchema(name string) ([]file.ColumnType, error) {
 			return nil, bad(fmt.Sprintf("unknown type %q", typ), remedy)
 		}
 		if first := lines[c.Name]; first > 0 {
-			return nil, bad(fmt.Sprintf("column %q stands in line %d, too", c.Name, first), "keep one of the two")
+			return nil, bad(fmt.Sprintf("column %q is also defined in line %d", c.Name, first), "keep one of the two")
 		}
 		lines[c.Name] = i + 1
 		out = append(out, c)

@@ -25,7 +25,7 @@ func ReadJob(stdin io.Reader, name string) ([]byte, error) {
 // ReadModel reads a model file of another library.
 func ReadModel(name string) ([]byte, error) {
 	if info, err := os.Stat(name); err == nil && (!info.Mode().IsRegular() || info.Size() > foreign.MaxBytes) {
-		return nil, tidemill.Invalid("%s is no file of at most %d MiB", "", name, foreign.MaxBytes>>20)
+		return nil, tidemill.Invalid("%s is not a regular file of at most %d MiB", "", name, foreign.MaxBytes>>20)
 	}
 	return ReadWhole(name, "a model file", foreign.MaxBytes)
 }

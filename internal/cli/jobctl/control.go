@@ -37,7 +37,7 @@ func Source(ctx context.Context, c *connect.Cluster, name string, inSQL bool) (s
 	}
 	switch isPipe := sql.Fills([]byte(text)); {
 	case isPipe && !inSQL:
-		return "", tidemill.Invalid("%s is a pipe, which has no spelling in YAML", "print it by `tidemill job "+name+" --sql`", name)
+		return "", tidemill.Invalid("%s is a pipe, which has no YAML form", "print it with `tidemill job "+name+" --sql`", name)
 	case isPipe || !inSQL:
 		return text, nil
 	}

@@ -47,10 +47,10 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 	s := &Submission{job: jobs.Submission{YAML: text, File: filepath.Base(file), UntilEnd: o.UntilEnd}, located: func(err error) error { return err }}
 	if s.Pipe = sql.Is(file, text) && sql.Fills(text); s.Pipe {
 		if o.RivalOf != "" {
-			return nil, tidemill.Invalid("--rival-of with a statement that fills a topic", "leave it out: a pipe has no model")
+			return nil, tidemill.Invalid("--rival-of cannot be used with a statement that fills a topic", "leave it out: a pipe has no model")
 		}
 		if o.From.Name != "" {
-			return nil, tidemill.Invalid("--from with a statement that fills a topic", "leave it out: submitted again, the pipe goes on where it ended")
+			return nil, tidemill.Invalid("--from cannot be used with a statement that fills a topic", "leave it out: a pipe that is submitted again continues where it ended")
 		}
 		_, err := sql.TranslatePipe(text, file)
 		return s, err
@@ -100,7 +100,7 @@ func readJob(o *SubmitOptions) ([]byte, string, error) {
 	j := &o.Job
 	switch {
 	case o.File != "" && j.Given():
-		return nil, "", tidemill.Invalid("a file and flags that describe a job at once", "write the flags' words into "+o.File+", or leave the file out")
+		return nil, "", tidemill.Invalid("a job file cannot be combined with flags that describe a job", "move these settings into "+o.File+", or leave the file out")
 	case o.File != "":
 		data, err := input.ReadJob(o.Stdin, o.File)
 		return spec.Plain(data), o.File, err

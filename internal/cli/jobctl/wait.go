@@ -41,7 +41,7 @@ func (u *Condition) Validate() error {
 		return tidemill.Invalid("unknown state %q", remedy, u.State)
 	}
 	if u.Examples < 0 || u.Champion < 0 || u.Timeout < 0 {
-		return tidemill.Invalid("--examples, --champion and --timeout are not negative", "leave them out")
+		return tidemill.Invalid("--examples, --champion and --timeout must not be negative", "leave them out")
 	}
 	if u.State == "" && u.Examples == 0 && u.Champion == 0 {
 		u.State = tidemill.JobFinished
@@ -114,13 +114,13 @@ func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, pro
 		}
 		switch {
 		case st.State == tidemill.JobPaused && u.State != tidemill.JobPaused:
-			return false, fmt.Errorf("job %q is paused after %d examples, and goes on only when it is resumed: %s", name, st.Examples, cmp.Or(st.Reason, "nobody said why"))
+			return false, fmt.Errorf("job %q is paused after %d examples, and continues only when it is resumed: %s", name, st.Examples, cmp.Or(st.Reason, "no reason was recorded"))
 		case never:
 			why := ""
 			if st.Reason != "" {
 				why = ": " + st.Reason
 			}
-			return false, fmt.Errorf("job %q is %s after %d examples, champion %s, and will not be what was waited for%s", name, st.State, st.Examples, display.Version(st.Champion), why)
+			return false, fmt.Errorf("job %q is %s after %d examples, champion %s, so the condition can no longer be met%s", name, st.State, st.Examples, display.Version(st.Champion), why)
 		}
 		progress(st)
 		return false, nil
@@ -130,9 +130,9 @@ func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, pro
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case wctx.Err() != nil && st.State == "":
-		err = fmt.Errorf("nobody said within %s how job %q is: %w", u.Timeout, name, context.DeadlineExceeded)
+		err = fmt.Errorf("the status of job %q was not available within %s: %w", name, u.Timeout, context.DeadlineExceeded)
 	case wctx.Err() != nil && st.State == tidemill.JobFinished && st.Judging:
-		err = fmt.Errorf("job %q is finished, and its last version is still being judged after %s: %w", name, u.Timeout, context.DeadlineExceeded)
+		err = fmt.Errorf("job %q is finished, and its last version is still being evaluated after %s: %w", name, u.Timeout, context.DeadlineExceeded)
 	case wctx.Err() != nil:
 		err = fmt.Errorf("job %q is %s after %s, with %d examples, champion %s: %w", name, st.State, u.Timeout, st.Examples, display.Version(st.Champion), context.DeadlineExceeded)
 	}

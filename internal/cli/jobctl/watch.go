@@ -25,7 +25,7 @@ func Watch(ctx context.Context, c *connect.Cluster, name string, update func(job
 		last = st
 		switch reason := cmp.Or(st.Reason, st.Trouble); {
 		case st.State == tidemill.JobPaused:
-			return false, fmt.Errorf("job %s is paused: %s. It goes on with `tidemill job %s resume`", st.Job, cmp.Or(st.Reason, "nobody said why"), st.Job)
+			return false, fmt.Errorf("job %s is paused: %s. Continue it with `tidemill job %s resume`", st.Job, cmp.Or(st.Reason, "no reason was recorded"), st.Job)
 		case st.State == tidemill.JobFailed:
 			return false, errors.New("the job failed: " + st.Reason)
 		case tidemill.JobOver(st.State):

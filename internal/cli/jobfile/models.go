@@ -37,7 +37,7 @@ func ReadModels(doc *spec.Document, specFile string) ([]Model, error) {
 		case err != nil:
 			return nil, bad(fmt.Sprintf("model file %s: %v", path, patherr.Cause(err)), "give its path relative to the job's file")
 		case !info.Mode().IsRegular() || info.Size() > foreign.MaxBytes:
-			return nil, bad(fmt.Sprintf("%s is no file of at most %d MiB", path, foreign.MaxBytes>>20), "")
+			return nil, bad(fmt.Sprintf("%s is not a regular file of at most %d MiB", path, foreign.MaxBytes>>20), "")
 		}
 		data, err := input.ReadModel(path)
 		if err != nil {

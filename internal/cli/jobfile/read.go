@@ -55,7 +55,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 	case err != nil:
 		return nil, bad(fmt.Sprintf("graph file %s: %v", name, patherr.Cause(err)), "give its path relative to the spec, or make it with tidemill.keras.export")
 	case info.IsDir():
-		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel is", name), "make a graph file with tidemill.keras.export")
+		return nil, bad(fmt.Sprintf("%s is a folder, such as a SavedModel", name), "make a graph file with tidemill.keras.export")
 	case !info.Mode().IsRegular():
 		return nil, bad(fmt.Sprintf("%s is not a regular file", name), "make a graph file with tidemill.keras.export")
 	case info.Size() > graphfile.MaxBytes:

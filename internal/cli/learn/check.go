@@ -23,26 +23,26 @@ func (l *learner) check() error {
 	if t.Order.By == "" {
 		return nil
 	}
-	order := fmt.Sprintf("the table was sorted by %q, which new rows are not", t.Order.By)
+	order := fmt.Sprintf("the table was sorted by %q, unlike future rows", t.Order.By)
 	switch t.Order.By {
 	case t.Order.Time:
-		order = fmt.Sprintf("the table had the newest row first, by %q", t.Order.By)
+		order = fmt.Sprintf("the table was sorted by %q, newest row first", t.Order.By)
 	case l.Job.Label:
-		order = fmt.Sprintf("the table stood in blocks of %q, or was sorted by it, which new rows are not", t.Order.By)
+		order = fmt.Sprintf("the table was grouped or sorted by the label %q, unlike future rows", t.Order.By)
 	}
 	switch {
 	case t.TooLarge:
-		l.notes = append(l.notes, order+": it is too large to be put into another order here: shuffle its lines for a better model, or sort them by time")
+		l.notes = append(l.notes, order+"; it is too large to reorder here, so shuffle its lines or sort them by time for a better model")
 		return nil
 	case t.Shuffled:
-		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were shuffled, by seed %d", order, l.Table.Seed))
+		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were shuffled with seed %d", order, l.Table.Seed))
 	default:
-		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were put into the order of %q", order, t.Order.Time))
+		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were sorted by %q", order, t.Order.Time))
 	}
 	for _, c := range t.Counting {
 		if c != l.Job.Label && !slices.Contains(l.Job.Ignore, c) {
 			l.Job.Ignore = append(l.Job.Ignore, c)
-			l.notes = append(l.notes, fmt.Sprintf("column %q counts the rows as they stood in the table: it is left out", c))
+			l.notes = append(l.notes, fmt.Sprintf("column %q only numbers the table's rows, so it is left out", c))
 		}
 	}
 	return nil

@@ -120,7 +120,7 @@ func (l *learner) learn(ctx context.Context) error {
 	st, before, err := l.submit(ctx, c, stream, have)
 	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job, so delete it again
 		if derr := stream.Delete(ctx, l.Job.Topic); derr != nil {
-			l.Console.Notef("topic %s could not be deleted again: %v", l.Job.Topic, derr)
+			l.Console.Notef("topic %s could not be deleted: %v", l.Job.Topic, derr)
 		}
 	}
 	if err != nil {
@@ -147,7 +147,7 @@ func (l *learner) stopJob(ctx context.Context, c *connect.Cluster, job string) {
 		l.Console.Notef("job %s may still be training (%v); end it with: tidemill job %s cancel", job, err, job)
 		return
 	}
-	l.Console.Notef("job %s is stopped; what was learned is kept, and the same command continues", job)
+	l.Console.Notef("job %s is stopped; its progress is saved, and the same command continues it", job)
 }
 
 // chooseTopic selects a topic that is new or holds a prefix of the table, and returns the number of rows that it already
@@ -171,7 +171,7 @@ func (l *learner) chooseTopic(ctx context.Context, stream source.Stream) (have i
 		have, same, err := l.table.Compare(ctx, stream, l.Job.Topic)
 		if err != nil || same {
 			if same && i > 1 {
-				l.notes = append(l.notes, fmt.Sprintf("topic %s holds other rows: these are in %s", name, l.Job.Topic))
+				l.notes = append(l.notes, fmt.Sprintf("topic %s holds other rows, so this table is stored in %s", name, l.Job.Topic))
 			}
 			return have, err
 		}
@@ -186,14 +186,14 @@ func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status
 	err := c.Follow(ctx, job, func(now jobs.Status) (bool, error) {
 		st = now
 		if st.State == tidemill.JobPaused || tidemill.JobOver(st.State) && st.State != tidemill.JobFinished {
-			return false, fmt.Errorf("job %q is %s: %s", job, st.State, cmp.Or(st.Reason, "nobody said why"))
+			return false, fmt.Errorf("job %q is %s: %s", job, st.State, cmp.Or(st.Reason, "no reason was recorded"))
 		}
 		if st.State == tidemill.JobFinished && !st.Judging {
 			return true, nil
 		}
 		line := progressLine(st)
 		if st.State == tidemill.JobFinished {
-			line = "learned; the last version is being judged"
+			line = "training has finished; the gate is evaluating the last version"
 		}
 		b.Show(float64(st.Examples)/float64(max(1, l.table.Rows())), line)
 		if l.Console.Terminal == nil && st.Examples >= next && st.State != tidemill.JobFinished {
@@ -210,9 +210,9 @@ func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status
 // progressLine formats a job's progressive loss and accuracy next to their baselines.
 func progressLine(st jobs.Status) string {
 	p := st.Progress
-	s := fmt.Sprintf("%s rows: progressive loss %s, a constant's %s", display.Count(st.Examples), display.Number(p.Loss), display.Number(p.PriorLoss))
+	s := fmt.Sprintf("%s rows: progressive loss %s, baseline %s", display.Count(st.Examples), display.Number(p.Loss), display.Number(p.PriorLoss))
 	if p.Accuracy > 0 {
-		s += fmt.Sprintf("; right %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
+		s += fmt.Sprintf("; accuracy %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
 	}
 	return s
 }

@@ -57,7 +57,7 @@ func (l *learner) runEmbedded(ctx context.Context) error {
 	}
 	err = l.learn(nctx)
 	if err == nil && !l.Exit {
-		l.Console.Notef("\nThe model is served until Ctrl-C; its data stay in %s.", cfg.DataDir)
+		l.Console.Notef("\nThe model is served until Ctrl-C; its data is kept in %s.", cfg.DataDir)
 		select {
 		case <-ctx.Done():
 		case err := <-done:
@@ -69,7 +69,7 @@ func (l *learner) runEmbedded(ctx context.Context) error {
 		err = nerr
 	}
 	if errors.Is(err, context.Canceled) {
-		l.Console.Notef("stopped; what was learned is kept in %s, and the same command goes on", cfg.DataDir)
+		l.Console.Notef("stopped; the progress is saved in %s, and the same command continues the training", cfg.DataDir)
 	}
 	return err
 }

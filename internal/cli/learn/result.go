@@ -88,10 +88,10 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	}
 	r.Notes = append(r.Notes, l.notes...)
 	if n := st.Bad.Counts[tidemill.Unlabelled]; n > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s rows without a label were passed over", display.Count(n)))
+		r.Notes = append(r.Notes, fmt.Sprintf("%s rows without a label were skipped", display.Count(n)))
 	}
 	if st.BadRows > 0 {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s rows could not be used: tidemill job %s", display.Count(st.BadRows), st.Job))
+		r.Notes = append(r.Notes, fmt.Sprintf("%s rows could not be used; for the causes, run: tidemill job %s", display.Count(st.BadRows), st.Job))
 	}
 	versions, err := c.Versions(ctx, st.Model, true)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
@@ -106,7 +106,7 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	if judged != nil {
 		r.Decision, r.Reason = judged.Decision, judged.Reason
 		if last := &versions[len(versions)-1]; last != judged && last.Decision == tidemill.Held {
-			l.notes = append(l.notes, fmt.Sprintf("version %d has learned all rows and does not serve: %s", last.Number, last.Reason))
+			l.notes = append(l.notes, fmt.Sprintf("version %d was trained on all rows, but does not serve: %s", last.Number, last.Reason))
 			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
 		}
 	}
@@ -163,11 +163,11 @@ func (l *learner) leakWarning(c *tidemill.Choice) string {
 	w := csv.NewWriter(&ignore)
 	_ = w.Write(append(slices.Clone(l.Job.Ignore), names...))
 	w.Flush()
-	verb := "tells"
+	verb := "explains"
 	if len(names) > 1 {
-		verb = "tell"
+		verb = "explain"
 	}
-	return fmt.Sprintf("But %s alone %s up to %.0f %% of the label. If that is known only once the label is, learn without it:\n  tidemill learn %s --label %s --ignore %s\n",
+	return fmt.Sprintf("Possible leak: %s alone %s up to %.0f %% of the label.\nIf that information is not available at prediction time, train without it:\n  tidemill learn %s --label %s --ignore %s\n",
 		strings.Join(names, ", "), verb, 100*most, l.files(), display.ShellWord(l.Job.Label), display.ShellWord(strings.TrimSuffix(ignore.String(), "\n")))
 }
 
@@ -189,15 +189,15 @@ func (l *learner) verdict(r Result) string {
 	}
 	switch gain := 1 - loss/baseline; {
 	case !(r.ConstantLoss > 0 && baseline > 0):
-		return "A constant makes no error here: there was one label only."
+		return "The baseline makes no error, because all rows have one label."
 	case gain >= worth:
-		return fmt.Sprintf("The model is better than a constant: its loss is %s smaller.", display.Percent(gain))
+		return fmt.Sprintf("The model is better than the baseline: its loss is %s smaller.", display.Percent(gain))
 	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label
-		return "The model is no better than a constant on later rows, although it is on the very next ones: the data change over time. A job that keeps learning may do better."
+		return "The model is no better than the baseline on later rows, although it predicts the next row well: the data change over time. A job that keeps training may do better."
 	case gain > -worth:
-		return fmt.Sprintf("The model is as good as a constant and no better: the columns say little about %q, or the rows are too few.", l.Job.Label)
+		return fmt.Sprintf("The model is no better than the baseline: the columns do not predict %q, or there are too few rows.", l.Job.Label)
 	default:
-		return fmt.Sprintf("The model is worse than a constant, by %s of its loss: the columns say little about %q, or the rows are too few.", display.Percent(-gain), l.Job.Label)
+		return fmt.Sprintf("The model is worse than the baseline: its loss is %s higher. The columns do not predict %q, or there are too few rows.", display.Percent(-gain), l.Job.Label)
 	}
 }
 

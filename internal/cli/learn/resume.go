@@ -55,10 +55,10 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 				continue // that job is still training on another topic, or has the same rows with other columns or another delay
 			}
 			if !sameDelay {
-				l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, with another label delay than before: its versions go on", name))
+				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the label delay has changed; its version numbers continue", name))
 				break
 			}
-			l.notes = append(l.notes, fmt.Sprintf("model %s learns anew, from other rows or columns than before: its versions go on", name))
+			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the rows or columns have changed; its version numbers continue", name))
 			reads, err := l.sameColumns(ctx, stream, was)
 			if err != nil {
 				return st, 0, err
@@ -74,7 +74,7 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 		case !tidemill.JobOver(was.State):
 			return was, was.Examples, nil
 		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == have:
-			l.notes = append(l.notes, "nothing is new: this is what was learned from these rows before")
+			l.notes = append(l.notes, "nothing is new: the model was already trained on these rows")
 			return was, was.Examples, nil
 		case was.State == tidemill.JobFinished && was.Snapshot > 0 && learned <= have:
 			job.From.Name, before = fmt.Sprintf("%s/%d", name, was.Snapshot), was.Examples
@@ -82,12 +82,12 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 			if learned < have {
 				why = "training was interrupted"
 			}
-			l.notes = append(l.notes, fmt.Sprintf("%s: %s rows were learned before, and %s are new", why, display.Count(learned), display.Count(l.table.Rows()-learned)))
+			l.notes = append(l.notes, fmt.Sprintf("%s: %s rows were trained before, and %s are new", why, display.Count(learned), display.Count(l.table.Rows()-learned)))
 		}
 		break
 	}
 	if l.named && l.Job.Model != requested {
-		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or still learns: this one is %s", requested, l.Job.Model))
+		l.notes = append(l.notes, fmt.Sprintf("model %s predicts another label, has another task, or is still training, so the new model is named %s", requested, l.Job.Model))
 	}
 	st, err = l.start(ctx, c, job)
 	l.submitted = err == nil
@@ -106,7 +106,7 @@ func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submi
 	l.Job.Delay = jobfile.Delay{}
 	job.YAML = l.Job.YAML()
 	if sub, err = c.Submit(ctx, job); err == nil {
-		l.notes = append(l.notes, "the job has an older edition of the rules, in which each label counts as known at once: the model may do worse on later rows than its loss says")
+		l.notes = append(l.notes, "the job uses an older edition of the rules, which assumes no label delay: the model may do worse on later rows than its loss suggests")
 	}
 	return sub.Status, err
 }

@@ -53,7 +53,7 @@ func SetLabel(ctx context.Context, p *connect.Target, l judge.Label) (map[string
 		return c.Judge.Label(ctx, l)
 	})
 	if wire := (*rpc.Error)(nil); errors.As(err, &wire) && wire.Code == codes.Unimplemented {
-		return nil, tidemill.Invalid("the node at %s is older than this program and knows no labels", "bring it up to date", c.Addr)
+		return nil, tidemill.Invalid("the node at %s is older than this program and does not support labels", "upgrade the node", c.Addr)
 	}
 	if err != nil {
 		return nil, c.AddRemedy(ctx, err)

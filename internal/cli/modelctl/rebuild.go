@@ -59,7 +59,7 @@ func Rebuild(ctx context.Context, o RebuildOptions) (*rebuild.Result, error) {
 	cfg.Source = router
 	dir, err := os.MkdirTemp("", "tidemill-rebuild-")
 	if err != nil {
-		return nil, fmt.Errorf("no room for what is made: %w", err)
+		return nil, fmt.Errorf("cannot create a temporary directory; free space or set TMPDIR: %w", err)
 	}
 	defer os.RemoveAll(dir)
 	if cfg.Scratch, err = fileblob.Open(filepath.Join(dir, "store"), fileblob.Options{}); err != nil {

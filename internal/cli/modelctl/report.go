@@ -76,7 +76,7 @@ func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*histo
 		}
 		switch {
 		case len(j.Constant) > 0:
-			serves = "A constant answers, since no version does better"
+			serves = "The baseline serves, since no version does better"
 		case j.Champion > 0:
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}

@@ -29,7 +29,7 @@ func Model(s string) (model, version string, err error) {
 		return model, "", nil
 	}
 	if n, err := strconv.ParseInt(version, 10, 64); err != nil || n < 1 {
-		return "", "", tidemill.Invalid("%q names no version", "write MODEL@N with N from 1 on", s)
+		return "", "", tidemill.Invalid("%q does not name a version", "write MODEL@N with N from 1 on", s)
 	}
 	return model, version, nil
 }
@@ -86,7 +86,7 @@ func Keep(s string) (source.Keep, error) {
 		case ageErr != nil && sizeErr == nil && k.Bytes == 0 && strings.Trim(part, "0123456789") != "":
 			k.Bytes = bytes
 		default:
-			return k, tidemill.Invalid("--keep %q", "give an age such as 7d or 12h, a size such as 10GiB, both as 7d,10GiB, room, or all", s)
+			return k, tidemill.Invalid("--keep %q is not a retention setting", "give an age such as 7d or 12h, a size such as 10GiB, both as 7d,10GiB, room, or all", s)
 		}
 	}
 	return k, nil

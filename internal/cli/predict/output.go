@@ -93,7 +93,7 @@ func (s *output) add(c file.Chunk, ans oipclient.Answer) error {
 		}
 	}()
 	if len(columns) != s.schema.NumFields() {
-		return fmt.Errorf("version %d has %d outputs, and the version before another number: %w", ans.Version, ans.Outputs, tidemill.ErrConflict)
+		return fmt.Errorf("version %d has %d outputs, which differs from the previous version; run the command again: %w", ans.Version, ans.Outputs, tidemill.ErrConflict)
 	}
 	rec := array.NewRecordBatch(s.schema, columns, int64(n))
 	defer rec.Release()

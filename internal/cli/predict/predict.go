@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"sync"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
@@ -36,8 +35,6 @@ type Options struct {
 	// Replay computes windowed aggregates along the input, so that each row counts the earlier ones.
 	Replay bool
 
-	// Begin, if set, is called once before the first request.
-	Begin   func()
 	Console display.Console
 }
 
@@ -79,7 +76,7 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 // open connects to the model and opens the input. It returns the context for requests. The caller closes the session.
 func open(ctx context.Context, o *Options) (context.Context, *session, error) {
 	if len(o.Rows) > 0 && o.Path != "" {
-		return ctx, nil, tidemill.Invalid("--row and --file at once", "give one or the other")
+		return ctx, nil, tidemill.Invalid("--row and --file cannot be combined", "give one or the other")
 	}
 	ctx, q, err := newSession(ctx, o)
 	if err != nil {
@@ -98,12 +95,7 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 	if err := q.describe(ctx); err != nil {
 		return err
 	}
-	begin := func() {}
-	if q.Begin != nil {
-		begin = sync.OnceFunc(q.Begin)
-	}
 	each := func(c file.Chunk) error {
-		begin()
 		return send(q.signature.Columns(c.Rows.Schema()), c)
 	}
 	if q.Replay {
@@ -119,9 +111,8 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.Clip(strings.Join(windows, ", "), 80))
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {
-		con.Notef("%s has no column %s, so its rows get the present time", name, at)
+		con.Notef("%s has no column %s, so its rows get the current time", name, at)
 	}
-	begin()
 	return input.EachChunk(ctx, rows, q.signature.RequestRows(), each)
 }
 

@@ -61,7 +61,7 @@ func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64,
 		}
 	}
 	if q.version != "" || len(versions) == 0 {
-		return 0, tidemill.Invalid("the serving node is older than this program, and does not tell which version %s@%s is",
+		return 0, tidemill.Invalid("the serving node is older than this program, and does not report the number of %s@%s",
 			"give the version's number, which `tidemill versions "+q.model+"` lists", q.model, q.version)
 	}
 	return versions[len(versions)-1].Number, q.pinned.Answered(0)

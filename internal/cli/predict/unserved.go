@@ -35,7 +35,7 @@ func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) erro
 			if time.Since(versions[i].Created) > loadedWithin {
 				return nil
 			}
-			return &unservedError{fmt.Sprintf("version %d of model %q serves from now on, and is being loaded", versions[i].Number, model), "ask again in a moment", tidemill.ErrNotReady}
+			return &unservedError{fmt.Sprintf("version %d of model %q was just published, and is being loaded", versions[i].Number, model), "try again in a moment", tidemill.ErrNotReady}
 		}
 		newest = &versions[i]
 	}
@@ -47,20 +47,20 @@ func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) erro
 	what := fmt.Sprintf("model %q has no version that serves", model)
 	switch {
 	case at >= 0 && list[at].Judging:
-		return &unservedError{what + " yet: the last one is being judged", fmt.Sprintf("tidemill versions %s says what it waits for", model), tidemill.ErrNotReady}
+		return &unservedError{what + " yet: the gate is evaluating the last one", fmt.Sprintf("for its status, run: tidemill versions %s", model), tidemill.ErrNotReady}
 	case newest != nil && at >= 0 && !tidemill.JobOver(list[at].State) && time.Since(newest.Created) < judgedWithin:
-		return &unservedError{fmt.Sprintf("%s yet: version %d was made just now", what, newest.Number), fmt.Sprintf("tidemill versions %s says what it waits for", model), tidemill.ErrNotReady}
+		return &unservedError{fmt.Sprintf("%s yet: version %d was just created", what, newest.Number), fmt.Sprintf("for its status, run: tidemill versions %s", model), tidemill.ErrNotReady}
 	case newest != nil:
 		return &unservedError{
 			fmt.Sprintf("%s: version %d is %s: %s", what, newest.Number, newest.Decision, newest.Reason),
-			fmt.Sprintf("wait for one that proves itself, or serve it all the same: tidemill promote %s@%d", model, newest.Number),
+			fmt.Sprintf("wait for a version that passes the gate, or serve this one anyway: tidemill promote %s@%d", model, newest.Number),
 			tidemill.ErrNotFound,
 		}
 	case at < 0:
 		return nil // there is no such model
 	}
 	st := list[at]
-	what = fmt.Sprintf("%s: its job is %s after %s examples and has made none yet", what, st.State, display.Count(st.Examples))
+	what = fmt.Sprintf("%s: its job is %s after %s examples and has not created a version yet", what, st.State, display.Count(st.Examples))
 	if st.Reason != "" {
 		what += ": " + st.Reason
 	}
@@ -68,7 +68,7 @@ func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) erro
 	if !tidemill.JobOver(st.State) && st.State != tidemill.JobPaused {
 		kind = tidemill.ErrNotReady
 	}
-	return &unservedError{what, fmt.Sprintf("see how it goes with tidemill job %s watch", st.Job), kind}
+	return &unservedError{what, fmt.Sprintf("follow it with: tidemill job %s watch", st.Job), kind}
 }
 
 // These limits are ages of a version, counted from its creation.

@@ -41,7 +41,7 @@ func (f *Options) Config() (node.Config, error) {
 	}
 	c.Logger, c.Security.Logger = log, log
 	if c.Slots < 0 {
-		return c, tidemill.Invalid("--slots %d", "give 1 or more", c.Slots)
+		return c, tidemill.Invalid("--slots %d is negative", "give 1 or more", c.Slots)
 	}
 	if err := f.useDevice(); err != nil {
 		return c, err
@@ -82,7 +82,7 @@ func (f *Options) useDevice() error {
 		return nil
 	}
 	if !slices.Contains(tensorflow.Devices(), f.Device) {
-		return tidemill.Invalid("--device %q", "use "+strings.Join(tensorflow.Devices(), " or "), f.Device)
+		return tidemill.Invalid("unknown --device %q", "use "+strings.Join(tensorflow.Devices(), " or "), f.Device)
 	}
 	if err := os.Setenv(tensorflow.DeviceEnvironment, f.Device); err != nil || f.Device == tensorflow.CPU {
 		return err
@@ -99,7 +99,7 @@ func (f *Options) addresses(c *node.Config) error {
 	if strings.Contains(host, ":") && net.ParseIP(host) == nil {
 		var err error
 		if host, port, err = net.SplitHostPort(f.Listen); err != nil || port != "0" {
-			return tidemill.Invalid("--listen %q", "give a host; HOST:0 for free ports; ports of their own with --rpc, --grpc, --http, --gossip and --stream-listen", f.Listen)
+			return tidemill.Invalid("--listen %q is not a host", "give a host, or HOST:0 for free ports; set single ports with --rpc, --grpc, --http, --gossip and --stream-listen", f.Listen)
 		}
 	}
 	c.Host = host

@@ -17,7 +17,7 @@ var (
 func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, tidemill.Invalid("--log-level %q", "use "+strings.Join(LogLevels, ", "), level)
+		return nil, tidemill.Invalid("unknown --log-level %q", "use "+strings.Join(LogLevels, ", "), level)
 	}
 	opts := &slog.HandlerOptions{Level: l, ReplaceAttr: plainError}
 	switch format {
@@ -26,7 +26,7 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, opts)), nil
 	}
-	return nil, tidemill.Invalid("--log-format %q", "use "+strings.Join(LogFormats, ", "), format)
+	return nil, tidemill.Invalid("unknown --log-format %q", "use "+strings.Join(LogFormats, ", "), format)
 }
 
 // plainError logs an error attribute as its message only. The text handler would add the stack traces that some libraries

@@ -78,7 +78,7 @@ func formerReaders(ctx context.Context, p *connect.Target, topic string) (names 
 		case !over:
 			return nil, fmt.Errorf("job %s is %s and reads topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
 		case j.Judging:
-			return nil, fmt.Errorf("the last version of job %s is still judged on rows of topic %s; try again in a moment: %w", j.Job, topic, tidemill.ErrConflict)
+			return nil, fmt.Errorf("the last version of job %s is still being evaluated on rows of topic %s; try again in a moment: %w", j.Job, topic, tidemill.ErrConflict)
 		case j.Pipe == nil:
 			names = append(names, j.Job)
 		}

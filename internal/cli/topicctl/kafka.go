@@ -22,9 +22,9 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 	k, p, topic := o.Kafka, &o.Target, o.Name
 	switch {
 	case k != nil && o.Job != "":
-		return nil, tidemill.Invalid("--kafka and --job at once", "give one or the other")
+		return nil, tidemill.Invalid("--kafka and --job cannot be combined", "give one or the other")
 	case k == nil && o.Registry != "":
-		return nil, tidemill.Invalid("--registry without --kafka", "name a broker with --kafka HOST:PORT")
+		return nil, tidemill.Invalid("--registry needs --kafka", "name a broker with --kafka HOST:PORT")
 	case k != nil:
 		k.Registry = cmp.Or(o.Registry, p.DefaultRegistry())
 		if k.Format, err = kafka.Detect(ctx, kafka.Config{Spec: k}, topic); err != nil {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import sys
@@ -56,15 +57,17 @@ def stands_in(program: Path) -> bool:
     return head.startswith(b"#!") and STAND_IN in head
 
 
-def failure(code: int, said: Sequence[str]) -> TidemillError:
-    """Returns the error that the program ended with."""
+def failure(code: int, said: Sequence[str], stdout: str) -> TidemillError:
+    """Returns the error that the program ended with. With --json, the last line of `stdout` names the error's kind."""
     at = next((i for i, line in enumerate(said) if line.startswith("tidemill: ")), max(0, len(said) - 1))
     text = "\n".join(said[at:]).removeprefix("tidemill: ") or f"tidemill ended with code {code} and said nothing"
     if code == 2:
         return InvalidError(text)
-    if "not found" in text:
-        return NotFoundError(text)
-    return UnavailableError(text) if "unavailable" in text else JobFailedError(text)
+    try:
+        kind = json.loads(stdout.splitlines()[-1])["kind"]
+    except (ValueError, LookupError, TypeError):  # the program was killed, or printed a result instead
+        kind = ""
+    return {"not_found": NotFoundError, "unavailable": UnavailableError}.get(kind, JobFailedError)(text)
 
 
 def main(why: str = "") -> int:

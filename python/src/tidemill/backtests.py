@@ -122,7 +122,7 @@ def backtest(
         arguments = [job_argument(job, folder / f"job{i + 1}") for i, job in enumerate(given)]
         done = _deadline.run([*command, "--", *arguments])
     if done.returncode:
-        raise failure(done.returncode, done.stderr.splitlines())
+        raise failure(done.returncode, done.stderr.splitlines(), done.stdout)
     o = json.loads(done.stdout)
     return Backtest(o["metric"], o["delay"], score(o["all"]), tuple(score(p) for p in o["periods"]), tuple(o.get("notes", ())), o)
 

@@ -155,6 +155,6 @@ def measured(
             command += ["--", rows_file(data, folder)]
         done = _deadline.run(command)
     if done.returncode:
-        raise failure(done.returncode, done.stderr.splitlines())
+        raise failure(done.returncode, done.stderr.splitlines(), done.stdout)
     out: dict[str, Any] = json.loads(done.stdout)
     return out

@@ -65,7 +65,7 @@ def fetch(client: Client, model: str, version: int | None = None) -> ExportedMod
 def run(verb: str, *args: str) -> Any:
     done = _deadline.run([str(find_binary()), verb, "--json", *args])
     if done.returncode:
-        raise failure(done.returncode, done.stderr.splitlines())
+        raise failure(done.returncode, done.stderr.splitlines(), done.stdout)
     return json.loads(done.stdout)
 
 
@@ -96,8 +96,9 @@ class Server:
             with _deadline.aborting(lambda: kill(self.process)):
                 ready = json.loads(self.process.stdout.readline() or "{}")
             if "grpc" not in ready:
-                e = failure(self.process.wait(), log.read_text("utf-8").replace(str(self.path), name).splitlines())
-                raise CorruptError(str(e)) if "corrupt" in str(e) else e
+                code = self.process.wait()
+                e = failure(code, log.read_text("utf-8").replace(str(self.path), name).splitlines(), json.dumps(ready))
+                raise CorruptError(str(e)) if ready.get("kind") == "corrupt" else e
         except BaseException:
             self.stop()
             raise

@@ -290,7 +290,7 @@ def run(
             p.terminate()
             raise
     if p.returncode:
-        raise failure(p.returncode, said)
+        raise failure(p.returncode, said, answer)
     o = json.loads(answer)
     classes = list(o.get("classes") or [])
     with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # else they stay text

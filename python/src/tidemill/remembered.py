@@ -35,9 +35,9 @@ def remembered(client: Client, doc: Document, data: Any) -> pa.Table:
             table = table.select(schema.filled(table.schema).names)
             source = str(Path(name) / "rows.arrow")
             write_arrow(table, Path(source))
-        done = _deadline.run([str(find_binary()), "features", "-", source, "--output", str(out), *flags], doc.text)
+        done = _deadline.run([str(find_binary()), "features", "-", source, "--json", "--output", str(out), *flags], doc.text)
         if done.returncode:
-            e = failure(done.returncode, done.stderr.splitlines())
+            e = failure(done.returncode, done.stderr.splitlines(), done.stdout)
             raise dataclasses.replace(doc, file="-").explain(e) if isinstance(e, InvalidError) else e
         with pa.OSFile(str(out)) as f:
             return pa.ipc.open_file(f).read_all()
