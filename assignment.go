@@ -1,23 +1,23 @@
 package tidemill
 
-// Assignment is the one record per job that says who owns what. The leading trainer alone
-// writes it, by compare-and-set; everybody else acts on it and on nothing else.
+// Assignment is a job's record: it lists the owners of the job's partitions and shards. Only the leading trainer writes
+// it, by compare-and-set. All other processes take their work from this record alone.
 type Assignment struct {
 	Job  string `json:"job"`
 	Spec Spec   `json:"spec"`
-	// Schema is the topic's when the job was validated, as an Arrow IPC stream without batches.
+	// Schema is the topic's schema at the time the job was validated, encoded as an Arrow IPC stream without batches.
 	Schema []byte `json:"schema"`
-	// Seq counts the writes of this record; an Owner's Epoch is the Seq at which it acquired.
+	// Seq counts the writes of this record. An Owner's Epoch is the Seq of the write that made it the owner.
 	Seq uint64 `json:"seq"`
 	// Generation rises with every rewind. Each RPC carries it.
 	Generation uint64 `json:"generation"`
 	State      string `json:"state"`
-	Reason     string `json:"reason,omitempty"` // why it failed
+	Reason     string `json:"reason,omitempty"` // reason why the job failed
 	Lineage    string `json:"lineage"`
 	Leader     Member `json:"leader"`
-	// Where everyone stands when the generation begins: snapshot number Snapshot (0: the
-	// initial state), its cut, and the rounds and examples before it. The cut has an entry for
-	// every partition: one that joined after the snapshot begins at its origin's First.
+	// Snapshot is the number of the snapshot from which this generation starts; 0 means the initial state. Cut is the
+	// snapshot's cut, and Round and Examples count the rounds and examples before it. Cut has an entry for every
+	// partition. A partition that joined after the snapshot starts at its Origin.First.
 	Snapshot int64 `json:"snapshot"`
 	Cut      Cut   `json:"cut"`
 	Round    int64 `json:"round"`
@@ -25,69 +25,68 @@ type Assignment struct {
 	// Lanes holds, for a job that merges its topic in this generation, the offset of each lane at Cut. A lane's offsets count its
 	// own rows. Partitions then lists the owners of the lanes, followed by those of partitions of other topics.
 	Lanes Cut `json:"lanes,omitempty"`
-	// Proof, when not 0, is the sum of the offsets at which a cut is taken whatever the spec's interval says, so that
-	// the last of the rows that were there when the job was submitted can judge a version.
+	// Proof, if not 0, is the sum of the offsets at which a snapshot is taken regardless of the spec's interval. It
+	// leaves the last rows of the initial backlog untrained, so that a version can be evaluated on them.
 	Proof int64 `json:"proof,omitempty"`
-	// Proofs are further such sums, ascending. The last is that of the rows which were there when the job was submitted: the
-	// versions made there tell how well the line of them does.
+	// Proofs lists further sums of offsets at which a snapshot is taken, in ascending order. The last is the end of the
+	// backlog that existed at submit. The gate evaluates the job's line on the versions made at these points.
 	Proofs []int64 `json:"proofs,omitempty"`
 	// RivalOf names a model that this job competes with: its versions also serve under that name while they are proven better.
 	RivalOf string `json:"rival_of,omitempty"`
-	// Profile is the numeric profile that all owners compute with, at staleness 0: it changes
-	// only with a generation, at its cut. "": each computes with the fastest it has.
+	// Profile is the numeric profile that all owners compute with at staleness 0. It changes only at the start of a
+	// generation. If it is empty, each owner uses its fastest profile.
 	Profile string `json:"profile,omitempty"`
-	// Identity is the topic's; a stream that was made again is another one.
+	// Identity identifies the topic. A topic that is deleted and created again has a new identity.
 	Identity   string  `json:"identity"`
-	Partitions []Owner `json:"partitions"` // worker by partition
-	Shards     []Owner `json:"shards"`     // ps by shard
-	// Origins says which log each of the job's partitions reads. It may be shorter than
-	// Partitions: read it through Origin. Entries are only ever appended; a partition that
-	// has joined keeps its number for good.
+	Partitions []Owner `json:"partitions"` // owning workers, indexed by partition
+	Shards     []Owner `json:"shards"`     // owning parameter servers, indexed by shard
+	// Origins lists the log that each of the job's partitions reads. It may be shorter than Partitions, so read it
+	// through the Origin method. Entries are only appended: a partition never changes its number.
 	Origins []Origin `json:"origins,omitempty"`
-	// Pardon is what operators have said about rows put aside.
+	// Pardon holds the operator's decisions about the job's bad rows.
 	Pardon  Pardon            `json:"pardon,omitzero"`
-	Members map[string]Member `json:"members"` // the owners named above
+	Members map[string]Member `json:"members"` // the owners in Partitions and Shards, by member ID
 	// Program is 0 if the record was last written by a program that drops unknown fields (commit fa0ba31 or older). It is 1 if a later
 	// program wrote the record and the job keeps the formats of those programs, and 2 otherwise.
 	Program int `json:"program,omitempty"`
 }
 
-// Competes reports whether the job is a rival of a model. A finished one still is, with its last version.
+// Competes reports whether the job is a rival of a model. A finished job still competes, with its last version.
 func (a *Assignment) Competes() bool {
 	return a.RivalOf != "" && a.State != JobCancelled && a.State != JobFailed
 }
 
-// Origin is the log that one of a job's partitions reads: a partition of the spec's topic, or
-// of another one whose rows have the same schema. The job's partitions are numbered by when
-// they joined, so a ledger, a cut or a schedule never depends on where rows come from.
+// Origin is the log that one of a job's partitions reads: a partition of the spec's topic, or of another topic with the
+// same schema. The job's partitions are numbered in the order in which they joined, so ledgers, cuts and schedules do
+// not depend on where the rows come from.
 type Origin struct {
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
 	First     int64  `json:"first"` // offset of the first row that the job reads
-	// Round is the first in which the partition takes part, so that a job that goes back to a
-	// cut before it forms the same rounds again; 0: from the start, or staleness is not 0.
+	// Round is the first round in which the partition takes part. It lets a job that rewinds to an earlier cut form the
+	// same rounds again. It is 0 if the partition took part from the start, or if the staleness is not 0.
 	Round int64 `json:"round,omitempty"`
-	// End, when not 0, is the offset at which a bounded job has read all of it. A partition of
-	// the spec's topic ends where the spec says.
+	// End, if not 0, is the offset at which a bounded job stops reading the partition. For a partition of the spec's
+	// topic, the spec gives the end.
 	End int64 `json:"end,omitempty"`
-	// Identity is the topic's where it is not the job's own; "" otherwise.
+	// Identity identifies Topic if that is not the job's own topic. Otherwise it is empty.
 	Identity string `json:"identity,omitempty"`
 }
 
-// Pardon is what operators have said about rows put aside: those that count no more, and the
-// budget for the others.
+// Pardon holds the operator's decisions about a job's bad rows: how many no longer count against the budget, and the
+// budget for the rest.
 type Pardon struct {
-	Bad  int64 `json:"bad,omitempty"`  // the first so many rows put aside are accepted
-	Read int64 `json:"read,omitempty"` // when so many rows had been read
-	// Resumed counts how often an operator let the job go on, or gave it a budget.
+	Bad  int64 `json:"bad,omitempty"`  // number of bad rows that the operator has accepted
+	Read int64 `json:"read,omitempty"` // number of rows that had been read when the bad rows were accepted
+	// Resumed counts how often an operator has resumed the job or given it a new budget.
 	Resumed int64 `json:"resumed,omitempty"`
-	// MaxBadRows, unless zero, stands for the spec's train.max_bad_rows.
+	// MaxBadRows, unless zero, overrides the spec's train.max_bad_rows.
 	MaxBadRows BadBudget `json:"max_bad_rows,omitzero"`
 }
 
-// OfTopic returns the components of cut, which is by a job's partitions, by the partitions of one
-// topic: 0 for those of the topic that the job did not read, below the highest that it did. own
-// is the job's topic, which partitions without an entry in origins are of.
+// OfTopic converts c, which is indexed by a job's partitions, to a cut indexed by the partitions of one topic. The
+// result ends with the highest partition that the job read, and has 0 for partitions that the job did not read. own is
+// the job's topic; partitions without an entry in origins belong to it.
 func (c Cut) OfTopic(topic, own string, origins []Origin) Cut {
 	var out Cut
 	for p, next := range c {
@@ -106,11 +105,11 @@ func (c Cut) OfTopic(topic, own string, origins []Origin) Cut {
 	return out
 }
 
-// SameLog reports whether o and p name the same log, wherever they begin to read it.
+// SameLog reports whether o and p name the same topic and partition, regardless of their offsets.
 func (o Origin) SameLog(p Origin) bool { return o.Topic == p.Topic && o.Partition == p.Partition }
 
-// Origin returns where partition of the job is read: by default partition of the spec's topic,
-// from where the spec says.
+// Origin returns the log that the job's given partition reads. The default is the partition with the same number in the
+// spec's topic, from the spec's start offset.
 func (a *Assignment) Origin(partition int) Origin {
 	if partition < len(a.Origins) && a.Origins[partition].Topic != "" {
 		return a.Origins[partition]
@@ -125,9 +124,8 @@ func (a *Assignment) Origin(partition int) Origin {
 	return o
 }
 
-// Routes numbers the map of shards to their owners: it is the Seq at which a shard last changed
-// hands, and 0 before any has an owner. Requests about shards name the map that they were made
-// under.
+// Routes returns the version of the map from shards to owners. It is the Seq at which a shard last changed its owner,
+// or 0 if no shard has an owner yet. Requests for shards carry the version of the map that the sender used.
 func (a *Assignment) Routes() uint64 {
 	var r uint64
 	for _, o := range a.Shards {
@@ -136,16 +134,17 @@ func (a *Assignment) Routes() uint64 {
 	return r
 }
 
-// Owner is who holds something since when. The zero Owner is nobody.
+// Owner names the member that holds a partition or shard, and the epoch at which it became the owner. The zero value
+// means that there is no owner.
 type Owner struct {
 	Member string `json:"member"`
 	Epoch  uint64 `json:"epoch"`
 }
 
-// Member is a process of the cluster and where others reach it.
+// Member is a process of the cluster, with its address.
 type Member struct {
 	ID   string `json:"id"`
-	Addr string `json:"addr"` // of the cluster RPC port
+	Addr string `json:"addr"` // address of the cluster RPC port
 }
 
 // PSes returns the members that own shards, each once, in order of their first shard.
@@ -167,7 +166,7 @@ func (a *Assignment) PSes() []string {
 type Run struct {
 	Round int64     `json:"round"`
 	Count int64     `json:"count"`
-	Parts []PartRun `json:"parts"` // by ascending partition
+	Parts []PartRun `json:"parts"` // the partitions' shares of the run, sorted by partition
 }
 
 // PartRun is one partition's share of a Run: batch k is [First+k·Step, First+(k+1)·Step).
@@ -192,10 +191,10 @@ func (r *Run) Part(partition int) (PartRun, bool) {
 	return PartRun{}, false
 }
 
-// Rounds is runs in order: the schedule, which says which batches made up each round.
+// Rounds is a schedule: a sequence of runs that records which batches made up each round.
 type Rounds []Run
 
-// Append adds a run, joining it to the last one where it continues it.
+// Append adds a run. If r continues the last run, the two are merged.
 func (s Rounds) Append(r Run) Rounds {
 	if n := len(s); n > 0 {
 		last := &s[n-1]
@@ -213,8 +212,8 @@ func (s Rounds) Append(r Run) Rounds {
 	return append(s, r)
 }
 
-// Numeric profiles of GPUs begin with OnGPUs. A process that offers Holding can keep the parameters of a job whose gradients
-// others compute there.
+// The names of GPU numeric profiles begin with OnGPUs. A process that offers the profile Holding can hold the
+// parameters of a job whose gradients other processes compute on GPUs.
 const (
 	OnGPUs  = "cuda/"
 	Holding = OnGPUs + "parameters"

@@ -7,27 +7,27 @@ import (
 	"strings"
 )
 
-// Causes for which a row is put aside instead of trained. Each would happen again: a failure
-// that may pass puts nothing aside.
+// Causes for which a row is bad and is not trained on. All of them are permanent: a transient failure never makes a row
+// bad.
 const (
-	BadDecode   = "decode"   // what is stored is no row of the topic's schema
+	BadDecode   = "decode"   // the stored record does not match the topic's schema
 	BadValue    = "value"    // a feature's number is not finite or too large, or its text is not UTF-8
-	BadLabel    = "label"    // null, not finite, or outside the set that the spec lists
-	BadWeight   = "weight"   // not finite, or negative
+	BadLabel    = "label"    // the label is null, not finite, or not among the values that the spec lists
+	BadWeight   = "weight"   // the row's weight is negative or not finite
 	BadTime     = "time"     // the event time is written as text and cannot be read
 	BadGradient = "gradient" // loss or gradient is not finite on the parameters of its round
 )
 
-// Unlabelled counts, among the causes, rows without a label that a job passes over (LabelSpec.Missing). They are no bad rows:
-// none is kept in the dead-letter topic, nor does any count against the budget.
+// Unlabelled is the cause for rows that a job skips because they have no label (LabelSpec.Missing). They are not bad
+// rows: they do not go to the dead-letter topic and do not count against the budget.
 const Unlabelled = "unlabelled"
 
-// Excluded counts, among the causes, rows for which the job's condition is not true (Spec.Where). Like Unlabelled they are no bad
-// rows.
+// Excluded is the cause for rows that a job skips because its condition (Spec.Where) is not true for them. They are not
+// bad rows.
 const Excluded = "excluded"
 
-// Deleted and Updated count, among the causes, the records of a Kafka topic that a job skips: deletes and tombstones
-// (KafkaSpec.Deletes), and updates (KafkaSpec.Updates). They are no bad rows either.
+// Deleted and Updated are the causes for Kafka records that a job skips: deletes and tombstones (KafkaSpec.Deletes),
+// and updates (KafkaSpec.Updates). They are not bad rows.
 const (
 	Deleted = "deleted"
 	Updated = "updated"
@@ -39,12 +39,12 @@ const (
 	Earlier  = "earlier"
 )
 
-// PassedOver reports whether rows of a cause are no bad rows: they are counted, and that is all.
+// PassedOver reports whether rows with this cause are only skipped and counted, and are not bad rows.
 func PassedOver(cause string) bool {
 	return cause == Unlabelled || cause == Excluded || cause == Deleted || cause == Updated || cause == Repeated || cause == Earlier
 }
 
-// NoLabel reports whether a label written as text stands for none.
+// NoLabel reports whether text is a common spelling of a missing label, such as NA or ?.
 func NoLabel(text string) bool {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "", "?", "na", "n/a", "nan", "null", "-":
@@ -53,24 +53,23 @@ func NoLabel(text string) bool {
 	return false
 }
 
-// BadCauses lists the causes.
+// BadCauses lists the causes of bad rows.
 func BadCauses() []string {
 	return []string{BadDecode, BadValue, BadLabel, BadWeight, BadTime, BadGradient}
 }
 
-// BadBudget is how many rows a job may put aside before it pauses: Rows of them, or a Fraction
-// of those it has read. One of the two is 0. As JSON and YAML it is a number, or text such
-// as "1%".
+// BadBudget is the number of bad rows that a job tolerates before it pauses: either a count (Rows) or a Fraction of the
+// rows read. The other field is 0. In JSON and YAML it is a number, or text such as "1%".
 type BadBudget struct {
 	Rows     int64
-	Fraction float64 // in (0, 1]
+	Fraction float64 // share of the rows read, in (0, 1]
 }
 
-// budgetBase is how many rows a fraction is taken of at least: one bad row among the first
-// ten says little.
+// budgetBase is the minimum number of rows to which a fractional budget is applied, so that one bad row among the first
+// ten does not pause the job.
 const budgetBase = 1000
 
-// Allows reports whether bad rows of read ones are within the budget.
+// Allows reports whether the budget covers the given number of bad rows, out of the number of rows read.
 func (b BadBudget) Allows(bad, read int64) bool {
 	if b.Fraction > 0 {
 		return float64(bad) <= b.Fraction*float64(max(read, budgetBase))
@@ -78,7 +77,7 @@ func (b BadBudget) Allows(bad, read int64) bool {
 	return bad <= b.Rows
 }
 
-// IsZero reports whether b says nothing.
+// IsZero reports whether b is unset.
 func (b BadBudget) IsZero() bool { return b == BadBudget{} }
 
 func (b BadBudget) String() string {
@@ -91,17 +90,17 @@ func (b BadBudget) String() string {
 // ParseBadBudget reads a number of rows, at least 1, or a percentage above 0 and at most 100.
 // The error wraps ErrInvalid.
 func ParseBadBudget(s string) (BadBudget, error) {
-	const remedy = "write a number of rows such as 1000, or a share of them such as 1%"
+	const remedy = "write a number of rows such as 1000, or a percentage such as 1%"
 	if share, ok := strings.CutSuffix(strings.TrimSpace(s), "%"); ok {
 		f, err := strconv.ParseFloat(strings.TrimSpace(share), 64)
 		if err != nil || !(f > 0 && f <= 100) {
-			return BadBudget{}, Invalid("%q is no share of rows", remedy, s)
+			return BadBudget{}, Invalid("%q is not a valid percentage of rows", remedy, s)
 		}
 		return BadBudget{Fraction: f / 100}, nil
 	}
 	n, err := strconv.ParseInt(strings.ReplaceAll(strings.TrimSpace(s), "_", ""), 10, 64)
 	if err != nil || n < 1 {
-		return BadBudget{}, Invalid("%q is no number of rows", remedy, s)
+		return BadBudget{}, Invalid("%q is not a valid number of rows", remedy, s)
 	}
 	return BadBudget{Rows: n}, nil
 }
@@ -123,7 +122,7 @@ func (b *BadBudget) UnmarshalJSON(data []byte) (err error) {
 	}
 	*b = BadBudget{}
 	if err := json.Unmarshal(data, &b.Rows); err != nil {
-		return fmt.Errorf("a budget of bad rows: %w", err)
+		return fmt.Errorf("invalid limit for bad rows: %w", err)
 	}
 	return nil
 }

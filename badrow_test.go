@@ -31,7 +31,7 @@ func TestBadBudget(t *testing.T) {
 			t.Errorf("%q is %v, %v", text, b, err)
 		}
 	}
-	// As JSON it is what older specs say, so that their hash stays.
+	// A budget in rows has the same JSON as in older specs, so their hashes do not change.
 	if j, err := json.Marshal(TrainSpec{MaxBadRows: BadBudget{Rows: 1000}}); err != nil || string(j) != `{"max_bad_rows":1000}` {
 		t.Errorf("%s %v", j, err)
 	}

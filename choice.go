@@ -1,39 +1,39 @@
 package tidemill
 
-// What a column was taken for by a job that names no features.
+// Values of ColumnUse.As: the ways in which a job without a feature list can use a column.
 const (
 	AsNumber   = "number"
-	AsBoth     = "number and category" // a whole number may be a quantity or a name: the model gets both
+	AsBoth     = "number and category" // an integer may be a quantity or an identifier, so the model gets both
 	AsCategory = "category"
 	AsWords    = "words"
-	AsNamed    = "category and words" // text whose values come again: the whole and its words
+	AsNamed    = "category and words" // text with repeating values: the model gets the whole text and its words
 	AsVector   = "vector"             // a list of floats with the same length in every row
-	AsTime     = "time"               // hour, weekday, week and month
-	AsDate     = "date"               // the same and a number of years: a time that is not the row's own, as of birth
+	AsTime     = "time"               // a time, used as hour, weekday, week and month
+	AsDate     = "date"               // a time other than the event time, such as a birth date; used like AsTime, plus a number of years
 	AsLabel    = "label"
 	AsWeight   = "weight"
 	AsEarlier  = "earlier labels" // a window over the label, which the job adds
-	AsCount    = "count"          // it is no column of the topic but one that remembers
+	AsCount    = "count"          // a windowed aggregate, not a column of the topic
 	AsLeftOut  = "left out"
 )
 
-// Choice is what was decided from the data for a job that names no features. It stands in the job's record, so that a
-// job means the same however its stream goes on.
+// Choice records what was inferred from the data for a job without a feature list. It is stored in the job's record, so
+// that later rows of the stream cannot change the job's meaning.
 type Choice struct {
-	Rows    int         `json:"rows"` // that were looked at
+	Rows    int         `json:"rows"` // number of rows that were sampled
 	Columns []ColumnUse `json:"columns"`
-	// Label says which task was taken, and why, in a sentence.
+	// Label is a sentence that explains which prediction task was chosen, and why.
 	Label string `json:"label"`
-	// Notes are what somebody should know or look into, a sentence each.
+	// Notes are remarks and warnings for the user, one sentence each.
 	Notes []string `json:"notes,omitempty"`
 }
 
-// ColumnUse is what one column was taken for.
+// ColumnUse describes how a job uses one column, and why.
 type ColumnUse struct {
 	Name string `json:"name"`
 	As   string `json:"as"`
 	Why  string `json:"why"`
-	// Tells is the share of the label that the column alone tells, where that is more than an honest column does: it may be known
-	// only once the label is.
+	// Tells is the share of the label that this column alone explains. It is set only if the share is high enough to
+	// suggest label leakage: the column may not be known until the label is.
 	Tells float64 `json:"tells,omitempty"`
 }

@@ -8,7 +8,7 @@ import (
 // Delay is the time between a prediction and the arrival of its label. At most one field is set. The zero value means that each label
 // is known before the next prediction.
 type Delay struct {
-	Time time.Duration `json:"time,omitempty"` // in event time
+	Time time.Duration `json:"time,omitempty"` // delay in event time
 	Rows int64         `json:"rows,omitempty"` // the number of later rows that are predicted first
 	// Forever means that the model answers without learning further labels, as the last version of a finished job does.
 	Forever bool `json:"forever,omitempty"`
@@ -17,7 +17,7 @@ type Delay struct {
 // IsZero reports whether labels arrive without delay.
 func (d Delay) IsZero() bool { return d == Delay{} }
 
-// String returns the delay as a job file has it: 0, 7d, 1h30m0s, 50 rows or forever.
+// String returns the delay in the syntax of a job file: 0, 7d, 1h30m0s, 50 rows or forever.
 func (d Delay) String() string {
 	const day = 24 * time.Hour
 	switch {

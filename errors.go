@@ -6,28 +6,27 @@ import (
 	"strings"
 )
 
-// Kinds of error. Each says what the caller does next; test with errors.Is. The one map to
-// gRPC codes lives in internal/rpc.
+// Kinds of error. The kind determines what the caller should do next; test for it with errors.Is. Package internal/rpc
+// maps the kinds to gRPC codes.
 var (
 	// ErrInvalid: the input is wrong and will be wrong again. Fix it; do not retry.
 	ErrInvalid = errors.New("invalid")
 	// ErrNotFound: no such topic, job, model or version. Check the name, or wait for it.
 	ErrNotFound = errors.New("not found")
-	// ErrExists: a create-only name is taken. Read what is there, then decide.
+	// ErrExists: an object with this name exists and cannot be overwritten. Read it, then decide.
 	ErrExists = errors.New("already exists")
 	// ErrFenced: the caller's epoch or generation is no longer current. Drop all state of
 	// that ownership and read the assignment again.
 	ErrFenced = errors.New("fenced")
-	// ErrNotReady: right request, wrong moment (starting, rewinding, no version yet).
-	// Retry with back-off.
+	// ErrNotReady: the request is valid, but the receiver is starting, is rewinding or has no version yet. Retry with
+	// back-off.
 	ErrNotReady = errors.New("not ready")
 	// ErrConflict: a compare-and-set lost its race. Read again, then decide again.
 	ErrConflict = errors.New("conflict")
 	// ErrCorrupt: stored bytes do not match their checksum or format. Never use them; fall
 	// back to an older snapshot or version.
 	ErrCorrupt = errors.New("corrupt")
-	// ErrFull: a stated limit (disk, memory, queue) is reached. Free space or raise it; what
-	// was there before is intact.
+	// ErrFull: a limit on disk, memory or a queue is reached. Free space or raise the limit. Existing data is intact.
 	ErrFull = errors.New("full")
 	// ErrUnavailable: the other side cannot be reached. Retry; the request may or may not
 	// have been carried out.
@@ -36,11 +35,11 @@ var (
 	ErrDenied = errors.New("denied")
 )
 
-// Place says where in an input something is wrong. Zero fields are unknown.
+// Place is the position of an error in an input. Zero fields are unknown.
 type Place struct {
 	File   string
-	Line   int   // 1-based
-	Column int   // 1-based, in characters
+	Line   int   // line number, starting at 1
+	Column int   // column in characters, starting at 1
 	Offset int64 // row offset within a partition, or byte offset in a binary file; -1 unknown
 }
 
@@ -67,11 +66,11 @@ func (p Place) String() string {
 	return b.String()
 }
 
-// InputError is bad input at a known place, with the remedy. It wraps ErrInvalid.
+// InputError describes bad input, its position and the remedy. It wraps ErrInvalid.
 type InputError struct {
 	Place  Place
-	What   string // what is wrong, one clause
-	Remedy string // what to do about it; may be empty
+	What   string // description of the problem, in one clause
+	Remedy string // advice on how to fix the problem; may be empty
 }
 
 func (e *InputError) Error() string {
@@ -92,14 +91,14 @@ func Invalid(what, remedy string, args ...any) error {
 	return &InputError{What: fmt.Sprintf(what, args...), Remedy: remedy}
 }
 
-// Nearest returns the candidate closest to name by edit distance, or "" when none is close
-// enough to be a likely misspelling. Its time is bounded: among very many or very long candidates it tries only the first.
+// Nearest returns the candidate closest to name by edit distance, or "" if none is close enough to be a likely
+// misspelling. To bound its running time, it tries only the first candidates if there are very many or very long ones.
 func Nearest(name string, candidates []string) string {
 	best, bestD := "", len(name)/2+1
-	steps := 1 << 20 // of editDistance
+	steps := 1 << 20 // work budget, in inner-loop steps of editDistance
 	for _, c := range candidates {
 		if max(len(name)-len(c), len(c)-len(name)) >= bestD {
-			continue // the distance is no less than that, and names come from strangers: one can have megabytes
+			continue // The edit distance is at least the difference in length. Names are untrusted input and can be megabytes long.
 		}
 		if steps -= len(name) * len(c); steps < 0 {
 			break

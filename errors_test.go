@@ -12,7 +12,7 @@ func TestNearest(t *testing.T) {
 			t.Errorf("%q is near %q, want %q", name, got, want)
 		}
 	}
-	// Comparing these letter by letter would take hours.
+	// Computing the edit distance to all of these would take hours.
 	many := make([]string, 10_000)
 	for i := range many {
 		many[i] = strings.Repeat("y", 100)

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// ParseTime reads a moment as rows write it: RFC 3339, or as databases and tables do, with a space
-// for the T, without seconds, and an offset of hours alone or none at all, which means UTC. A date is its midnight.
+// ParseTime parses a time in RFC 3339 format or in the variants that databases write: a space instead of the T, no
+// seconds, an offset in whole hours, or no offset, which means UTC. A date alone means its midnight.
 func ParseTime(text string) (time.Time, error) {
 	t, _, err := ParseClock(text)
 	return t, err
 }
 
-// ParseClock is ParseTime, and reports whether the text says its offset: without one t is what a clock showed somewhere, as if in UTC.
+// ParseClock is like ParseTime, and also reports whether the text has a UTC offset. If it has none, t is the wall-clock
+// time of an unknown zone, expressed as UTC.
 func ParseClock(text string) (t time.Time, zoned bool, err error) {
 	if t, err = time.Parse(time.RFC3339Nano, text); err == nil {
 		return t, true, nil

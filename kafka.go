@@ -7,7 +7,7 @@ import (
 
 // Formats of the records of a Kafka topic.
 const (
-	KafkaArrow    = "arrow"    // Tidemill's own, as `tidemill produce --kafka` writes them
+	KafkaArrow    = "arrow"    // Tidemill's own format, written by `tidemill produce --kafka`
 	KafkaJSON     = "json"     // one object per record
 	KafkaCSV      = "csv"      // one line per record, without a header
 	KafkaAvro     = "avro"     // one value of a record schema per record
@@ -27,10 +27,10 @@ const (
 	SASLScram512 = "scram-sha-512"
 )
 
-// KafkaSpec says that a topic lives in Kafka, and how it is read. Secrets are in files, which
-// every node that runs the job has.
+// KafkaSpec describes how to read a topic that is stored in Kafka. Secrets are given as files, which must exist on
+// every node that runs the job.
 type KafkaSpec struct {
-	Brokers []string `json:"brokers" yaml:"brokers"`         // HOST:PORT of some; the others are found
+	Brokers []string `json:"brokers" yaml:"brokers"`         // bootstrap brokers, as HOST:PORT; the others are discovered
 	Format  string   `json:"format,omitempty" yaml:"format"` // arrow (default), json, csv, avro, protobuf
 	// Schema lists the columns; for csv, all fields in order. If it is empty, submit fills it in from the records' own schema.
 	Schema []ColumnSpec `json:"schema,omitempty" yaml:"schema"`
@@ -41,20 +41,21 @@ type KafkaSpec struct {
 	Message string `json:"message,omitempty" yaml:"message"`
 	// Updates says whether a change record of an update is a row: ChangeKeep (default) or ChangeSkip.
 	Updates string `json:"updates,omitempty" yaml:"updates"`
-	// Deletes says the same of a delete. Submit sets it to ChangeSkip from RulesLanes on. If it is empty, a delete is skipped only
-	// if the job reads a column of the changed row.
+	// Deletes says whether a change record of a delete is a row. From RulesLanes on, submit sets it to ChangeSkip. If
+	// it is empty, a delete is skipped only if the job reads a column of the changed row.
 	Deletes string `json:"deletes,omitempty" yaml:"deletes"`
-	// Confluent says that records begin with the prefix of a schema registry. Without a registry to ask, the prefix is skipped.
+	// Confluent is true if records begin with a schema registry's prefix. If no registry is configured, the prefix is
+	// skipped.
 	Confluent bool `json:"confluent,omitempty" yaml:"confluent"`
 	// Registry is the URL of the schema registry that has the schema of each Avro or Protobuf record. Fields are matched to
 	// columns by name.
 	Registry             string `json:"registry,omitempty" yaml:"registry"`
 	RegistryUser         string `json:"registry_user,omitempty" yaml:"registry_user"`
 	RegistryPasswordFile string `json:"registry_password_file,omitempty" yaml:"registry_password_file"`
-	// Compacted accepts that rows may be missing from the middle of the log: a replay may then
-	// find fewer rows than were trained.
+	// Compacted allows rows to be missing from the middle of the log. A replay may then find fewer rows than were
+	// trained.
 	Compacted bool       `json:"compacted,omitempty" yaml:"compacted"`
-	Group     string     `json:"group,omitempty" yaml:"group"` // consumer group that is told how far the job is, for dashboards
+	Group     string     `json:"group,omitempty" yaml:"group"` // consumer group to which the job commits its offsets, for dashboards
 	TLS       *KafkaTLS  `json:"tls,omitempty" yaml:"tls"`
 	SASL      *KafkaSASL `json:"sasl,omitempty" yaml:"sasl"`
 }
@@ -71,24 +72,26 @@ func (k *KafkaSpec) sameRows(o *KafkaSpec) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// ColumnSpec is one column of plain records.
+// ColumnSpec describes one column of the records of a Kafka topic.
 type ColumnSpec struct {
 	Name string `json:"name" yaml:"name"`
 	Type string `json:"type" yaml:"type"` // int64, int32, float64, float32, bool, text, timestamp, bytes, int64_list, float64_list, text_list
-	// Unit is that of plain numbers in a timestamp column: days, s, ms, us or ns since 1970. If it is empty, a number's size decides.
+	// Unit is the unit of numbers in a timestamp column: days, s, ms, us or ns since 1970. If it is empty, the unit is
+	// inferred from the number's magnitude.
 	Unit string `json:"unit,omitempty" yaml:"unit"`
 }
 
-// KafkaTLS encrypts the connection to the brokers. All fields may be empty: the system's
-// authorities then decide on the brokers' certificates.
+// KafkaTLS configures TLS for the connection to the brokers. All fields may be empty; the brokers' certificates are
+// then verified against the system's certificate authorities.
 type KafkaTLS struct {
-	CA         string `json:"ca,omitempty" yaml:"ca"`     // PEM file of the brokers' authority
-	Cert       string `json:"cert,omitempty" yaml:"cert"` // PEM file; with key, what this side shows
-	Key        string `json:"key,omitempty" yaml:"key"`
-	ServerName string `json:"server_name,omitempty" yaml:"server_name"` // in the brokers' certificates; default: the host dialled
+	CA   string `json:"ca,omitempty" yaml:"ca"`     // PEM file of the authority that signed the brokers' certificates
+	Cert string `json:"cert,omitempty" yaml:"cert"` // PEM file of the client certificate; used with Key
+	Key  string `json:"key,omitempty" yaml:"key"`
+	// name expected in the brokers' certificates; default: the host dialled
+	ServerName string `json:"server_name,omitempty" yaml:"server_name"`
 }
 
-// KafkaSASL says who this side is.
+// KafkaSASL holds the credentials with which the client authenticates to the brokers.
 type KafkaSASL struct {
 	Mechanism    string `json:"mechanism" yaml:"mechanism"` // plain, scram-sha-256, scram-sha-512
 	User         string `json:"user" yaml:"user"`

@@ -4,14 +4,14 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// DefaultShards is V, the number of virtual shards of a job unless its spec says otherwise.
+// DefaultShards is the number of shards of a job whose spec does not set it.
 const DefaultShards = 64
 
 // BlockSize is how many values of a dense tensor live in one block; blocks, not tensors, are
 // spread over shards.
 const BlockSize = 1 << 14
 
-// InitKind says how the weight of a row that nobody has trained yet looks.
+// InitKind is the distribution from which the weights of an untrained row are drawn.
 type InitKind uint8
 
 // Kinds of initial value.
@@ -19,7 +19,7 @@ const (
 	InitZero     InitKind = iota // all zero
 	InitNormal                   // normal, mean 0, standard deviation Scale
 	InitUniform                  // uniform in [-Scale, Scale)
-	InitConstant                 // Scale
+	InitConstant                 // all values equal Scale
 )
 
 // Init is the distribution of initial values. Values are a function of (seed, name, id,
@@ -37,49 +37,49 @@ type TableSpec struct {
 	Name string `json:"name"`
 	Dim  int    `json:"dim"`
 	Init Init   `json:"init"`
-	// MaxRows bounds the rows of the whole table over all shards; 0 means no bound. Shard s
-	// of V admits MaxRows/V of them, after which its unknown ids share one fallback row.
+	// MaxRows limits the number of rows in the whole table; 0 means no limit. Each of V shards admits MaxRows/V rows.
+	// After that, its unknown ids share one fallback row.
 	MaxRows int64 `json:"max_rows,omitempty"`
 	TableChoice
 }
 
-// TableChoice says which rows a sparse table has. The zero value: one for every id that was ever
-// trained, for good.
+// TableChoice controls which ids have a row in a sparse table, and how the rows are stored. With the zero value, every
+// trained id gets a row and keeps it forever.
 type TableChoice struct {
 	Admit  Admission `json:"admit,omitzero" yaml:"admit"`
 	Expire Expiry    `json:"expire,omitzero" yaml:"expire"`
-	// Values is how parameter servers keep the weights in memory: ValuesFloat32 (default) or one of
-	// the others, to which a weight is rounded, at random and without bias, whenever it is updated.
+	// Values is the format in which parameter servers hold the weights in memory; default ValuesFloat32. The narrower
+	// formats use unbiased stochastic rounding at each update.
 	Values string `json:"values,omitempty" yaml:"values"`
 }
 
-// Values of a table: optimizer state and averages are float32 in all of them.
+// Formats of a table's weights. Optimizer state and averages are always float32.
 const (
 	ValuesFloat32  = "float32"
 	ValuesBFloat16 = "bfloat16"
 	ValuesFloat16  = "float16"
-	ValuesInt8     = "int8" // with a power of two for each row
+	ValuesInt8     = "int8" // 8-bit integers, with a power-of-two scale for each row
 )
 
-// Expiry says which rows of a table go. Each row is looked at once in Every examples of the job,
-// at a moment that its id decides: it goes if fewer than Uses batches have updated it since it was
-// last looked at. Its first look only begins the count, so a row stays for Every examples at
-// least. An id whose row is gone is one that never had any. The zero value keeps all rows.
+// Expiry controls when rows are deleted from a table. Each row is checked once per Every examples of the job, at a
+// point that depends on its id. It is deleted if fewer than Uses batches have updated it since the previous check. The
+// first check only starts the count, so a row lives for at least Every examples. An id whose row was deleted is treated
+// as new. The zero value keeps all rows.
 type Expiry struct {
-	Every int64 `json:"every,omitempty" yaml:"every"` // at least 1000
-	Uses  int   `json:"uses,omitempty" yaml:"uses"`   // 0: 1
+	Every int64 `json:"every,omitempty" yaml:"every"` // examples between two checks of a row; at least 1000
+	Uses  int   `json:"uses,omitempty" yaml:"uses"`   // updates that a row needs between two checks; 0 means 1
 }
 
-// Admission says which ids get a row when they are pushed; the gradients of others are dropped.
-// Either by count or by probability. The zero value admits all.
+// Admission controls which pushed ids get a row, either by count or by probability. The gradients of other ids are
+// dropped. The zero value admits all ids.
 type Admission struct {
-	// After: an id gets a row when it is seen for the After-th time, in as many batches, not long
-	// ago: sightings are counted in a filter that forgets half of what it has counted after as many
-	// sightings of ids without a row as a quarter of its counters. It errs on the side of admitting. 2 to 255.
+	// After gives an id a row once it has occurred in this many recent batches, from 2 to 255. A counting filter tracks
+	// the occurrences of ids without a row. It halves its counts whenever the number of such occurrences reaches a
+	// quarter of its counters. Collisions can admit an id early, but never late.
 	After int `json:"after,omitempty" yaml:"after"`
-	// Counters is the filter's size in bytes, of the whole table; 0: DefaultCounters.
+	// Counters is the size of the admission filter in bytes, for the whole table; 0 means DefaultCounters.
 	Counters int64 `json:"counters,omitempty" yaml:"counters"`
-	// Probability: each sighting of an id makes its row with this probability, which is in (0, 1).
+	// Probability is the chance, in (0, 1), that an occurrence of an id creates its row.
 	Probability float64 `json:"probability,omitempty" yaml:"probability"`
 }
 
@@ -137,12 +137,12 @@ func BlockShard(tensor string, b, v int) int {
 	return ShardOf(Hash(tensor)+uint64(b)*0x9e3779b97f4a7c15, v)
 }
 
-// HomeShard returns the shard in [0, v) that holds what a job learns beside its parameters:
-// transform state and progressive metrics.
+// HomeShard returns the shard in [0, v) that holds a job's learned state other than parameters: transform state and
+// progressive metrics.
 func HomeShard(v int) int { return ShardOf(Hash("home"), v) }
 
-// Fill writes the initial values of row id (a table) or of the values from position base on
-// (id 0, a tensor) to dst. name is Hash of the table's or tensor's name.
+// Fill writes initial values to dst. For a table they are those of row id. For a tensor, id is 0 and they start at
+// position base. name is the Hash of the table's or tensor's name.
 func (in Init) Fill(dst []float32, seed, name, id uint64, base int) {
 	if in.Kind == InitZero {
 		clear(dst)
@@ -161,7 +161,7 @@ func (in Init) Fill(dst []float32, seed, name, id uint64, base int) {
 		dst[0] = 0
 		dst, base = dst[1:], base+1
 	}
-	const step = 0x9e3779b97f4a7c15 // between positions
+	const step = 0x9e3779b97f4a7c15 // increment of the random key from one position to the next
 	key := Mix(seed^0x6a09e667f3bcc909) ^ name ^ Mix(id+0x9e3779b97f4a7c15)
 	key += uint64(base) * step
 	if in.Kind == InitUniform {

@@ -6,33 +6,33 @@ import (
 	"strings"
 )
 
-// Protocols is the range of versions of the cluster's protocol that a process speaks, both
-// ends included. Two processes understand each other when their ranges meet; a release speaks
-// its own version and the one before, so that neighbours one version apart work together.
+// Protocols is the inclusive range of cluster protocol versions that a process supports. Two processes can communicate
+// if their ranges overlap. Each release supports its own version and the previous one, so nodes that are one version
+// apart work together.
 type Protocols struct {
 	Min int `json:"min"`
 	Max int `json:"max"`
 }
 
-// Known reports whether p says anything; the zero value is of processes that do not say.
+// Known reports whether p is set. It is zero for processes that do not announce their versions.
 func (p Protocols) Known() bool { return p != Protocols{} }
 
-// Validate refuses what is no range of versions.
+// Validate returns an error if p is not a valid range of versions.
 func (p Protocols) Validate() error {
 	if p.Min < 1 || p.Max < p.Min || p.Max > 1<<15 {
-		return Invalid("%d to %d is no range of protocol versions", "versions begin at 1, the lower one first", p.Min, p.Max)
+		return Invalid("%d to %d is not a valid range of protocol versions", "versions begin at 1, and the lower one comes first", p.Min, p.Max)
 	}
 	return nil
 }
 
-// Common returns the highest version that both speak; false when there is none.
+// Common returns the highest version in both ranges, and false if there is none.
 func (p Protocols) Common(o Protocols) (int, bool) {
 	v := min(p.Max, o.Max)
 	return v, v >= p.Min && v >= o.Min
 }
 
-// Meet returns an error that wraps ErrInvalid and names both ranges when p, this process, and
-// o, called who, have no version in common.
+// Meet checks that p, this process's range, overlaps o, the range of the peer named who. If not, it returns an error
+// that wraps ErrInvalid and names both ranges.
 func (p Protocols) Meet(who string, o Protocols) error {
 	if _, ok := p.Common(o); ok {
 		return nil
@@ -53,7 +53,7 @@ func (p Protocols) String() string {
 	return fmt.Sprintf("%d-%d", p.Min, p.Max)
 }
 
-// ParseProtocols reads what String wrote.
+// ParseProtocols parses the format that String returns.
 func ParseProtocols(s string) (Protocols, error) {
 	low, high, ranged := strings.Cut(s, "-")
 	if !ranged {
@@ -64,7 +64,7 @@ func ParseProtocols(s string) (Protocols, error) {
 	p.Min, err = strconv.Atoi(low)
 	p.Max, err2 = strconv.Atoi(high)
 	if err != nil || err2 != nil || p.String() != s {
-		return Protocols{}, Invalid("%.20q is no range of protocol versions", "write 1, or 1-2", s)
+		return Protocols{}, Invalid("%.20q is not a valid range of protocol versions", "write 1, or 1-2", s)
 	}
 	return p, p.Validate()
 }

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Two ranges meet exactly when some version is in both, whoever asks, and what is written is
-// read again.
+// Two ranges overlap exactly if some version is in both, in either order of the arguments. ParseProtocols reverses
+// String.
 func TestProtocols(t *testing.T) {
 	draw := func(t *rapid.T, name string) Protocols {
 		low := rapid.IntRange(1, 6).Draw(t, name+" from")

@@ -20,10 +20,10 @@ type ServedLoss struct {
 	Rows     int64   `json:"rows"`
 	Version  int64   `json:"version"` // the serving version; 0 if none serves
 	Of       string  `json:"of"`
-	// VersionsLoss is the loss of the job's versions while the constant serves.
+	// VersionsLoss is the loss of the job's versions while the constant baseline serves.
 	VersionsLoss float64 `json:"versions_loss,omitempty"`
-	// Delay is the job's label.delay as a job file has it. AtDelay is false if the rows were scored sooner after training than that, so
-	// that clients may get a higher loss.
+	// Delay is the job's label.delay in the syntax of a job file. AtDelay is false if the rows were scored less than
+	// that delay after training; clients may then see a higher loss.
 	Delay   string `json:"delay"`
 	AtDelay bool   `json:"at_delay"`
 }
@@ -36,7 +36,7 @@ func (s *ServedLoss) Ratio() float64 {
 	return s.Loss / s.Baseline
 }
 
-// Basis says on which rows the losses were measured.
+// Basis describes the rows on which the losses were measured.
 func (s *ServedLoss) Basis() string {
 	rows := strconv.FormatInt(s.Rows, 10)
 	for i := len(rows) - 3; i > 0; i -= 3 {

@@ -8,8 +8,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// Range is the half-open interval [First, Next) of offsets in one partition. Offsets need
-// not be dense inside it (Kafka's have gaps), so Next-First bounds the rows, and no more.
+// Range is the half-open interval [First, Next) of offsets in one partition. The offsets may have gaps, as Kafka's do,
+// so Next-First is only an upper bound on the number of rows.
 type Range struct {
 	First int64 `json:"first"`
 	Next  int64 `json:"next"`
@@ -23,7 +23,7 @@ func (r Range) String() string { return fmt.Sprintf("[%d,%d)", r.First, r.Next) 
 // Overlaps reports whether r and s share an offset.
 func (r Range) Overlaps(s Range) bool { return r.First < s.Next && s.First < r.Next }
 
-// Cut is one offset per partition: everything below it is in, everything from it on is out.
+// Cut is a position in a topic, with one offset per partition. It covers the rows below these offsets.
 type Cut []int64
 
 // Clone returns a copy of c.
@@ -41,8 +41,8 @@ func (c Cut) Max(d Cut) Cut {
 	return m
 }
 
-// Rows returns the sum of all components: the number of rows below the cut where offsets
-// are dense and start at zero.
+// Rows returns the sum of the cut's offsets. This is the number of rows below the cut if offsets start at zero and have
+// no gaps.
 func (c Cut) Rows() int64 {
 	var n int64
 	for _, v := range c {
@@ -56,17 +56,16 @@ func (c Cut) Covers(partition int, offset int64) bool {
 	return partition < len(c) && offset < c[partition]
 }
 
-// Batch is contiguous examples of one partition.
+// Batch holds consecutive examples of one partition.
 type Batch struct {
 	Partition int
 	Range     Range
 	// Rows holds the examples in offset order; the receiver releases it.
 	Rows arrow.RecordBatch
-	// Offsets[i] is the offset of row i, increasing. Nil where every offset of Range has its row:
-	// row i is Range.First+i. Not nil, and empty, where Range holds no row.
+	// Offsets holds the offset of each row, in increasing order. It is nil if every offset in Range has a row; row i is
+	// then at Range.First+i. It is empty but not nil if Range holds no row.
 	Offsets []int64
-	// Bad lists what the stream holds in Range that is no row of the topic's schema, in offset
-	// order; it is not in Rows.
+	// Bad lists the records in Range that do not match the topic's schema, in offset order. They are not in Rows.
 	Bad []BadRecord
 	// Appended is when the newest row was acknowledged by the stream.
 	Appended time.Time
@@ -80,11 +79,11 @@ func (b Batch) Offset(i int) int64 {
 	return b.Range.First + int64(i)
 }
 
-// BadRecord is what a stream holds at an offset and nobody can read as a row.
+// BadRecord is a record of a stream that cannot be decoded as a row.
 type BadRecord struct {
 	Offset int64
-	Reason string // what is wrong with it and where, one clause
-	Raw    []byte // as it is stored; not to be changed
+	Reason string // description and position of the problem, in one clause
+	Raw    []byte // the stored bytes; must not be modified
 	// Cause is Deleted or Updated for a record that is skipped on purpose, and "" for one that cannot be read.
 	Cause string
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A batch with gaps and bad records, cut anywhere, says the same in its parts as in one piece.
+// Splitting a batch with gaps and bad records at any offset preserves its rows, offsets and bad records.
 func TestBatchSlice(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{{Name: "offset", Type: arrow.PrimitiveTypes.Int64}}, nil)
 	rapid.Check(t, func(rt *rapid.T) {
 		mem := memory.NewCheckedAllocator(memory.DefaultAllocator)
 		first := rapid.Int64Range(0, 100).Draw(rt, "first")
-		// What lies at each offset: 0 a row, 1 a bad record, 2 nothing.
+		// kinds gives the content of each offset: 0 is a row, 1 a bad record and 2 a gap.
 		kinds := rapid.SliceOfN(rapid.SampledFrom([]int{0, 0, 1, 2}), 1, 30).Draw(rt, "kinds")
 		b := tidemill.Batch{Range: tidemill.Range{First: first, Next: first + int64(len(kinds))}, Offsets: []int64{}}
 		build := array.NewRecordBuilder(mem, schema)

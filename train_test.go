@@ -6,7 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Batches are the same wherever one begins to ask, and grow as the record says.
+// BatchesAt gives the same batches from any starting point, and their sizes grow as the spec prescribes.
 func TestBatchesAt(t *testing.T) {
 	for name, s := range map[string]tidemill.TrainSpec{
 		"doubling": {Batch: 100, FirstBatch: 3}, "by one": {Batch: 32, FirstBatch: 1, Growth: 32}, "as they are": {Batch: 7},
@@ -19,7 +19,7 @@ func TestBatchesAt(t *testing.T) {
 				if size < last || size < 1 || size > int64(s.Batch) || count < 1 {
 					t.Fatalf("after %d rows: %d batches of %d, before of %d", rows, count, size, last)
 				}
-				if count > 1 { // the same after one of them
+				if count > 1 { // one batch later, the size is the same and the count is one lower
 					if again, left := s.BatchesAt(rows + size); again != size || left != count-1 && count < 1<<40 {
 						t.Fatalf("after %d rows: %d batches of %d, then %d of %d", rows, count, size, left, again)
 					}

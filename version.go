@@ -8,69 +8,72 @@ import (
 // Decisions on a candidate.
 const (
 	Published  = "published"
-	Held       = "held"       // evidence is missing; Reason says which
-	Rejected   = "rejected"   // evidence speaks against it; Reason says which
+	Held       = "held"       // more evidence is needed; Decision.Reason has the details
+	Rejected   = "rejected"   // the evidence is against the candidate; Decision.Reason has the details
 	Superseded = "superseded" // a newer candidate was published first
 )
 
-// Version is an immutable, numbered artefact of a model: what a candidate is from the moment
-// it is offered. It is stored beside its files and never changes.
+// Version describes an immutable, numbered version of a model. It is created when the candidate is offered to the gate,
+// and stored next to the version's files.
 type Version struct {
 	Model    string `json:"model"`
 	Number   int64  `json:"version"`
-	Job      string `json:"job"` // "": none, the version was imported
+	Job      string `json:"job"` // job that made the version; empty if it was imported
 	Lineage  string `json:"lineage"`
 	Snapshot int64  `json:"snapshot"` // number of the snapshot it was made from
 	Parent   int64  `json:"parent,omitempty"`
-	Cut      Cut    `json:"cut"` // by the job's partitions
+	Cut      Cut    `json:"cut"` // position up to which the version was trained, indexed by the job's partitions
 	// Origins says which log each of the job's partitions read, as Assignment.Origins does.
 	Origins  []Origin `json:"origins,omitempty"`
 	SpecHash string   `json:"spec_hash"`
 	// Watermark: the model has seen every event up to this time (Unix milliseconds; 0 when
 	// unknown).
 	Watermark int64 `json:"watermark_ms,omitempty"`
-	// Ready is where the topic that it is judged on ended when the version could serve, by that topic's partitions: requests for
-	// the rows after it can be answered by this version. Older versions have none.
+	// Ready is the end of the evaluation topic at the time the version became ready to serve, indexed by that topic's
+	// partitions. This version could have answered the requests for later rows. Versions of older releases lack it.
 	Ready    Cut       `json:"ready,omitempty"`
 	Examples int64     `json:"examples"`
 	Created  time.Time `json:"created"`
-	Digest   string    `json:"digest"` // of the snapshot, PROTOCOL's 128-bit sum
+	Digest   string    `json:"digest"` // the snapshot's 128-bit checksum, as PROTOCOL defines it
 	Profile  string    `json:"profile"`
-	// CopyOf is set where a rival serves in the model's place: the number of the same version in the rival's own model, which Job names.
+	// CopyOf is set if the version is a copy of a rival's version. It is the number of the original in the rival's own
+	// model, which Job names.
 	CopyOf int64 `json:"copy_of,omitempty"`
-	// Baseline is the constant prediction, by output, of the rows that the version was trained on. Only jobs with a label delay store it.
+	// Baseline is the constant baseline of the version's training rows, with one value per output. Only jobs with a
+	// label delay store it.
 	Baseline []float32 `json:"baseline,omitempty"`
 }
 
-// ImportLineage is the lineage of versions that no job made.
+// ImportLineage is the lineage of imported versions.
 const ImportLineage = "import"
 
-// Imported reports whether the version was made of another library's file or an exported model, and by no job.
+// Imported reports whether the version came from another library's file or an exported model, and not from a job.
 func (v *Version) Imported() bool { return v.Job == "" }
 
 // Outside reports whether the version was not made by the model's own job: it is an import, or a copy of a rival's version.
 func (v *Version) Outside() bool { return v.Imported() || v.CopyOf != 0 }
 
-// Decision is the gate's word on one version, with its evidence.
+// Decision is the gate's decision on one version, with its evidence.
 type Decision struct {
 	Model    string `json:"model"`
 	Version  int64  `json:"version"`
 	Decision string `json:"decision"`
-	// Provisional: published before it is proven, since nothing proven served. Withdrawn: it served, fell behind a constant
-	// prediction, and serves no more.
+	// Provisional is true if the version was published before it was proven, because no proven version served.
+	// Withdrawn is true if the version served, fell behind the constant baseline and was taken out of service.
 	Provisional bool      `json:"provisional,omitempty"`
 	Withdrawn   bool      `json:"withdrawn,omitempty"`
 	Reason      string    `json:"reason"`
-	By          string    `json:"by"` // "gate", or who promoted or rolled back by hand
+	By          string    `json:"by"` // "gate", or the user who promoted or rolled back manually
 	At          time.Time `json:"at"`
 	Evidence    []Check   `json:"evidence"`
 	// Served is the model's headline figure after this decision; nil if there is none.
 	Served *ServedLoss `json:"served,omitempty"`
-	// Line, where the line of versions is judged, is what the gate goes on from after a restart (judge/gate.LineState).
+	// Line is the state from which the gate resumes after a restart (judge/gate.LineState). It is set only with
+	// gate.prove: line.
 	Line json.RawMessage `json:"line,omitempty"`
 }
 
-// Check is one gate's finding.
+// Check is the result of one of the gate's checks.
 type Check struct {
 	Name   string             `json:"name"`
 	Status string             `json:"status"` // passed, failed, missing or skipped
@@ -78,27 +81,30 @@ type Check struct {
 	Values map[string]float64 `json:"values,omitempty"`
 }
 
-// Champion is one record of the contiguous, create-only sequence that says what serves.
+// Champion is a champion record. A model's records are numbered without gaps and never changed; they determine which
+// version serves.
 type Champion struct {
 	Model   string `json:"model"`
-	Seq     int64  `json:"seq"`     // 1, 2, …
-	Version int64  `json:"version"` // 0 in a fence record
+	Seq     int64  `json:"seq"`     // position in the model's chain of records, starting at 1
+	Version int64  `json:"version"` // serving version; 0 in a fence record
 	Fence   int64  `json:"fence,omitempty"`
-	Since   int64  `json:"since,omitempty"`  // of a fence: the first of those in a row up to it; 0 in older records
-	Anchor  int64  `json:"anchor,omitempty"` // the version that creep is measured against
-	Kind    string `json:"kind"`             // gate, promote, rollback, withdraw or fence
+	// in a fence record, the first of the consecutive fences that end with this one; 0 in older records
+	Since  int64  `json:"since,omitempty"`
+	Anchor int64  `json:"anchor,omitempty"` // reference version against which gradual degradation is measured
+	Kind   string `json:"kind"`             // gate, promote, rollback, withdraw or fence
 	// Provisional: the version is not proven yet.
 	Provisional bool `json:"provisional,omitempty"`
-	// Frozen, of kind gate: the version serves without live updates, because the labels look stuck.
+	// Frozen is set in a record of kind gate if the version serves without live updates, because the labels look stuck.
 	Frozen bool `json:"frozen,omitempty"`
-	// Constant, of kind withdraw, is what is answered in the place of the version, by output: nothing did better.
+	// Constant is set in a record of kind withdraw. It is the constant baseline that serves instead of the version,
+	// with one value per output.
 	Constant []float32 `json:"constant,omitempty"`
 	By       string    `json:"by"`
 	Why      string    `json:"why"`
 	At       time.Time `json:"at"`
 }
 
-// Model life-cycle events, published as hints; the object store is the truth.
+// Events in a model's life cycle. They are published only as hints; the object store is authoritative.
 const (
 	EventGenerated  = "GENERATED"
 	EventValidated  = "VALIDATED"
