@@ -9,27 +9,25 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// admission decides which of the ids that a push names get a row. It is nil in a table that
-// admits every id.
+// admission decides which of the pushed ids get a row. A table that admits every id has a nil admission.
 //
-// By probability it is a pure function of the seed, the id and the examples before the batch. By
-// count it is a counting Bloom filter of 8-bit counters: those of an id lie in one cache line, and
-// only the lower of its two is raised. Whenever as many sightings as a quarter of the counters
-// were counted all counters are halved, so that a filter never fills up: an id gets a row once it
-// was seen often enough lately. What the filter holds is part of the state: it is in snapshots and
-// goes with its shard.
+// Admission by probability is a pure function of the seed, the id and the number of examples before the batch.
+// Admission by count uses a counting Bloom filter with 8-bit counters. The two counters of an id are in one cache line,
+// and only the smaller one is incremented. All counters are halved each time the number of occurrences reaches a
+// quarter of the number of counters. The filter therefore never fills up, and an id gets a row once it has occurred
+// often enough recently. The filter is part of the job's state: it is stored in snapshots and moves with its shard.
 type admission struct {
 	rule     tidemill.Admission
 	seed     uint64
-	counters []uint8 // nil: by probability
-	seen     uint64  // sightings since the counters were halved
-	declined int64   // sightings that made no row
+	counters []uint8 // Bloom filter counters; nil for admission by probability
+	seen     uint64  // number of occurrences since the counters were last halved
+	declined int64   // number of occurrences that did not create a row
 }
 
-// lineCounters is how many counters a cache line has.
+// lineCounters is the number of counters in a cache line.
 const lineCounters = 64
 
-// newAdmission returns the admission of a table's part in one of v shards, or nil.
+// newAdmission returns the admission state for one of a table's v shards, or nil if rule admits every id.
 func newAdmission(rule tidemill.Admission, seed, name uint64, v int) *admission {
 	if rule == (tidemill.Admission{}) {
 		return nil
@@ -46,8 +44,8 @@ func newAdmission(rule tidemill.Admission, seed, name uint64, v int) *admission 
 	return a
 }
 
-// admits notes that an id without a row was seen in a batch after before examples of the job, and
-// reports whether it gets one now.
+// admits records an occurrence of an id that has no row, and reports whether the id now gets one. before is the number
+// of examples that the job trained before this batch.
 func (a *admission) admits(id uint64, before int64) bool {
 	ok := false
 	if a.counters == nil {
@@ -62,7 +60,7 @@ func (a *admission) admits(id uint64, before int64) bool {
 	return ok
 }
 
-// count counts a sighting of id and returns how many there were, or seem to have been.
+// count records an occurrence of id and returns its estimated count, which hash collisions can inflate.
 func (a *admission) count(id uint64) int {
 	if a.seen++; a.seen > uint64(len(a.counters)/4) {
 		for i, c := range a.counters {
@@ -86,33 +84,32 @@ func (a *admission) count(id uint64) int {
 	return int(n)
 }
 
-// auxAdmission names the state of a table's admission in a snapshot.
+// auxAdmission returns the name under which a snapshot stores a table's admission state.
 func auxAdmission(table int) string { return fmt.Sprintf("%s%02d", snapshot.AuxAdmission, table) }
 
-// appendTo appends the state: sightings since the counters were halved and sightings declined, 8
-// bytes each, little-endian, then the counters.
+// appendTo appends the encoded state to b: seen and declined as 8 little-endian bytes each, followed by the counters.
 func (a *admission) appendTo(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, a.seen)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.declined))
 	return append(b, a.counters...)
 }
 
-// load replaces the state by one that appendTo wrote.
+// load replaces the state with one that appendTo encoded.
 func (a *admission) load(b []byte) error {
 	if len(b) != 16+len(a.counters) {
 		return fmt.Errorf("%d bytes, want %d: %w", len(b), 16+len(a.counters), tidemill.ErrCorrupt)
 	}
 	seen, declined := binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))
 	if seen > uint64(len(a.counters)/4) || declined < 0 {
-		return fmt.Errorf("%d sightings of at most %d, %d declined: %w", seen, len(a.counters)/4, declined, tidemill.ErrCorrupt)
+		return fmt.Errorf("invalid admission counts: %d seen (limit %d), %d declined: %w", seen, len(a.counters)/4, declined, tidemill.ErrCorrupt)
 	}
 	a.seen, a.declined = seen, declined
 	a.counters = append(a.counters[:0], b[16:]...)
 	return nil
 }
 
-// admissions returns the state of the shard's admissions as aux of a snapshot; nil when every id
-// is admitted.
+// admissions returns the admission states of the shard's tables as auxiliary entries of a snapshot. It returns nil if
+// all tables admit every id.
 func (s *shard) admissions() map[string][]byte {
 	var aux map[string][]byte
 	for i, t := range s.tables {
@@ -127,11 +124,11 @@ func (s *shard) admissions() map[string][]byte {
 	return aux
 }
 
-// loadAdmission restores what is stored as aux name.
+// loadAdmission restores a table's admission state from the snapshot's auxiliary entry with the given name.
 func (s *shard) loadAdmission(name string, data []byte) error {
 	i := slices.IndexFunc(s.tables, func(t *table) bool { return t.admission != nil && auxAdmission(slices.Index(s.tables, t)) == name })
 	if i < 0 {
-		return fmt.Errorf("ps: restore: %s of shard %d, where no such table admits by rule: %w", name, s.number, tidemill.ErrCorrupt)
+		return fmt.Errorf("ps: restore: %s of shard %d matches no table with an admission rule: %w", name, s.number, tidemill.ErrCorrupt)
 	}
 	if err := s.tables[i].admission.load(data); err != nil {
 		return fmt.Errorf("ps: restore: %s of shard %d: %w", name, s.number, err)

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// TestCountsNeverFallShort: as long as nothing was forgotten an id counts at least as often as it
-// was seen, and most count exactly so; what is stored and loaded again counts on the same.
+// TestCountsNeverFallShort checks that, until the counters are halved, an id's count is never below its number of
+// occurrences and is usually exact. A filter that was stored and loaded continues with the same counts.
 func TestCountsNeverFallShort(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
@@ -47,14 +47,14 @@ func TestCountsNeverFallShort(t *testing.T) {
 				b = c
 			}
 		}
-		// 600 ids fill 1,200 of 8,192 counters: two of a third id are hit with a chance of 0.15².
+		// 600 ids use 1,200 of 8,192 counters, so both counters of another id collide with a probability of 0.15².
 		if over > len(a.counters)/4/10 {
 			t.Fatalf("%d of %d sightings counted too much", over, len(a.counters)/4)
 		}
 	})
 }
 
-// TestFilterForgets: ids that come once never fill a filter, however many there are.
+// TestFilterForgets checks that ids that occur only once never fill the filter, however many there are.
 func TestFilterForgets(t *testing.T) {
 	a := newAdmission(tidemill.Admission{After: 3, Counters: 1 << 14}, 1, 2, 1)
 	admitted := 0
@@ -78,8 +78,8 @@ func TestFilterForgets(t *testing.T) {
 	}
 }
 
-// TestAdmissionByProbability: about the stated share of sightings makes a row, and whether one
-// does depends on nothing but the seed, the table, the id and the examples before.
+// TestAdmissionByProbability checks that about the configured fraction of occurrences creates a row. The decision
+// depends only on the seed, the table, the id and the number of earlier examples.
 func TestAdmissionByProbability(t *testing.T) {
 	const p, n = 0.3, 20_000
 	rule := tidemill.Admission{Probability: p}
@@ -106,8 +106,8 @@ func TestAdmissionByProbability(t *testing.T) {
 	}
 }
 
-// TestTablesAdmit: an id gets its row, with its initial weights, in the batch that admits it, and
-// what it was pushed before is dropped.
+// TestTablesAdmit checks that an id gets its row, with initial weights, in the batch that admits it. Its earlier
+// gradients are dropped.
 func TestTablesAdmit(t *testing.T) {
 	r := optim.SGD{LR: 1}
 	l := layout(r, 2, false, 0)
@@ -128,7 +128,7 @@ func TestTablesAdmit(t *testing.T) {
 	}
 }
 
-// FuzzAdmission: what is stored is restored, byte for byte, or refused.
+// FuzzAdmission checks that a stored admission state is either restored byte for byte or rejected.
 func FuzzAdmission(f *testing.F) {
 	rule := tidemill.Admission{After: 2, Counters: 1 << 10}
 	a := newAdmission(rule, 1, 2, 16)

@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// block is up to tidemill.BlockSize values of a dense tensor.
+// block holds up to tidemill.BlockSize values of a dense tensor.
 type block struct {
 	snapshot.Block
-	shared  bool   // an image holds the slices: copy them before they change
-	checked uint64 // the last push that named it, as job.checked counts them
+	shared  bool   // a capture references the slices, so they must be copied before they change
+	checked uint64 // value of job.checked at the last push that included this block
 }
 
 func newBlock(m *model.Model, tensor, index int) *block {
@@ -28,7 +28,8 @@ func newBlock(m *model.Model, tensor, index int) *block {
 	return b
 }
 
-// apply updates the block by the gradient of a batch of k examples after before of the job.
+// apply updates the block with the gradient of a batch of k examples. before is the number of examples that the job
+// trained before the batch.
 func (b *block) apply(rule optim.Rule, grad []float32, scale float32, decay float64, before, k int64) {
 	if b.shared {
 		b.Weight, b.State, b.Average = slices.Clone(b.Weight), slices.Clone(b.State), slices.Clone(b.Average)

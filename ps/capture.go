@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// capture is the state of this ps's shards at a cut.
+// capture is the frozen state of this server's shards at a cut.
 type capture struct {
 	shards   []snapshot.ShardImage
 	tables   []capturedTable
@@ -28,15 +28,15 @@ type capture struct {
 	attempt  int64
 }
 
-// capturedTable is a table with what was captured of it.
+// capturedTable pairs a table with its frozen image.
 type capturedTable struct {
 	shard int
 	table *table
 	image tableImage
 }
 
-// capture freezes the state. It copies what is small (blocks are shared until they change) and
-// nothing of the rows, so it takes as long for a large table as for a small one. mu is held.
+// capture freezes the state. It copies only small items: blocks are shared until they change, and rows are not copied.
+// It therefore takes no longer for a large table than for a small one. The caller holds mu.
 func (j *job) capture(base core.Base, attempt int64) (*capture, error) {
 	j.settle(base)
 	c := &capture{layout: j.model.Layout, examples: j.core.Examples(), attempt: attempt}
@@ -74,7 +74,7 @@ func (j *job) capture(base core.Base, attempt int64) (*capture, error) {
 	return c, nil
 }
 
-// settle tells every table what its next capture is written on top of. mu is held.
+// settle sets the base of every table's next capture. The caller holds mu.
 func (j *job) settle(base core.Base) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
@@ -86,7 +86,7 @@ func (j *job) settle(base core.Base) {
 	}
 }
 
-// release lets go of what a capture froze. It may be called again.
+// release releases the table images of a capture. It may be called more than once.
 func (j *job) release(c *capture) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -95,7 +95,7 @@ func (j *job) release(c *capture) {
 	}
 }
 
-// wrote notes what is stored of a capture, for when it is committed.
+// wrote records the blobs that were written for a capture. They become the next base if the snapshot is committed.
 func (j *job) wrote(c *capture, part *snapshot.Part) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -104,18 +104,18 @@ func (j *job) wrote(c *capture, part *snapshot.Part) {
 	}
 }
 
-// loader fills shards that are not yet visible to anyone from a snapshot's parts.
+// loader fills shards from the parts of a snapshot, before the shards are installed in the job.
 type loader struct {
 	model  *model.Model
 	shards []*shard
-	rows   [][]snapshot.Digest // by shard and table
-	sums   []snapshot.Digest   // of everything else, by shard
-	recent []byte              // of the home shard: it belongs to what was learned, which may come after it
-	bytes  atomic.Int64        // the size of the rows that were loaded
+	rows   [][]snapshot.Digest // digests of the loaded rows, indexed by shard and table
+	sums   []snapshot.Digest   // digests of the loaded state other than rows, indexed by shard
+	recent []byte              // the home shard's recent rows; kept because the learned state that needs them may be loaded later
+	bytes  atomic.Int64        // total size of the loaded rows
 }
 
-// collectEvery is the number of loaded bytes between two garbage collections. The files that were read are garbage, and the collector's
-// own pace would let them add a tenth to the server's memory.
+// collectEvery is the number of loaded bytes between two forced garbage collections. The files that were read are
+// garbage. At the collector's own pace they would add a tenth to the server's memory.
 const collectEvery = 48 << 20
 
 func newLoader(m *model.Model, shards []*shard) *loader {
@@ -126,7 +126,7 @@ func newLoader(m *model.Model, shards []*shard) *loader {
 	return l
 }
 
-// reserve makes room for the rows that parts have.
+// reserve sizes the table indexes for the rows in parts.
 func (l *loader) reserve(parts []snapshot.Part) {
 	for _, p := range parts {
 		for _, i := range p.Shards {
@@ -140,8 +140,8 @@ func (l *loader) reserve(parts []snapshot.Part) {
 	}
 }
 
-// loaded compares what was loaded with what man says, shard by shard, and makes man what the
-// next snapshot is based on.
+// loaded verifies the digest of each loaded shard against the manifest man, and makes man the base of the next
+// snapshot.
 func (l *loader) loaded(man *snapshot.Manifest) error {
 	for i, s := range l.shards {
 		if s == nil {
@@ -152,7 +152,7 @@ func (l *loader) loaded(man *snapshot.Manifest) error {
 			sum.Add(d)
 		}
 		if want, known := snapshot.ShardDigest(man.Parts, i); known && want != sum {
-			return fmt.Errorf("ps: snapshot %d of job %s is %w: shard %d has digest %s, and the manifest says %s", man.Number, man.Job, tidemill.ErrCorrupt, i, sum, want)
+			return fmt.Errorf("ps: snapshot %d of job %s is %w: shard %d has digest %s, but the manifest has %s", man.Number, man.Job, tidemill.ErrCorrupt, i, sum, want)
 		}
 		part := slices.IndexFunc(man.Parts, func(p snapshot.Part) bool { return slices.Contains(p.Shards, i) })
 		for k, t := range s.tables {
@@ -185,7 +185,7 @@ func (l *loader) Block(s int, b snapshot.Block) error {
 	for _, own := range l.shards[s].blocks {
 		if own.Tensor == b.Tensor && own.Block.Block == b.Block {
 			if len(own.State) != len(b.State) || len(own.Weight) != len(b.Weight) || len(own.Average) != len(b.Average) {
-				return fmt.Errorf("ps: restore: block %d of tensor %d has another size: %w", b.Block, b.Tensor, tidemill.ErrCorrupt)
+				return fmt.Errorf("ps: restore: block %d of tensor %d has the wrong size: %w", b.Block, b.Tensor, tidemill.ErrCorrupt)
 			}
 			copy(own.Weight, b.Weight)
 			copy(own.State, b.State)
@@ -230,16 +230,16 @@ func (l *loader) Aux(s int, name string, data []byte) error {
 		if err = json.Unmarshal(data, &h.notes); err != nil {
 			err = fmt.Errorf("ps: restore: notes: %w: %w", tidemill.ErrCorrupt, err)
 		}
-		if h.notes.BadCounts == nil { // written before rows were counted: the list has them all
+		if h.notes.BadCounts == nil { // older snapshots have no counts, but list every bad row
 			all := h.notes.Bad
 			h.notes.Bad = nil
-			h.notes.putAside(all)
+			h.notes.addBadRows(all)
 		}
 	}
 	return err
 }
 
-// loadRecent loads what an engine needs of recent rows.
+// loadRecent loads the engine's state about recent rows, if the engine keeps any.
 func (h *home) loadRecent(data []byte) error {
 	if r, ok := h.learned.(engine.RecentKeeper); ok {
 		return r.LoadRecent(data)

@@ -9,43 +9,44 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// idFloats is how many floats the id of a row takes in its cell.
+// idFloats is the number of float32 slots that a row's id occupies in its cell.
 const idFloats = 2
 
-// Chunks of cells are this large, unless a single cell is larger, and the first chunk of a small
-// table is smaller.
+// A chunk of cells has at most chunkBytes bytes, unless a single cell is larger, and at most 1<<maxShift cells. The
+// first chunk of a table starts with firstRows cells and grows.
 const (
 	chunkBytes = 1 << 20
 	firstRows  = 32
 	maxShift   = 12
 )
 
-// cells are the rows of a table by their numbers, each in a cell of fixed size:
+// cells stores the rows of a table by row number. Each row is in a cell of fixed size:
 //
 //	id [2, as the bits of two floats] | weights [words] | the rest of the row [width-dim]
 //
-// Weights are packed by format; to everybody else a row is width floats.
+// The weights are packed according to format, but callers see a row as width floats.
 //
-// They lie in chunks of 1<<Shift cells, without a pointer in any of them. A row keeps its number
-// and, once its table is larger than a chunk, its place.
+// The cells are allocated in chunks of 1<<Shift cells, which contain no pointers. A row's number never changes. Its
+// address does not change either once the table has outgrown its first chunk.
 type cells struct {
-	width  int // floats of a row
-	dim    int // those that are weights
+	width  int // number of floats in an unpacked row
+	dim    int // number of weights in a row
 	format quant.Format
-	words  int       // floats that packed weights take
-	stride int       // floats of a cell
-	plain  []float32 // a row that is packed
-	n      int       // cells that were ever used; row numbers are below it
-	// All chunks have room for 1<<Shift cells, but the only one of a small table, which has room for small.
+	words  int       // number of floats that the packed weights occupy
+	stride int       // number of floats in a cell
+	plain  []float32 // scratch buffer for unpacking one row
+	n      int       // number of cells ever used; all row numbers are below it
+	// Every chunk holds 1<<Shift cells, except that the single chunk of a small table holds only small cells.
 	kernel.Cells
 	small int
 }
 
-// holes are the cells of rows that went.
+// holes tracks the cells of removed rows.
 type holes struct {
-	dead dirty // all of them
-	free []int // those that new rows may use
-	// held may be used once no image is left: images read ids from cells without a lock.
+	dead dirty // all cells of removed rows
+	free []int // cells that new rows may reuse
+	// held lists the cells that may be reused only after all images are released, because images read ids from cells
+	// without a lock.
 	held []int
 }
 
@@ -68,8 +69,8 @@ func (c *cells) cell(row int) []float32 {
 	return unsafe.Slice((*float32)(c.address(row)), c.stride)
 }
 
-// row returns the values of a row, until the next call. They are its own memory if it is not
-// packed; whoever changes them calls store.
+// row returns the values of a row, valid until the next call. If the row is not packed, the result aliases its cell. A
+// caller that changes the values must call store.
 func (c *cells) row(row int) []float32 {
 	if c.format == quant.Float32 {
 		return c.cell(row)[idFloats:]
@@ -78,15 +79,15 @@ func (c *cells) row(row int) []float32 {
 	return c.plain
 }
 
-// copy copies the values of a row to dst [width]. Several may copy at the same time.
+// copy copies the values of a row to dst [width]. It is safe for concurrent readers.
 func (c *cells) copy(dst []float32, row int) {
 	cell := c.cell(row)[idFloats:]
 	c.format.Unpack(dst[:c.dim], cell)
 	copy(dst[c.dim:], cell[c.words:])
 }
 
-// store sets the values of a row, whose weights the format can represent. They may be what row
-// returned.
+// store sets the values of a row. The weights must be representable in the table's format. values may be the slice that
+// the method row returned.
 func (c *cells) store(row int, values []float32) {
 	cell := c.cell(row)[idFloats:]
 	if c.format != quant.Float32 {
@@ -107,7 +108,7 @@ func (c *cells) id(row int) uint64 {
 	return idAt(c.address(row))
 }
 
-// address returns where the cell of a row, which is below n, begins.
+// address returns the address of a row's cell. row must be less than c.n.
 func (c *cells) address(row int) unsafe.Pointer { return c.At(row) }
 
 // idAt returns the id in a cell.
@@ -116,23 +117,23 @@ func idAt(cell unsafe.Pointer) uint64 {
 	return uint64(id[0]) | uint64(id[1])<<32
 }
 
-// extend appends a row of unknown values and returns its number.
+// extend appends a row for id, without setting its values, and returns its number.
 func (c *cells) extend(id uint64) int {
 	row := c.n
 	c.n++
-	c.reach(row)
+	c.ensureCell(row)
 	c.mark(row, id)
 	return row
 }
 
-// mark puts an id into a cell.
+// mark writes id into the cell of a row.
 func (c *cells) mark(row int, id uint64) {
 	cell := c.cell(row)
 	cell[0], cell[1] = math.Float32frombits(uint32(id)), math.Float32frombits(uint32(id>>32))
 }
 
-// first returns the memory of the first chunk, which a table that grows out of it moves; nil before there
-// is one.
+// first returns the address of the first chunk, or nil if there is none yet. The address changes when a small table
+// grows.
 func (c *cells) first() unsafe.Pointer {
 	if len(c.Chunks) == 0 {
 		return nil
@@ -140,8 +141,8 @@ func (c *cells) first() unsafe.Pointer {
 	return c.Chunks[0]
 }
 
-// reach makes room for the cell of row, which is the first that there is none for or has one.
-func (c *cells) reach(row int) {
+// ensureCell allocates the cell of row if necessary. All lower rows must already have cells.
+func (c *cells) ensureCell(row int) {
 	switch last := len(c.Chunks) - 1; {
 	case row>>c.Shift > last && (last >= 0 || c.Shift == 0 || 1<<c.Shift <= firstRows):
 		chunk := make([]float32, c.stride<<c.Shift)
@@ -151,7 +152,7 @@ func (c *cells) reach(row int) {
 	case last < 0:
 		c.Chunks, c.small = []unsafe.Pointer{unsafe.Pointer(&make([]float32, c.stride*firstRows)[0])}, firstRows
 	case last == 0 && row == c.small:
-		// Images read ids from the chunks they know: theirs stay as they are.
+		// Allocate a new chunk list too, because images still read ids through the old one.
 		larger := make([]float32, 2*c.small*c.stride)
 		copy(larger, unsafe.Slice((*float32)(c.Chunks[0]), c.small*c.stride))
 		c.Chunks, c.small = []unsafe.Pointer{unsafe.Pointer(&larger[0])}, 2*c.small

@@ -21,34 +21,34 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// NewClient returns the parameter server at the other end of conn, which stays the caller's.
-// It is safe for concurrent use. Its errors are of the kinds that the server's own are; in
-// addition tidemill.ErrUnavailable means that the server cannot be reached, or the call's
-// context ended, and that the request may have been carried out.
+// NewClient returns a client for the parameter server at the other end of conn. The caller still owns conn. The client
+// is safe for concurrent use, and returns the same kinds of errors as the server. In addition, tidemill.ErrUnavailable
+// means that the server cannot be reached or that the call's context ended. In that case the request may have been
+// carried out.
 //
-// A PushRequest is read only until Push returns, also when that is before its time.
+// The client does not read a PushRequest after Push has returned, even if Push returns early.
 func NewClient(conn grpc.ClientConnInterface) wire.PS {
 	return NewClientWithin(conn, rpc.DefaultMaxMessage)
 }
 
-// NewClientWithin is NewClient over a connection whose messages have at most so many bytes. A pull or push that is larger goes
-// in parts, and is one for the server all the same.
+// NewClientWithin is like NewClient for a connection whose messages are limited to most bytes. A larger pull or push is
+// sent in parts, and the server treats it as a single request.
 func NewClientWithin(conn grpc.ClientConnInterface, most int) wire.PS {
-	return &client{conn: conn, ps: pspb.NewPSClient(conn), most: most}
+	return &client{conn: conn, ps: pspb.NewPSClient(conn), maxMessage: most}
 }
 
 type client struct {
-	conn grpc.ClientConnInterface
-	ps   pspb.PSClient
-	most int         // bytes of a message
-	long atomic.Bool // an answer to a pull was above that: those that follow will be too
+	conn         grpc.ClientConnInterface
+	ps           pspb.PSClient
+	maxMessage   int         // maximum size of a message, in bytes
+	largeReplies atomic.Bool // a pull reply exceeded maxMessage, so later pulls are made in parts
 }
 
 func headerMessage(h *wire.Header) *pspb.Header {
 	return &pspb.Header{Job: h.Job, Generation: h.Generation, Partition: int32(h.Partition), Epoch: h.Epoch, Round: h.Round, Routes: h.Routes}
 }
 
-// failed gives an error of a call its kind.
+// failed converts the gRPC error of a call to a tidemill error kind, and prefixes it with op.
 func failed(op string, err error) error {
 	err = rpc.FromStatus(err)
 	if errors.Is(err, context.Canceled) && !errors.Is(err, tidemill.ErrUnavailable) {
@@ -57,22 +57,22 @@ func failed(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-func broken(op, format string, args ...any) error {
-	return fmt.Errorf("ps: "+op+": the answer "+format+": %w", append(args, tidemill.ErrCorrupt)...)
+func badReply(op, format string, args ...any) error {
+	return fmt.Errorf("ps: "+op+": the reply "+format+": %w", append(args, tidemill.ErrCorrupt)...)
 }
 
 // Pull implements wire.PS.
 func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
 	m := pullMessage(req)
-	if c.long.Load() || proto.Size(m) > c.most {
+	if c.largeReplies.Load() || proto.Size(m) > c.maxMessage {
 		return c.pullParts(ctx, m, req, into)
 	}
 	reply := new(pspb.PullReply)
 	held := rpc.Held{Message: reply}
 	defer held.Free()
 	err := c.conn.Invoke(ctx, pspb.PS_Pull_FullMethodName, m, &held)
-	if status.Code(err) == codes.ResourceExhausted { // it is the answer that does not fit
-		c.long.Store(true)
+	if status.Code(err) == codes.ResourceExhausted { // the reply is too large for one message
+		c.largeReplies.Store(true)
 		return c.pullParts(ctx, m, req, into)
 	}
 	if err != nil {
@@ -81,7 +81,7 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 	return pullReply(reply, req, into)
 }
 
-// pullMessage returns a message that reads the memory of req.
+// pullMessage converts req to a message that shares memory with req.
 func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
 	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After}
 	for t, ids := range req.IDs {
@@ -90,17 +90,17 @@ func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
 	return m
 }
 
-// pullReply fills in into, in its own memory where that suffices.
+// pullReply validates the reply m and copies it to into, reusing the buffers of into if they are large enough.
 func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) error {
 	into.Home = bytes.Clone(m.Home)
 	if req.Bare {
 		return nil
 	}
 	if len(m.GetRows()) != len(req.IDs) {
-		return broken("pull", "has rows of %d tables, %d were asked for", len(m.GetRows()), len(req.IDs))
+		return badReply("pull", "has rows of %d tables, but %d were requested", len(m.GetRows()), len(req.IDs))
 	}
 	if len(m.GetBlocks()) > maxBlocks {
-		return broken("pull", "has %d blocks", len(m.GetBlocks()))
+		return badReply("pull", "has %d blocks", len(m.GetBlocks()))
 	}
 	for len(into.Rows) < len(req.IDs) {
 		into.Rows = append(into.Rows, nil)
@@ -109,7 +109,7 @@ func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) e
 	for t, b := range m.GetRows() {
 		n := len(req.IDs[t])
 		if !whole[float32](b) || n == 0 && len(b) > 0 || n > 0 && (len(b) == 0 || len(b)/4%n != 0) {
-			return broken("pull", "has %d bytes for %d rows of table %d", len(b), n, t)
+			return badReply("pull", "has %d bytes for %d rows of table %d", len(b), n, t)
 		}
 		into.Rows[t] = copyValues(into.Rows[t], b)
 	}
@@ -119,7 +119,7 @@ func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) e
 	into.Blocks = into.Blocks[:len(m.GetBlocks())]
 	for i, b := range m.GetBlocks() {
 		if checkBlock(b) != nil {
-			return broken("pull", "has block %d of tensor %d with %d bytes", b.GetIndex(), b.GetTensor(), len(b.GetValues()))
+			return badReply("pull", "has block %d of tensor %d with %d bytes", b.GetIndex(), b.GetTensor(), len(b.GetValues()))
 		}
 		d := &into.Blocks[i]
 		d.Tensor, d.Index = int(b.GetTensor()), int(b.GetIndex())
@@ -136,7 +136,7 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	}
 	// The message is encoded before the call waits for anything, so nothing reads req after
 	// Push has returned.
-	if proto.Size(m) > c.most {
+	if proto.Size(m) > c.maxMessage {
 		return c.pushParts(ctx, m)
 	}
 	if _, err := c.ps.Push(ctx, m); err != nil {
@@ -145,7 +145,7 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	return nil
 }
 
-// pushMessage returns a message that reads the memory of req.
+// pushMessage converts req to a message that shares memory with req.
 func pushMessage(req *wire.PushRequest) (*pspb.PushRequest, error) {
 	m := &pspb.PushRequest{
 		Header: headerMessage(&req.Header), First: req.Range.First, Next: req.Range.Next, Floor: req.Floor, Examples: req.Examples, ClockMs: req.Clock,
@@ -168,7 +168,7 @@ func pushMessage(req *wire.PushRequest) (*pspb.PushRequest, error) {
 	if len(req.Tag.Bad) > 0 {
 		var err error
 		if m.Tag.Bad, err = json.Marshal(req.Tag.Bad); err != nil {
-			return nil, fmt.Errorf("ps: push: rows put aside: %w: %w", tidemill.ErrInvalid, err)
+			return nil, fmt.Errorf("ps: push: encode the list of bad rows: %w: %w", tidemill.ErrInvalid, err)
 		}
 	}
 	return m, nil
@@ -189,7 +189,7 @@ func (c *client) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, 
 // Snapshot implements wire.PS.
 func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
 	callCtx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream, however far it has come
+	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Snapshot(callCtx, &pspb.SnapshotRequest{
 		Job: req.Job, Generation: req.Generation, Number: req.Number, Round: req.Round, Cut: req.Cut, Base: req.Base, Routes: req.Routes,
 		Settled: req.Settled,
@@ -200,7 +200,7 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 	next := func() (*pspb.SnapshotReply, error) {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return nil, broken("snapshot", "ends early")
+			return nil, badReply("snapshot", "ends early")
 		}
 		if err != nil {
 			return nil, failed("snapshot", err)
@@ -212,7 +212,7 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 		return wire.Written{}, err
 	}
 	if len(m.GetWritten()) > 0 {
-		return wire.Written{}, broken("snapshot", "says what was written before it says that the state is captured")
+		return wire.Written{}, badReply("snapshot", "reports the written files before it confirms the capture")
 	}
 	marked()
 	if m, err = next(); err != nil {
@@ -224,7 +224,7 @@ func (c *client) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked
 func writtenReply(m *pspb.SnapshotReply) (wire.Written, error) {
 	var w wire.Written
 	if err := json.Unmarshal(m.GetWritten(), &w); err != nil {
-		return wire.Written{}, broken("snapshot", "is not the JSON it should be (%v)", err)
+		return wire.Written{}, badReply("snapshot", "has invalid JSON (%v)", err)
 	}
 	return w, nil
 }
@@ -253,7 +253,7 @@ func (c *client) status(ctx context.Context, req *pspb.StatusRequest) (wire.Stat
 func statusReply(m *pspb.StatusReply) (wire.Status, error) {
 	var st wire.Status
 	if err := json.Unmarshal(m.GetStatus(), &st); err != nil {
-		return wire.Status{}, broken("status", "is not the JSON it should be (%v)", err)
+		return wire.Status{}, badReply("status", "has invalid JSON (%v)", err)
 	}
 	return st, nil
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// twins are the two forms of every parameter server.
+// twins lists the two ways to reach a parameter server: in process and over gRPC.
 var twins = []struct {
 	name   string
 	remote bool
@@ -39,10 +39,10 @@ type work struct {
 	spec   *tidemill.Spec
 	schema []byte
 	model  *model.Model
-	rows   []arrow.RecordBatch // by partition
+	rows   []arrow.RecordBatch // training rows, indexed by partition
 }
 
-// randomWork makes up a job: architecture, optimizers, features that learn or not, and rows.
+// randomWork generates a random job: its architecture, optimizers, features with and without learned state, and rows.
 func randomWork(t testing.TB, seed uint64, staleness int) *work {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 3))
@@ -113,12 +113,12 @@ func (w *work) release() {
 	}
 }
 
-// rounds is in how many rounds a partition takes part.
+// rounds returns the number of rounds in which a partition takes part.
 func (w *work) rounds(partition int) int64 {
 	return (w.rows[partition].NumRows() + int64(w.spec.Train.Batch) - 1) / int64(w.spec.Train.Batch)
 }
 
-// last is the round after which everything is trained.
+// last returns the number of the last round.
 func (w *work) last() int64 {
 	n := int64(0)
 	for p := range w.rows {
@@ -127,7 +127,7 @@ func (w *work) last() int64 {
 	return n
 }
 
-// cut is where the partitions stand after a round.
+// cut returns the offsets of all partitions after a round.
 func (w *work) cut(round int64) tidemill.Cut {
 	c := make(tidemill.Cut, len(w.rows))
 	for p, r := range w.rows {
@@ -136,7 +136,7 @@ func (w *work) cut(round int64) tidemill.Cut {
 	return c
 }
 
-// assignment gives all shards to n parameter servers, in turns.
+// assignment distributes the shards round-robin among n parameter servers.
 func (w *work) assignment(n int) tidemill.Assignment {
 	a := tidemill.Assignment{
 		Job: "job", Spec: *w.spec, Schema: w.schema, Seq: 1, Generation: 1, State: tidemill.JobRunning,
@@ -152,14 +152,14 @@ func (w *work) assignment(n int) tidemill.Assignment {
 	return a
 }
 
-// cluster is parameter servers and how to reach them.
+// cluster is a set of parameter servers and their clients.
 type cluster struct {
 	bucket  *blob.Bucket
 	asg     tidemill.Assignment
-	ids     []string // of the servers, some of which may own nothing
+	ids     []string // member ids of the servers, some of which may own no shard
 	servers []*Server
 	ps      []wire.PS
-	stop    []func() // cuts a server's connections; nil in process
+	stop    []func() // each function closes one server's connections; nil for in-process servers
 }
 
 // owns reports which servers own a shard.
@@ -171,7 +171,7 @@ func (c *cluster) owns() []bool {
 	return out
 }
 
-// start serves the assignment until the test ends, on its own servers and idle ones.
+// start runs the servers of an assignment, and the given idle servers, until the test ends.
 func start(t testing.TB, a tidemill.Assignment, bucket *blob.Bucket, remote bool, idle ...string) *cluster {
 	t.Helper()
 	c := &cluster{bucket: bucket, ids: append(a.PSes(), idle...)}
@@ -192,7 +192,7 @@ func start(t testing.TB, a tidemill.Assignment, bucket *blob.Bucket, remote bool
 	return c
 }
 
-// assign tells all servers, and waits until they have restored what it asks for.
+// assign gives an assignment to all servers and waits until they have restored their shards.
 func (c *cluster) assign(a tidemill.Assignment) {
 	c.asg = a
 	for _, s := range c.servers {
@@ -203,7 +203,7 @@ func (c *cluster) assign(a tidemill.Assignment) {
 	}
 }
 
-// serve offers p over gRPC until the test ends.
+// serve exposes p over gRPC until the test ends.
 func serve(t testing.TB, p wire.PS) (remote wire.PS, stop func()) {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
@@ -230,24 +230,23 @@ func store(t testing.TB) *blob.Bucket {
 	return b
 }
 
-// trainer computes one partition's batches against a cluster: what a worker does, without the
-// waiting and trying again.
+// trainer trains one partition's batches against a cluster. It is a simplified worker that neither waits nor retries.
 type trainer struct {
 	w         *work
 	c         *cluster
 	partition int
-	scribble  bool // overwrite what was pushed as soon as Push returns
+	scribble  bool // overwrite the push's buffers as soon as Push returns
 
 	in      engine.Inputs
-	look    []engine.Lookup
+	lookups []engine.Lookup
 	scratch engine.Scratch
 	step    engine.Stepper
 	replies []wire.PullReply
 
-	predictions []float32 // of the last batch, before it was pushed
+	predictions []float32 // predictions for the last batch, made before its gradient was pushed
 }
 
-// batch trains the batch of a round, [first, next). Members are the round's partitions.
+// batch trains the rows rng as the partition's batch of a round. members lists the round's partitions.
 func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, members []int) error {
 	m, c := tr.w.model, tr.c
 	h := wire.Header{Job: c.asg.Job, Generation: c.asg.Generation, Partition: tr.partition, Epoch: c.asg.Partitions[tr.partition].Epoch, Round: round, Routes: c.asg.Routes()}
@@ -272,24 +271,24 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 	if err := m.Plan.Sparse(ws, &tr.in, rec, state); err != nil {
 		return err
 	}
-	tr.look = engine.Lookups(tr.look, &tr.scratch, &tr.in, m.Engine)
+	tr.lookups = engine.Lookups(tr.lookups, &tr.scratch, &tr.in, m.Engine)
 	params := engine.Params{}
 	for _, t := range m.Layout.Tensors {
 		params.Dense = append(params.Dense, make([]float32, t.Len()))
 	}
-	for t, l := range tr.look {
+	for t, l := range tr.lookups {
 		params.Rows = append(params.Rows, make([]float32, len(l.Unique)*m.Layout.Tables[t].Dim))
 	}
 	reqs := make([]wire.PushRequest, len(c.ps))
-	at := make([][][]int, len(c.ps)) // positions in Unique
+	at := make([][][]int, len(c.ps)) // for each server and table, the positions of its ids in Lookup.Unique
 	for i := range reqs {
 		reqs[i] = wire.PushRequest{
 			Header: h, Range: rng, Floor: rng.First, Members: members, Examples: int64(tr.in.N),
-			IDs: make([][]uint64, len(tr.look)), Grads: make([][]float32, len(tr.look)),
+			IDs: make([][]uint64, len(tr.lookups)), Grads: make([][]float32, len(tr.lookups)),
 		}
-		at[i] = make([][]int, len(tr.look))
+		at[i] = make([][]int, len(tr.lookups))
 	}
-	for t, l := range tr.look {
+	for t, l := range tr.lookups {
 		for k, id := range l.Unique {
 			i := owner(tidemill.ShardOf(id, v))
 			reqs[i].IDs[t], at[i][t] = append(reqs[i].IDs[t], id), append(at[i][t], k)
@@ -302,7 +301,7 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 		if err := p.Pull(ctx, &wire.PullRequest{Header: h, IDs: reqs[i].IDs}, &tr.replies[i]); err != nil {
 			return err
 		}
-		for t := range tr.look {
+		for t := range tr.lookups {
 			dim := m.Layout.Tables[t].Dim
 			for n, k := range at[i][t] {
 				copy(params.Rows[t][k*dim:(k+1)*dim], tr.replies[i].Rows[t][n*dim:(n+1)*dim])
@@ -318,10 +317,10 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 	if err := m.Plan.Labels(&tr.in, rec); err != nil {
 		return err
 	}
-	res := tr.step.Step(&tr.in, tr.look, &params)
+	res := tr.step.Step(&tr.in, tr.lookups, &params)
 	tr.predictions = append(tr.predictions[:0], res.Predictions...)
 	for i := range reqs {
-		for t := range tr.look {
+		for t := range tr.lookups {
 			dim := m.Layout.Tables[t].Dim
 			for _, k := range at[i][t] {
 				reqs[i].Grads[t] = append(reqs[i].Grads[t], res.RowGrads[t][k*dim:(k+1)*dim]...)
@@ -374,8 +373,8 @@ func (tr *trainer) batch(ctx context.Context, round int64, rng tidemill.Range, m
 	return nil
 }
 
-// train runs the rounds (from, to] with one goroutine a partition, in whatever order they
-// come. remote says that what was pushed may be overwritten.
+// train runs the rounds (from, to] with one unsynchronized goroutine per partition. If remote is set, each push's
+// buffers are overwritten after the push.
 func (w *work) train(ctx context.Context, c *cluster, from, to int64, remote bool) error {
 	g, ctx := errgroup.WithContext(ctx)
 	for p := range w.rows {

@@ -2,26 +2,29 @@ package ps
 
 import "github.com/tidemill/tidemill/internal/wire"
 
-// This file lets what a table knows of the last snapshots travel with its rows, so that the next
-// snapshot by their new owner writes what changed, as the old one's would have.
+// This file transfers a table's record of changes since the last snapshots together with its rows. The new owner of a
+// shard can then write an incremental snapshot, as the old owner would have.
 
-// mostCompared bounds the ids that travel so at a quiet point; beyond it the shard is written whole.
-const mostCompared = 1 << 19
+// maxSinceIDs limits the number of changed ids that are transferred while training is paused for a handover. Above the
+// limit, the next snapshot writes the whole shard.
+const maxSinceIDs = 1 << 19
 
-// compared returns what t knows, by ids, since its rows have other numbers elsewhere; nil where
-// that is nothing, or so much that little would be saved. The lock of the job is held.
+// compared exports t's record of changes since the last snapshots. It identifies rows by id, because row numbers differ
+// between servers. It returns nil if there is no record, or if so many rows have changed that an incremental snapshot
+// would save little. The caller holds the job's lock.
 func (t *table) compared() *wire.Since {
 	s := &t.since
 	if s.base == nil && s.tried == nil {
 		return nil
 	}
-	// What the last capture wrote on top of nothing is of no use if it was not committed.
+	// The rows of the last capture matter only if it had a base. Without one, a failed commit is followed by a full
+	// snapshot.
 	again := s.tried != nil && s.base != nil
 	n := s.rows.len() + len(s.gone)
 	if again {
 		n += s.tried.rows.len() + len(s.tried.gone)
 	}
-	if n > mostCompared || s.rows.len() > t.rows()/2 {
+	if n > maxSinceIDs || s.rows.len() > t.rows()/2 {
 		return nil
 	}
 	out := &wire.Since{Rows: t.idsOf(&s.rows), Gone: append([]uint64(nil), s.gone...), Was: s.was, Again: s.again, Base: s.base.stored()}
@@ -34,7 +37,7 @@ func (t *table) compared() *wire.Since {
 	return out
 }
 
-// idsOf returns the ids of those of rows that are there.
+// idsOf returns the ids of the given rows, skipping removed rows.
 func (t *table) idsOf(rows *dirty) []uint64 {
 	ids := make([]uint64, 0, rows.len())
 	for row := range rows.rows() {
@@ -59,8 +62,8 @@ func baseOf(s *wire.Stored) *base {
 	return &base{blobs: s.Blobs, digest: s.Digest}
 }
 
-// resume takes over what the former owner of t's rows knew. It reports false, and has changed
-// nothing, when that speaks of rows which are not here.
+// resume imports the previous owner's record of changes since the last snapshots. If the record names a row that t
+// lacks, it changes nothing and returns false.
 func (t *table) resume(w *wire.Since) bool {
 	s := since{was: w.Was, again: w.Again, gone: w.Gone, base: baseOf(w.Base)}
 	if !t.rowsOf(&s.rows, w.Rows) {
@@ -76,7 +79,7 @@ func (t *table) resume(w *wire.Since) bool {
 	return true
 }
 
-// rowsOf puts the rows of ids into d; false: one is not there.
+// rowsOf adds the row numbers of ids to d. It returns false if an id has no row.
 func (t *table) rowsOf(d *dirty, ids []uint64) bool {
 	for _, id := range ids {
 		row := t.find(id)

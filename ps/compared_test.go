@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// move lets another table, with other row numbers, take over the rows and what is known of them, by
-// way of a message.
+// move transfers the rows and their snapshot history, through a gRPC message, to a new table with different row
+// numbers.
 func (h *history) move() {
 	s := h.tab.compared()
 	h.tab = newTable(h.layout.Tables[0], h.rule, 0.99, 7, 0, 1)
@@ -39,7 +39,7 @@ func (h *history) move() {
 	}
 }
 
-// A snapshot after a handover writes a few rows on top of what the former owner's snapshots hold.
+// A snapshot after a handover is incremental: it writes a few rows on top of the previous owner's snapshots.
 func TestAMovedTableWritesWhatChanged(t *testing.T) {
 	h := newHistory(t, rand.New(rand.NewPCG(3, 4)))
 	defer h.bucket.Close()
@@ -47,7 +47,7 @@ func TestAMovedTableWritesWhatChanged(t *testing.T) {
 	h.snapshot("committed")
 	whole := h.part.Blobs[0]
 	h.move()
-	h.snapshot("written") // and not committed: its rows are written again
+	h.snapshot("written") // not committed, so the next snapshot writes its rows again
 	h.move()
 	h.snapshot("committed")
 	if len(h.part.Blobs) != 2 || h.part.Blobs[0].Name != whole.Name || h.part.Blobs[1].Rows > whole.Rows/2 {
@@ -55,7 +55,7 @@ func TestAMovedTableWritesWhatChanged(t *testing.T) {
 	}
 }
 
-// What speaks of rows that are not there is refused, and leaves no trace.
+// A snapshot history that names missing rows is rejected and leaves the table unchanged.
 func TestWhatDoesNotFitIsForgotten(t *testing.T) {
 	h := newHistory(t, rand.New(rand.NewPCG(5, 6)))
 	defer h.bucket.Close()

@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// mostAveraged is how many rows a shard's table may have whose averages change with every example, touched or not: all of them are
-// in each delta.
-const mostAveraged = 1 << 12
+// maxAveragedRows is the largest number of rows per shard for which a table with weight averaging supports deltas.
+// Averages change with every example, even in rows that were not updated, so each delta contains all rows.
+const maxAveragedRows = 1 << 12
 
 // Changes implements wire.PS.
 func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
@@ -38,27 +38,27 @@ func (s *Server) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 	return c.changed.delta(), nil
 }
 
-// changed is what is to travel of a job's state, frozen.
+// changed is the frozen state from which a delta is built.
 type changed struct {
 	out    delta.Delta
-	decay  float64 // of averages
+	decay  float64 // decay of the weight averages
 	pieces []piece
 	blocks []snapshot.Block
 }
 
-// piece is the changed rows of one shard's part of a table.
+// piece lists the changed rows of one table in one shard.
 type piece struct {
 	table int
 	image *image
 	rows  []uint32
 }
 
-// changes freezes what has changed since the last delta, or (whole) since the last snapshot, and notes what changes from now on.
-// It copies no rows. mu is held.
+// changes freezes the rows that have changed since the last delta or, if whole is set, since the last snapshot. It then
+// starts to track further changes. It copies no rows. The caller holds mu.
 func (j *job) changes(whole bool) (*changed, error) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
-			if err := t.tellsChanges(whole); err != nil {
+			if err := t.checkChangesKnown(whole); err != nil {
 				return nil, err
 			}
 		}
@@ -67,7 +67,7 @@ func (j *job) changes(whole bool) (*changed, error) {
 	c.out.Generation, _ = j.core.Generation()
 	c.out.Cut, c.out.Examples, c.out.Made = j.core.Cut(), j.core.Examples(), time.Now().UnixMilli()
 	for _, l := range j.model.Layout.Tables {
-		if l.Lasts == 0 { // pages are not served
+		if l.Lasts == 0 { // deltas omit the page tables of windowed aggregates
 			c.out.Tables = append(c.out.Tables, delta.Table{Dim: l.Dim})
 		}
 	}
@@ -80,12 +80,12 @@ func (j *job) changes(whole bool) (*changed, error) {
 			c.pieces = append(c.pieces, p)
 			out := &c.out.Tables[i]
 			out.Gone = append(out.Gone, gone...)
-			if t.most > 0 {
+			if t.maxRows > 0 {
 				if out.Held == nil {
 					out.Held = make([]int64, len(j.shards))
 				}
 				out.Held[s.number] = int64(t.rows())
-				if t.find(t.fallback) >= 0 { // it lies outside the bound
+				if t.find(t.fallback) >= 0 { // the fallback row does not count towards the row limit
 					out.Held[s.number]--
 				}
 			}
@@ -106,7 +106,7 @@ func (j *job) changes(whole bool) (*changed, error) {
 	return c, nil
 }
 
-// release lets go of what was frozen. The job's mu is held.
+// release releases the frozen table images. The caller holds the job's mu.
 func (c *changed) release() {
 	for _, p := range c.pieces {
 		if p.image != nil {
@@ -115,39 +115,40 @@ func (c *changed) release() {
 	}
 }
 
-// forgetChanges stops noting what changes. mu is held.
+// forgetChanges stops tracking changes for deltas. The caller holds mu.
 func (j *job) forgetChanges() {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
-			t.news = nil
+			t.sinceDelta = nil
 		}
 	}
 }
 
-// tellsChanges returns why a table cannot tell what has changed, or nil.
-func (t *table) tellsChanges(whole bool) error {
+// checkChangesKnown returns an error if the table's changed rows cannot be listed for a delta.
+func (t *table) checkChangesKnown(whole bool) error {
 	switch {
 	case t.layout.Lasts > 0:
-	case t.layout.Average && t.rows() > mostAveraged:
-		return fmt.Errorf("ps: the averages of table %s change with every example, and it has more than %d rows: %w", t.layout.Name, mostAveraged, tidemill.ErrInvalid)
+	case t.layout.Average && t.rows() > maxAveragedRows:
+		return fmt.Errorf("ps: the averages of table %s change with every example, and it has more than %d rows: %w", t.layout.Name, maxAveragedRows, tidemill.ErrInvalid)
 	case whole && t.since.base == nil && t.since.tried == nil:
-		return fmt.Errorf("ps: table %s has not been part of a snapshot here: %w", t.layout.Name, tidemill.ErrConflict)
-	case !whole && (t.news == nil || t.news.lost):
-		return fmt.Errorf("ps: too much has changed in table %s, or it has just come here: %w", t.layout.Name, tidemill.ErrConflict)
+		return fmt.Errorf("ps: table %s has not been in a snapshot on this server yet: %w", t.layout.Name, tidemill.ErrConflict)
+	case !whole && (t.sinceDelta == nil || t.sinceDelta.lost):
+		return fmt.Errorf("ps: table %s has too many changes for a delta, or has just moved to this server: %w", t.layout.Name, tidemill.ErrConflict)
 	}
 	return nil
 }
 
-// takeChanges returns the rows that changed, and the ids whose rows went and are not there, and begins to note anew.
+// takeChanges returns the changed rows and the ids that were removed and not inserted again. It then restarts the
+// tracking of changes.
 func (t *table) takeChanges(whole bool, at int) (p piece, gone []uint64) {
 	p.table = at
 	var rows dirty
 	if whole {
 		rows, gone = t.since.rows, t.since.gone
 	} else {
-		rows, gone = t.news.rows, t.news.gone
+		rows, gone = t.sinceDelta.rows, t.sinceDelta.gone
 	}
-	t.news = &changes{}
+	t.sinceDelta = &changes{}
 	switch {
 	case t.layout.Average:
 		p.rows = make([]uint32, 0, t.rows())
@@ -172,7 +173,8 @@ func (t *table) takeChanges(whole bool, at int) (p piece, gone []uint64) {
 	return p, slices.DeleteFunc(slices.Compact(gone), func(id uint64) bool { return t.find(id) >= 0 })
 }
 
-// delta copies the frozen rows, as a version has them. The lock is not held.
+// delta builds the delta from the frozen rows, with the weights that a version would serve. The caller must not hold
+// the job's lock.
 func (c *changed) delta() *delta.Delta {
 	at := uint64(c.out.Examples)
 	for _, p := range c.pieces {
@@ -196,7 +198,7 @@ func (c *changed) delta() *delta.Delta {
 		}
 	}
 	for _, b := range c.blocks {
-		values := b.Weight // nothing changes it: whoever applies a gradient copies it first
+		values := b.Weight // safe to share: block.apply copies the slice before changing it
 		if len(b.Average) > 0 {
 			values = make([]float32, len(b.Weight))
 			snapshot.CatchUp(values, b.Weight, b.Average, c.decay, at-b.At)
@@ -206,5 +208,5 @@ func (c *changed) delta() *delta.Delta {
 	return &c.out
 }
 
-// copiedRows is how many rows are copied out of a table at a time.
+// copiedRows is the number of rows that are copied from a table at a time.
 const copiedRows = 1 << 10

@@ -6,21 +6,20 @@ import (
 	"slices"
 )
 
-// dirty is a set of rows of a table, by row number: those that were inserted or changed since
-// some moment. The zero value is the empty set. It grows with the table and costs a bit a row.
+// dirty is a set of row numbers, typically the rows of a table that were inserted or changed since some point in time.
+// The zero value is the empty set. It grows with the table and uses one bit per row.
 //
-// A set is taken by swapping it for an empty one under the lock of the job; what was taken changes
-// no more.
+// The method take swaps the set for an empty one, under the job's lock. The returned set no longer changes.
 type dirty struct {
 	words []uint64
 	n     int
 }
 
-// add puts row into d and reports whether it was not in it.
+// add inserts row into d and reports whether it was absent before.
 func (d *dirty) add(row int) bool {
 	w, bit := row>>6, uint64(1)<<(row&63)
 	if w >= len(d.words) {
-		// Tables grow by one row at a time.
+		// Tables grow one row at a time, so grow the set by at least a quarter.
 		d.words = append(d.words, make([]uint64, max(w+1-len(d.words), len(d.words)/4))...)
 	}
 	if d.words[w]&bit != 0 {
@@ -91,27 +90,28 @@ func (d *dirty) rows() iter.Seq[int] {
 	}
 }
 
-// changes are what became of a table's rows since some moment. A table notes what happens in every
-// one that track was called with, so that several can watch it for reasons of their own.
+// changes records the insertions, updates and removals in a table since some point in time. A table updates every
+// changes value that was passed to track, so several observers can watch it independently.
 type changes struct {
-	rows dirty    // inserted or changed, and there
-	gone []uint64 // ids whose rows went, in order; they may have come back
-	lost bool     // more than mostGone went: what became of the rows is not known any more
+	rows dirty    // rows that were inserted or updated and still exist
+	gone []uint64 // ids of removed rows, in order of removal; they may have been inserted again
+	lost bool     // more than maxGone rows were removed, so the record is incomplete
 }
 
-// mostGone bounds the ids that are noted for a copy. Nobody says so when one is given up.
-const mostGone = 1 << 20
+// maxGone limits the number of removed ids that are recorded for a shard copy. The limit is needed because the owner is
+// not notified when a copy is abandoned.
+const maxGone = 1 << 20
 
 func (c *changes) removed(row int, id uint64) {
 	c.rows.remove(row)
-	if c.lost = c.lost || len(c.gone) == mostGone; c.lost {
+	if c.lost = c.lost || len(c.gone) == maxGone; c.lost {
 		c.gone = nil
 		return
 	}
 	c.gone = append(c.gone, id)
 }
 
-// len returns how many rows and ids there are to tell of.
+// len returns the number of changed rows plus the number of removed ids.
 func (c *changes) len() int { return c.rows.len() + len(c.gone) }
 
 // take returns the changes and leaves c empty.

@@ -50,7 +50,7 @@ func TestDirtyIsASet(t *testing.T) {
 	})
 }
 
-// TestTablesTrackWhatChanges: several sets watch one table, each since its own moment.
+// TestTablesTrackWhatChanges checks that several watchers of one table each record the changes since their own start.
 func TestTablesTrackWhatChanges(t *testing.T) {
 	rule, err := optim.New(tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.1})
 	if err != nil {

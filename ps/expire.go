@@ -7,43 +7,44 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// A table's rows are looked at in slices, one after the other: which slice a row belongs to is in
-// eight bits of its id's hash, whatever shard it is in. So which rows go when is a function of the
-// examples of the job, and none of what looking takes is done at once.
+// slicesOfRows is the number of slices into which a table's rows are divided for expiry. The slices are scanned one
+// after another, which spreads the work over time. A row's slice is given by eight bits of its id's hash, regardless of
+// its shard. The time at which a row expires therefore depends only on the job's examples.
 const slicesOfRows = 256
 
-// mostUses is where a row's count of uses stops.
-const mostUses = 1 << 24
+// maxUses is the value at which a row's use count saturates.
+const maxUses = 1 << 24
 
-// In the word of a row that counts its uses the lowest bit says that it was looked at before, the
-// others are the batches that updated it since.
+// In a row's use word, the lowest bit is set once an expiry scan has visited the row. The other bits count the batches
+// that have updated the row since the last scan.
 
 // used counts an update of a row.
 func (t *table) used(row []float32) {
-	if w := t.layout.UsesOf(row); w < mostUses<<1 {
+	if w := t.layout.UsesOf(row); w < maxUses<<1 {
 		t.layout.PutUses(row, w+2)
 	}
 }
 
-// looks returns how many slices a job has looked at after so many examples.
-func looks(every, examples int64) int64 {
+// slicesScanned returns the total number of slices that are scanned during the given number of examples, if a full pass
+// takes every examples.
+func slicesScanned(every, examples int64) int64 {
 	return examples/every*slicesOfRows + examples%every*slicesOfRows/every
 }
 
-// expire looks at the slices that are due once a batch of k examples after before of the job is
-// applied, and removes the rows in them that were not used often enough.
+// expire scans the slices that become due with a batch of k examples, and removes their rows that were used too rarely.
+// before is the number of examples that the job trained before the batch.
 func (t *table) expire(before, k int64) {
 	if !t.layout.Uses || k <= 0 {
 		return
 	}
-	from, to := looks(t.layout.Expire.Every, before), looks(t.layout.Expire.Every, before+k)
+	from, to := slicesScanned(t.layout.Expire.Every, before), slicesScanned(t.layout.Expire.Every, before+k)
 	least := max(1, uint32(t.layout.Expire.Uses))
 	for n := max(from, to-slicesOfRows); n < to; n++ {
-		t.look(uint32(n%slicesOfRows), func(row int) bool { return t.unused(row, least) })
+		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return t.unused(row, least) })
 	}
 }
 
-// unused reports whether a row goes that is looked at; one that stays begins its count anew.
+// unused reports whether a scanned row has expired. If it has not, its use count is reset.
 func (t *table) unused(row int, least uint32) bool {
 	if uses := t.layout.UsesOf(t.row(row)); uses&1 == 1 && uses>>1 < least {
 		return true
@@ -54,18 +55,18 @@ func (t *table) unused(row int, least uint32) bool {
 	return false
 }
 
-// look looks at the rows of one slice: those whose hash has the slice's lower half in its lowest
-// bits, which segments are chosen by, and its upper half in the upper bits of the tag. So a part
-// of the segments is read, and of the rows hardly more than those of the slice. It removes those that go.
-func (t *table) look(slice uint32, goes func(row int) bool) {
-	const low = 4 // bits
+// scanSlice calls goes for each row of one slice, and removes the rows for which it returns true. The low 4 bits of
+// slice match the lowest bits of the hash, which select the index segment. The high 4 bits match the upper bits of the
+// tag. The scan therefore reads only some segments, and few rows outside the slice.
+func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
+	const low = 4 // number of slice bits that select the segment
 	c := candidates{t: t, low: uint64(slice & (1<<low - 1)), goes: goes}
 	x := &t.index
 	at, step := int(c.low), 1<<low
 	for i := at & (len(x.dir) - 1); i < len(x.dir); i += step {
 		s := &x.segments[x.dir[i].Number]
 		if i >= 1<<max(s.depth, low) {
-			continue // seen at a lower place of the directory
+			continue // the segment was already scanned through a lower directory entry
 		}
 		lines := linesOf(&x.dir[i])
 		for l := range lines {
@@ -79,49 +80,49 @@ func (t *table) look(slice uint32, goes func(row int) bool) {
 			}
 		}
 	}
-	c.look()
+	c.flush()
 	for _, row := range c.due {
 		t.remove(row)
 	}
 }
 
-// candidates are rows that may be of a slice. Their ids are asked for together: in a table of few segments most are not of it, and each
-// would be waited for.
+// candidates collects rows that may belong to the slice being scanned, so that their ids can be prefetched together. In
+// a table with few segments most candidates are outside the slice, and each would otherwise cost a cache miss.
 type candidates struct {
 	t    *table
-	low  uint64 // bits of the hash of those that are
+	low  uint64 // lowest 4 hash bits of the rows in the slice
 	goes func(row int) bool
 	rows [blockRows]int32
 	n    int
-	due  []int // those that go
+	due  []int // rows to remove
 }
 
-// add takes the row of an entry, if there is one.
+// add collects the row of an index entry, unless the entry is free.
 func (c *candidates) add(l *line, entry int) {
 	if l.tag(entry) == 0 {
 		return
 	}
 	c.rows[c.n] = int32(l.Rows[entry])
 	if c.n++; c.n == len(c.rows) {
-		c.look()
+		c.flush()
 	}
 }
 
-// look looks at the rows that were taken.
-func (c *candidates) look() {
+// flush checks the collected rows and appends the expired ones to c.due.
+func (c *candidates) flush() {
 	var weights [blockRows]*float32
 	kernel.ProbeCells(weights[:c.n], &c.t.Cells, c.rows[:c.n], 4*idFloats)
 	for i, row := range c.rows[:c.n] {
 		id := kernel.IDOf(weights[i])
-		if tidemill.Mix(id)&15 == c.low && (id != c.t.fallback || c.t.most == 0) && c.goes(int(row)) {
+		if tidemill.Mix(id)&15 == c.low && (id != c.t.fallback || c.t.maxRows == 0) && c.goes(int(row)) {
 			c.due = append(c.due, int(row))
 		}
 	}
 	c.n = 0
 }
 
-// matchUpper returns the entries whose tag has the given upper half, free ones among them where
-// that is 0.
+// matchUpper returns bit masks of the entries whose tag has the given upper 4 bits. If upper is 0, free entries match
+// too.
 func (l *line) matchUpper(upper uint8) (lo, hi uint64) {
 	const halves = 0xf0f0f0f0f0f0f0f0
 	return (&line{Tags: [2]uint64{l.Tags[0] & halves, l.Tags[1] & halves}}).match(upper << 4)

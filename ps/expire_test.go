@@ -18,11 +18,11 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// naiveExpiry is what Expiry says, row by row and example by example.
+// naiveExpiry is a reference implementation of tidemill.Expiry that works row by row and example by example.
 type naiveExpiry struct {
 	rule tidemill.Expiry
 	uses map[uint64]int
-	old  map[uint64]bool // looked at before
+	old  map[uint64]bool // ids that a scan has visited before
 }
 
 func sliceOf(id uint64) int64 {
@@ -30,12 +30,13 @@ func sliceOf(id uint64) int64 {
 	return int64(h&15 | uint64(tagOf(h)>>4)<<4)
 }
 
-// after looks at rows once a batch of k examples after before was applied, and calls remove.
+// after scans the rows that are due after a batch of k examples, and calls remove for the expired ones. before is the
+// number of earlier examples.
 func (n *naiveExpiry) after(before, k int64, remove func(id uint64)) {
 	for id := range n.uses {
 		due := false
 		for e := before + 1; e <= before+k && !due; e++ {
-			// The slice's moment is the first example by which a share of Every has passed.
+			// A slice is due at the first example by which its fraction of Every has passed.
 			for look := (e - 1) * slicesOfRows / n.rule.Every; look < e*slicesOfRows/n.rule.Every; look++ {
 				due = due || look%slicesOfRows == sliceOf(id)
 			}
@@ -52,8 +53,8 @@ func (n *naiveExpiry) after(before, k int64, remove func(id uint64)) {
 	}
 }
 
-// TestRowsExpire applies batches to one to five shards: at every moment the rows that are there
-// must be those that a loop over all of them would leave, whatever the number of shards.
+// TestRowsExpire applies batches to one to five shards. For any number of shards, the remaining rows must always match
+// those of the naive implementation.
 func TestRowsExpire(t *testing.T) {
 	testrun.FewChecks(t, 30)
 	rapid.Check(t, func(t *rapid.T) {
@@ -121,7 +122,7 @@ func TestRowsExpire(t *testing.T) {
 	})
 }
 
-// TestCellsOfImages: the cell of a row that went is used again, but not while an image may read it.
+// TestCellsOfImages checks that the cell of a removed row is reused, but not while an image may read it.
 func TestCellsOfImages(t *testing.T) {
 	r := optim.SGD{LR: 1}
 	l := layout(r, 1, false, 0)
@@ -163,8 +164,8 @@ func TestCellsOfImages(t *testing.T) {
 	}
 }
 
-// TestCopiesLoseRowsToo: what is copied of a shard while rows come, change, go and come back is, in
-// the end, what the shard is.
+// TestCopiesLoseRowsToo copies a shard while rows are inserted, updated, removed and inserted again. The final copy
+// must equal the shard.
 func TestCopiesLoseRowsToo(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
@@ -198,7 +199,7 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 				t.Fatal(err)
 			}
 			if e.Kind == core.Give {
-				change() // while it is sent
+				change() // change the table while the copy is being sent
 			}
 			if err := g.send(func() int64 { return 0 }, func(p *wire.Piece) error {
 				message, err := pieceMessage(p)
@@ -232,8 +233,8 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 	})
 }
 
-// A copy of a shard that nobody goes on with does not gather the ids of all rows that go from then on; whoever
-// goes on with it all the same has to begin again.
+// An abandoned copy of a shard does not accumulate removed ids without limit. A server that resumes such a copy must
+// start again.
 func TestAbandonedCopies(t *testing.T) {
 	l := layout(optim.SGD{}, 1, false, 0)
 	l.Uses = true
@@ -247,11 +248,11 @@ func TestAbandonedCopies(t *testing.T) {
 		return err
 	}
 	must(t, give(core.Give, true))
-	for id := range uint64(mostGone + 1) {
+	for id := range uint64(maxGone + 1) {
 		tab.apply(id, []float32{1}, 1, 0, 1)
 		tab.remove(tab.find(id))
 	}
-	if n := len(j.handouts[0].since[0].gone); n > mostGone {
+	if n := len(j.handouts[0].since[0].gone); n > maxGone {
 		t.Errorf("%d ids are kept", n)
 	}
 	if err := give(core.GiveRest, false); !errors.Is(err, tidemill.ErrConflict) {

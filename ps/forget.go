@@ -5,44 +5,47 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// This file is what is different in tables of pages, which columns that remember are made of (internal/windowed).
+// This file holds the special handling of page tables. Their rows, called pages, store the state of windowed aggregates
+// (internal/windowed).
 
-// blank writes what is answered for a page that is not there: whoever adds to it has to know whether it will be kept. No other page
-// stands in for it, which would be the busiest of all.
-func (t *table) blank(dst []float32) {
+// missingPage writes the reply for a page that does not exist: zeros, with a marker if the table is full. The worker
+// needs the marker to know whether its updates to the page will be kept. Page tables have no fallback row, because it
+// would become the busiest page of all.
+func (t *table) missingPage(dst []float32) {
 	clear(dst)
 	if t.full() {
 		dst[len(dst)-1] = windowed.NoRoom
 	}
 }
 
-// forgetEvery is in how many offsets of a partition each of its pages is looked at once.
+// forgetEvery is the number of a partition's offsets during which each of its pages is scanned once.
 const forgetEvery = 1 << 18
 
-// old marks a page, in its state, that was found out of use and not written since.
-const old = 1
+// unusedMark is stored in the state of a page that a scan found out of use. The next write to the page clears it.
+const unusedMark = 1
 
-// forget looks at the pages of a partition that are due once rng of it is applied, and removes those that nobody looks at any more:
-// their time is over, or lies so far ahead that a wrong clock has made them. clock is the median time of one batch alone, so a page
-// goes when it was found so twice. Which pages go when is a function of the partition's batches.
+// forget scans the pages of a partition that become due with the range rng, and removes those that are out of use. A
+// page is out of use if it has expired, or if it expires so far in the future that it must come from a wrong clock.
+// clock is the median event time of a single batch, so a page is removed only after two scans have found it out of use.
+// The time of removal depends only on the partition's batches.
 func (t *table) forget(partition int, clock int64, rng tidemill.Range) {
 	if t.layout.Lasts == 0 || clock == 0 {
 		return
 	}
 	const hour = 3600_000
 	now := clock / hour
-	from, to := looks(forgetEvery, rng.First), looks(forgetEvery, rng.Next)
+	from, to := slicesScanned(forgetEvery, rng.First), slicesScanned(forgetEvery, rng.Next)
 	for n := max(from, to-slicesOfRows); n < to; n++ {
-		t.look(uint32(n%slicesOfRows), func(row int) bool {
+		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool {
 			page := t.layout.Weight(t.row(row))
 			if until := windowed.Until(page); windowed.Owner(page) != partition || until >= now && until <= now+2*t.layout.Lasts {
 				return false
 			}
-			if t.layout.StateOf(t.row(row))[0] == old {
+			if t.layout.StateOf(t.row(row))[0] == unusedMark {
 				return true
 			}
 			r := t.writable(row)
-			t.layout.StateOf(r)[0] = old
+			t.layout.StateOf(r)[0] = unusedMark
 			t.store(row, r)
 			return false
 		})

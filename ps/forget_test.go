@@ -14,20 +14,21 @@ func newPages(most int64) *table {
 	return newTable(snapshot.TableLayout{TableSpec: tidemill.TableSpec{Name: "pages", Dim: 4, MaxRows: most}, State: 1, Lasts: 10}, optim.Latest{}, 0, 1, 0, 1)
 }
 
-// page is what nobody looks at after an hour, of a partition.
+// page returns a page of the given partition that expires at the hour until.
 func page(until, partition int) []float32 {
 	return []float32{7, 8, float32(until), float32(partition + 1)}
 }
 
-// Pages go once their partition's clock has twice been past their time, or far before it, unless they were written in between.
+// A page is removed after two scans find the partition's clock past its expiry or far before it, unless the page was
+// written in between.
 func TestForget(t *testing.T) {
 	tab := newPages(0)
 	put := func(id uint64, p []float32) { tab.update(id, tab.find(id), p, 1, 0, 1) }
-	put(1, page(100, 0))  // old
-	put(2, page(111, 0))  // in use
-	put(3, page(9000, 0)) // of a clock that was wrong
-	put(4, page(100, 1))  // old, of another partition
-	put(5, page(100, 0))  // old, and written again
+	put(1, page(100, 0))  // expired
+	put(2, page(111, 0))  // still in use
+	put(3, page(9000, 0)) // written with a wrong clock
+	put(4, page(100, 1))  // expired, but in another partition
+	put(5, page(100, 0))  // expired, but written again later
 	left := func() (ids []uint64) {
 		for id := range uint64(6) {
 			if tab.find(id) >= 0 {
@@ -46,14 +47,15 @@ func TestForget(t *testing.T) {
 	if got := left(); !slices.Equal(got, []uint64{2, 4, 5}) {
 		t.Errorf("after two looks %v are left", got)
 	}
-	tab.forget(0, 0, tidemill.Range{First: 0, Next: 3 * forgetEvery}) // no row had a time
+	tab.forget(0, 0, tidemill.Range{First: 0, Next: 3 * forgetEvery}) // a batch without event times
 	tab.forget(1, clock, tidemill.Range{First: 0, Next: forgetEvery / 2})
 	if got := left(); !slices.Equal(got, []uint64{2, 4, 5}) {
 		t.Errorf("%v are left", got)
 	}
 }
 
-// A full table says so instead of answering with another page, and keeps what it has promised.
+// A full page table marks a missing page as not storable instead of returning another page. It still stores the pages
+// that were pulled before it became full.
 func TestFullOfPages(t *testing.T) {
 	tab := newPages(1)
 	row := make([]float32, 4)
@@ -65,7 +67,7 @@ func TestFullOfPages(t *testing.T) {
 	if tab.read(row, 2, tab.find(2)); !slices.Equal(row, []float32{0, 0, 0, windowed.NoRoom}) {
 		t.Errorf("where there is no room: %v", row)
 	}
-	tab.update(2, -1, page(101, 0), 1, 0, 1) // it was asked for before
+	tab.update(2, -1, page(101, 0), 1, 0, 1) // this page was pulled before the table became full
 	for id, want := range map[uint64][]float32{1: page(100, 0), 2: page(101, 0)} {
 		if tab.read(row, id, tab.find(id)); !slices.Equal(row, want) {
 			t.Errorf("page %d: %v, want %v", id, row, want)

@@ -14,8 +14,7 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// edge is a service over a live job, and a context that has ended: nothing that the fuzzer
-// asks for is waited for.
+// edge returns a service for a running job, and a cancelled context, so that no fuzzed request blocks.
 func edge(t testing.TB) (*service, *work, *cluster, context.Context) {
 	w := randomWork(t, 0, 0)
 	c := start(t, w.assignment(1), store(t), false)
@@ -35,7 +34,7 @@ func newPush(m *pspb.PushRequest) (*wire.PushRequest, error) {
 	return req, pushRequest(req, m)
 }
 
-// stable checks that what was decoded is sent and decoded again as the same.
+// stable checks that a decoded request is unchanged after it is encoded and decoded again.
 func stable[M proto.Message, R any](t *testing.T, again M, encoded M, decode func(M) (R, error), want R) {
 	t.Helper()
 	if err := proto.Unmarshal(marshal(t, encoded), again); err != nil {
@@ -50,7 +49,8 @@ func stable[M proto.Message, R any](t *testing.T, again M, encoded M, decode fun
 	}
 }
 
-// marshalled is a request as its message's bytes: unlike the request itself it compares NaNs.
+// marshalled returns the encoded message of a request. Unlike the request itself, the encoding can be compared even if
+// it contains NaNs.
 func marshalled(t *testing.T, req any) string {
 	switch req := req.(type) {
 	case *wire.PullRequest:
@@ -117,7 +117,7 @@ func FuzzPush(f *testing.F) {
 		encoded, err := pushMessage(req)
 		must(t, err)
 		stable(t, new(pspb.PushRequest), encoded, newPush, req)
-		// What the edge lets through must not break the job, whether it is refused or applied.
+		// A request that passes decoding must not break the job, whether it is refused or applied.
 		_, _ = s.Push(ctx, &m)
 		if _, err := s.Status(ctx, &pspb.StatusRequest{Job: c.asg.Job}); err != nil {
 			t.Fatal(err)
@@ -125,7 +125,7 @@ func FuzzPush(f *testing.F) {
 	})
 }
 
-// stub is the server's end of a snapshot whose caller has gone.
+// stub is the server side of a snapshot stream whose client has disconnected.
 type stub struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -135,8 +135,8 @@ func (s stub) Context() context.Context       { return s.ctx }
 func (s stub) Send(*pspb.SnapshotReply) error { return nil }
 func (s stub) SendMsg(any) error              { return nil }
 
-// FuzzSmall feeds one input to every other message: fences, snapshots and status, and the
-// answers that a client reads.
+// FuzzSmall decodes one input as each of the remaining messages: fence, snapshot and status requests, and the replies
+// that a client reads.
 func FuzzSmall(f *testing.F) {
 	s, w, c, ctx := edge(f)
 	f.Cleanup(w.release)

@@ -15,33 +15,33 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// Limits of one request, far above what a worker sends. They bound what a request can make
-// this process allocate beyond its own size.
+// These limits on a request are far above what a worker sends. They bound the memory that a request can make this
+// process allocate beyond the size of the request itself.
 const (
 	maxPartitions = 1 << 16
 	maxTables     = 1 << 10
-	maxIDs        = 1 << 25 // over all tables
+	maxIDs        = 1 << 25 // total over all tables of a request
 	maxBlocks     = 1 << 16
 	maxBad        = 1 << 16
-	maxOffset     = 1 << 62 // leaves room to count on from it
+	maxOffset     = 1 << 62 // leaves headroom so that additions do not overflow
 )
 
-// Register offers s over gRPC. r is a server of internal/rpc, which gives errors their codes
-// and decides who may call.
+// Register exposes s over gRPC. r must be a server from internal/rpc, which maps errors to status codes and authorizes
+// callers.
 func (s *Server) Register(r grpc.ServiceRegistrar) { Register(r, s) }
 
-// service converts messages to requests and answers to messages. The byte fields of pulls and pushes are the
-// callers' again once their methods return.
+// service converts gRPC messages to requests, and replies to gRPC messages. It does not retain the byte fields of a
+// pull or push after the method returns.
 type service struct {
 	pspb.UnimplementedPSServer
-	ps   wire.PS
-	most int // bytes of a message
+	ps         wire.PS
+	maxMessage int // maximum size of a message, in bytes
 }
 
-// pulls are answers that were sent.
+// pulls is a pool of pull replies, reused after they have been sent.
 var pulls = sync.Pool{New: func() any { return new(wire.PullReply) }}
 
-// lendPull answers a pull, from memory that is used again once the answer is sent.
+// lendPull answers a pull with pooled buffers, which return to the pool once the reply is sent.
 func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.Lent, error) {
 	req, err := pullRequest(m)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.Lent,
 	return &rpc.Lent{Message: replyMessage(req, reply), Done: func() { pulls.Put(reply) }}, nil
 }
 
-// replyMessage returns a message that reads the memory of reply.
+// replyMessage converts reply to a message that shares memory with reply.
 func replyMessage(req *wire.PullRequest, reply *wire.PullReply) *pspb.PullReply {
 	out := &pspb.PullReply{Home: reply.Home}
 	if req.Bare {
@@ -105,8 +105,7 @@ func (s *service) Snapshot(m *pspb.SnapshotRequest, stream grpc.ServerStreamingS
 	if err != nil {
 		return err
 	}
-	// Where the first message cannot be sent the call's context has ended, and so does the
-	// writing.
+	// If the first message cannot be sent, the call's context has ended, which also stops the writing of the snapshot.
 	var unsent error
 	written, err := s.ps.Snapshot(stream.Context(), req, func() { unsent = stream.Send(&pspb.SnapshotReply{}) })
 	if err != nil {
@@ -147,7 +146,7 @@ func header(m *pspb.Header) (wire.Header, error) {
 		Job: m.GetJob(), Generation: m.GetGeneration(), Partition: int(m.GetPartition()), Epoch: m.GetEpoch(), Round: m.GetRound(),
 		Routes: m.GetRoutes(),
 	}
-	if err := checkWho(h.Job, h.Partition); err != nil {
+	if err := checkJobPartition(h.Job, h.Partition); err != nil {
 		return h, err
 	}
 	if h.Round < 0 {
@@ -156,7 +155,7 @@ func header(m *pspb.Header) (wire.Header, error) {
 	return h, nil
 }
 
-func checkWho(job string, partition int) error {
+func checkJobPartition(job string, partition int) error {
 	if err := snapshot.CheckName("job", job); err != nil {
 		return err
 	}
@@ -166,7 +165,7 @@ func checkWho(job string, partition int) error {
 	return nil
 }
 
-// idTables fills in into, in its own memory where that suffices, with the ids that m holds.
+// idTables decodes the ids of each table from m, reusing the buffers of into if they are large enough.
 func idTables(into [][]uint64, m [][]byte) ([][]uint64, error) {
 	if len(m) > maxTables {
 		return nil, tidemill.Invalid("ids for %d tables", "send at most 1024", len(m))
@@ -196,10 +195,11 @@ func pullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
 	return &wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart(), After: m.GetAfter()}, nil
 }
 
-// pushes are requests that were applied.
+// pushes is a pool of push requests, reused after they have been applied.
 var pushes = sync.Pool{New: func() any { return new(wire.PushRequest) }}
 
-// pushRequest makes req what m says, in its own memory where that suffices. Nothing of it is part of m.
+// pushRequest validates m and decodes it into req, reusing req's buffers if they are large enough. req shares no memory
+// with m.
 func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	if req.Header, err = header(m.GetHeader()); err != nil {
 		return err
@@ -207,10 +207,10 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	req.Range = tidemill.Range{First: m.GetFirst(), Next: m.GetNext()}
 	req.Floor, req.Examples, req.Clock = m.GetFloor(), m.GetExamples(), m.GetClockMs()
 	if req.Range.First < 0 || req.Range.Empty() || req.Range.Next > maxOffset || req.Floor < 0 {
-		return tidemill.Invalid("range %v with floor %d", "offsets are 0 to 4611686018427387904, and a range holds some", req.Range, req.Floor)
+		return tidemill.Invalid("range %v with floor %d", "offsets are 0 to 4611686018427387904, and a range must not be empty", req.Range, req.Floor)
 	}
 	if req.Examples < 0 || req.Examples > req.Range.Next-req.Range.First {
-		return tidemill.Invalid("%d examples of range %v", "an offset is one example at most", req.Examples, req.Range)
+		return tidemill.Invalid("%d examples of range %v", "send at most one example per offset", req.Examples, req.Range)
 	}
 	if req.Members, err = members(m.GetMembers()); err != nil {
 		return err
@@ -243,8 +243,8 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	return err
 }
 
-// members returns the partitions of a round, which must ascend: a round that names one twice
-// would never be complete.
+// members decodes the partitions of a round. They must be strictly ascending, because a round that lists a partition
+// twice would never complete.
 func members(m []int32) ([]int, error) {
 	if len(m) > maxPartitions {
 		return nil, tidemill.Invalid("a round of %d partitions", "a topic has at most 65536", len(m))
@@ -252,7 +252,7 @@ func members(m []int32) ([]int, error) {
 	out := make([]int, len(m))
 	for i, p := range m {
 		if p < 0 || p >= maxPartitions || i > 0 && p <= m[i-1] {
-			return nil, tidemill.Invalid("partition %d at place %d of a round", "list each partition of the round once, ascending", p, i)
+			return nil, tidemill.Invalid("partition %d at position %d of a round", "list each partition of the round once, ascending", p, i)
 		}
 		out[i] = int(p)
 	}
@@ -277,21 +277,21 @@ func tag(m *pspb.Tag) (*wire.Tag, error) {
 		return t, nil
 	}
 	if err := json.Unmarshal(m.GetBad(), &t.Bad); err != nil {
-		return nil, tidemill.Invalid("the list of rows put aside is not the JSON it should be", "send [{partition, offset, reason}, …]")
+		return nil, tidemill.Invalid("the list of bad rows is not valid JSON", "send [{partition, offset, reason}, …]")
 	}
 	if len(t.Bad) > maxBad {
-		return nil, tidemill.Invalid("%d rows put aside in one batch", "send at most 65536", len(t.Bad))
+		return nil, tidemill.Invalid("%d bad rows in one batch", "send at most 65536", len(t.Bad))
 	}
 	return t, nil
 }
 
 func fenceRequest(m *pspb.FenceRequest) (*wire.FenceRequest, error) {
 	req := &wire.FenceRequest{Job: m.GetJob(), Generation: m.GetGeneration(), Partition: int(m.GetPartition()), Epoch: m.GetEpoch(), Routes: m.GetRoutes()}
-	return req, checkWho(req.Job, req.Partition)
+	return req, checkJobPartition(req.Job, req.Partition)
 }
 
 func snapshotRequest(m *pspb.SnapshotRequest) (*wire.SnapshotRequest, error) {
-	if err := checkWho(m.GetJob(), 0); err != nil {
+	if err := checkJobPartition(m.GetJob(), 0); err != nil {
 		return nil, err
 	}
 	if m.GetNumber() < 1 || m.GetRound() < 0 || m.GetBase() < 0 || len(m.GetCut()) > maxPartitions || len(m.GetSettled()) > maxPartitions {
@@ -305,7 +305,7 @@ func snapshotRequest(m *pspb.SnapshotRequest) (*wire.SnapshotRequest, error) {
 	}, nil
 }
 
-// blockMessages returns messages that read the blocks' memory.
+// blockMessages converts blocks to messages that share memory with the blocks.
 func blockMessages(blocks []wire.Block) []*pspb.Block {
 	if len(blocks) == 0 {
 		return nil

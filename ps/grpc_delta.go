@@ -13,11 +13,11 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// This file is the gRPC edge of deltas, both ends of it.
+// This file holds the gRPC client and server for deltas.
 
 // Changes implements pspb.PSServer.
 func (s *service) Changes(m *pspb.ChangesRequest, stream grpc.ServerStreamingServer[pspb.Part]) error {
-	if err := checkWho(m.GetJob(), 0); err != nil {
+	if err := checkJobPartition(m.GetJob(), 0); err != nil {
 		return err
 	}
 	if m.GetNumber() < 1 || m.GetBase() < 0 || m.GetSince() < 0 || m.GetRound() < 0 || len(m.GetCut()) > maxPartitions {
@@ -38,13 +38,13 @@ func (s *service) Changes(m *pspb.ChangesRequest, stream grpc.ServerStreamingSer
 	if err != nil {
 		return err
 	}
-	return cut(b, s.most, stream.Send)
+	return cut(b, s.maxMessage, stream.Send)
 }
 
 // Changes implements wire.PS.
 func (c *client) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream, however far it has come
+	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Changes(ctx, &pspb.ChangesRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Number: req.Number, Base: req.Base, Since: req.Since, Round: req.Round, Cut: req.Cut,
 	})
@@ -53,7 +53,7 @@ func (c *client) Changes(ctx context.Context, req *wire.ChangesRequest, marked f
 	}
 	m, err := stream.Recv()
 	if errors.Is(err, io.EOF) || err == nil && len(m.GetOf()) > 0 {
-		return nil, broken("changes", "does not say that the state is captured")
+		return nil, badReply("changes", "does not confirm the capture")
 	}
 	if err != nil {
 		return nil, failed("changes", err)

@@ -14,12 +14,12 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// This file is the gRPC edge of handing shards over, both ends of it.
+// This file holds the gRPC client and server for shard handovers.
 
 const (
 	maxShards = 1 << 16
 	maxAux    = 64
-	maxLedger = 1 << 26 // bytes
+	maxLedger = 1 << 26 // size of the encoded ledger, in bytes
 )
 
 // Adopt implements pspb.PSServer.
@@ -38,7 +38,7 @@ func (s *service) Adopt(ctx context.Context, m *pspb.AdoptRequest) (*pspb.AdoptR
 }
 
 func checkShard(job string, shard int, round int64, cut tidemill.Cut) error {
-	if err := checkWho(job, 0); err != nil {
+	if err := checkJobPartition(job, 0); err != nil {
 		return err
 	}
 	if shard < 0 || shard >= maxShards || round < 0 || len(cut) > maxPartitions {
@@ -66,7 +66,7 @@ func (s *service) Copy(m *pspb.CopyRequest, stream grpc.ServerStreamingServer[ps
 	})
 }
 
-// pieceMessage returns a message that reads the memory of p, which its sender gives away.
+// pieceMessage converts p to a message that shares memory with p. The sender must not change p afterwards.
 func pieceMessage(p *wire.Piece) (*pspb.Piece, error) {
 	m := &pspb.Piece{
 		Copy: p.Copy, Table: int32(p.Table), Ids: rawOf(p.IDs), Rows: rawOf(p.Rows), Aux: p.Aux, Overflow: p.Overflow, Left: p.Left,
@@ -105,7 +105,7 @@ func (c *client) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 // Copy implements wire.PS.
 func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream, however far it has come
+	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.Copy(ctx, &pspb.CopyRequest{
 		Job: req.Job, Generation: req.Generation, Routes: req.Routes, Shard: int32(req.Shard), Copy: req.Copy,
 		Rest: req.Rest, Round: req.Round, Cut: req.Cut,
@@ -131,13 +131,13 @@ func (c *client) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	}
 }
 
-// pieceOf takes the bytes of m.
+// pieceOf validates and decodes m. The result takes ownership of m's byte slices.
 func pieceOf(m *pspb.Piece) (*wire.Piece, error) {
 	if !whole[uint64](m.GetIds()) || !whole[float32](m.GetRows()) || !whole[uint64](m.GetRemoved()) || len(m.GetIds())/8 > maxIDs || len(m.GetRemoved())/8 > maxIDs || m.GetTable() < 0 || m.GetTable() >= maxTables {
-		return nil, broken("copy", "has %d bytes of ids and %d of rows for table %d", len(m.GetIds()), len(m.GetRows()), m.GetTable())
+		return nil, badReply("copy", "has %d bytes of ids and %d of rows for table %d", len(m.GetIds()), len(m.GetRows()), m.GetTable())
 	}
 	if len(m.GetBlocks()) > maxBlocks || len(m.GetAux()) > maxAux || len(m.GetOverflow()) > maxTables || len(m.GetLedger()) > maxLedger || m.GetLeft() < 0 {
-		return nil, broken("copy", "has %d blocks, %d extras and a ledger of %d bytes", len(m.GetBlocks()), len(m.GetAux()), len(m.GetLedger()))
+		return nil, badReply("copy", "has %d blocks, %d auxiliary entries and a ledger of %d bytes", len(m.GetBlocks()), len(m.GetAux()), len(m.GetLedger()))
 	}
 	p := &wire.Piece{
 		Copy: m.GetCopy(), Table: int(m.GetTable()), IDs: valuesOf[uint64](m.GetIds()), Rows: valuesOf[float32](m.GetRows()),
@@ -152,7 +152,7 @@ func pieceOf(m *pspb.Piece) (*wire.Piece, error) {
 	}
 	for _, b := range m.GetBlocks() {
 		if b.GetTensor() < 0 || b.GetIndex() < 0 || !whole[float32](b.GetWeight()) || !whole[float32](b.GetState()) || !whole[float32](b.GetAverage()) {
-			return nil, broken("copy", "has block %d of tensor %d with %d bytes of weights", b.GetIndex(), b.GetTensor(), len(b.GetWeight()))
+			return nil, badReply("copy", "has block %d of tensor %d with %d bytes of weights", b.GetIndex(), b.GetTensor(), len(b.GetWeight()))
 		}
 		p.Blocks = append(p.Blocks, snapshot.Block{
 			Tensor: int(b.GetTensor()), Block: int(b.GetIndex()), At: b.GetAt(),
@@ -164,18 +164,19 @@ func pieceOf(m *pspb.Piece) (*wire.Piece, error) {
 	}
 	p.Ledger = &wire.Ledger{}
 	if err := json.Unmarshal(m.GetLedger(), p.Ledger); err != nil {
-		return nil, broken("copy", "has a ledger that is not the JSON it should be (%v)", err)
+		return nil, badReply("copy", "has a ledger with invalid JSON (%v)", err)
 	}
 	if len(p.Ledger.Marks) > maxPartitions || len(p.Ledger.Epochs) > maxPartitions {
-		return nil, broken("copy", "has a ledger of %d partitions", len(p.Ledger.Marks))
+		return nil, badReply("copy", "has a ledger of %d partitions", len(p.Ledger.Marks))
 	}
 	return p, nil
 }
 
-// maxFacts bounds what a piece says of snapshots beside ids, in bytes: some hundred blobs.
+// maxFacts limits the size in bytes of the snapshot metadata in a piece, not counting ids. It suffices for several
+// hundred blobs.
 const maxFacts = 1 << 20
 
-// sinceMessage returns a message that reads the memory of s.
+// sinceMessage converts s to a message that shares memory with s.
 func sinceMessage(s *wire.Since) (*pspb.Since, error) {
 	facts, err := json.Marshal(s)
 	if err != nil {
@@ -188,20 +189,20 @@ func sinceMessage(s *wire.Since) (*pspb.Since, error) {
 	return m, nil
 }
 
-// sinceOf takes the bytes of m.
+// sinceOf validates and decodes m. The result takes ownership of m's byte slices.
 func sinceOf(m *pspb.Since) (*wire.Since, error) {
 	ids := [...][]byte{m.GetRows(), m.GetGone(), m.GetTriedRows(), m.GetTriedGone()}
 	for _, b := range ids {
-		if !whole[uint64](b) || len(b)/8 > mostCompared {
-			return nil, broken("copy", "has %d bytes of ids that changed", len(b))
+		if !whole[uint64](b) || len(b)/8 > maxSinceIDs {
+			return nil, badReply("copy", "has %d bytes of ids that changed", len(b))
 		}
 	}
 	if len(m.GetFacts()) > maxFacts {
-		return nil, broken("copy", "has %d bytes about snapshots", len(m.GetFacts()))
+		return nil, badReply("copy", "has %d bytes of snapshot metadata", len(m.GetFacts()))
 	}
 	s := &wire.Since{}
 	if err := json.Unmarshal(m.GetFacts(), s); err != nil {
-		return nil, broken("copy", "has facts about snapshots that are not the JSON they should be (%v)", err)
+		return nil, badReply("copy", "has snapshot metadata with invalid JSON (%v)", err)
 	}
 	s.Rows, s.Gone = valuesOf[uint64](ids[0]), valuesOf[uint64](ids[1])
 	if s.Tried != nil {

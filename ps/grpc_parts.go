@@ -17,24 +17,25 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// This file is the gRPC edge of pulls and pushes that are larger than a message may be, both ends of it. They travel as the
-// bytes of one message in parts; the receiver puts it together and goes on as with any other. So a push that is cut off on
-// its way was never made, and one that has arrived is applied once, whatever its size (docs/design/protocol.md#large-requests-are-split).
+// This file holds the gRPC client and server for pulls and pushes that exceed the message size limit. The sender splits
+// the encoded message into parts. The receiver reassembles it and handles it like any other. An interrupted push
+// therefore has no effect, and a complete push is applied once, whatever its size
+// (docs/design/protocol.md#large-requests-are-split).
 
 const (
-	// partBytes is how much of a message a part has at most, partRoom what else is in a part.
-	partBytes = 4 << 20
-	partRoom  = 32
-	// maxWhole bounds what comes in parts.
+	// partBytes is the largest payload of a part. partOverhead is the number of bytes reserved for its other fields.
+	partBytes    = 4 << 20
+	partOverhead = 32
+	// maxWhole is the largest size in bytes of a message that is sent in parts.
 	maxWhole = math.MaxInt32
 )
 
-// cut sends b in parts that fit into messages of most bytes.
+// cut sends b in parts, each of which fits into a message of most bytes.
 func cut(b []byte, most int, send func(*pspb.Part) error) error {
 	if len(b) > maxWhole {
 		return tidemill.Invalid("a message of %d bytes", "use smaller batches, or more parameter servers", len(b))
 	}
-	each := max(1, min(partBytes, most-partRoom))
+	each := max(1, min(partBytes, most-partOverhead))
 	for p := (&pspb.Part{Size: int64(len(b))}); ; p = new(pspb.Part) {
 		p.Of = b[:min(len(b), each)]
 		b = b[len(p.Of):]
@@ -44,11 +45,11 @@ func cut(b []byte, most int, send func(*pspb.Part) error) error {
 	}
 }
 
-// join puts together what cut has sent. Nothing but all of it is an answer.
+// join reassembles the parts that cut sent. It returns an error unless all bytes arrive.
 func join(recv func() (*pspb.Part, error)) ([]byte, error) {
 	p, err := recv()
 	if errors.Is(err, io.EOF) {
-		return nil, tidemill.Invalid("a message without a part", "send its bytes, and their number in the first part")
+		return nil, tidemill.Invalid("a split message has no parts", "send its bytes, with the total size in the first part")
 	}
 	if err != nil {
 		return nil, err
@@ -61,9 +62,9 @@ func join(recv func() (*pspb.Part, error)) ([]byte, error) {
 	for {
 		need := len(b) + len(p.GetOf())
 		if int64(need) > size {
-			return nil, tidemill.Invalid("more than the %d bytes that a message was to have", "say in its first part how many come", size)
+			return nil, tidemill.Invalid("a split message is longer than its declared %d bytes", "give the total size in the first part", size)
 		}
-		if need > cap(b) { // what was announced is believed as it comes
+		if need > cap(b) { // grow as data arrives instead of trusting the declared size
 			b = append(make([]byte, 0, min(int(size), max(need, 2*cap(b)))), b...)
 		}
 		b = append(b, p.GetOf()...)
@@ -75,19 +76,19 @@ func join(recv func() (*pspb.Part, error)) ([]byte, error) {
 		}
 	}
 	if int64(len(b)) < size {
-		return nil, tidemill.Invalid("%d of the %d bytes of a message", "send all of them", len(b), size)
+		return nil, tidemill.Invalid("only %d of the %d bytes of a split message arrived", "send all of them", len(b), size)
 	}
 	return b, nil
 }
 
-// receive puts together the message m.
+// receive reassembles a message from its parts and decodes it into m.
 func receive(recv func() (*pspb.Part, error), m proto.Message) error {
 	b, err := join(recv)
 	if err != nil {
 		return err
 	}
 	if err := proto.Unmarshal(b, m); err != nil {
-		return tidemill.Invalid("parts that are no message together", "send the bytes of one, in their order")
+		return tidemill.Invalid("the parts do not form a valid message", "send the bytes of one message, in order")
 	}
 	return nil
 }
@@ -102,7 +103,7 @@ func (s *service) PullParts(stream grpc.BidiStreamingServer[pspb.Part, pspb.Part
 	if err != nil {
 		return err
 	}
-	reply := new(wire.PullReply) // too large to be kept
+	reply := new(wire.PullReply) // too large to keep in the pool
 	if err := s.ps.Pull(stream.Context(), req, reply); err != nil {
 		return err
 	}
@@ -110,7 +111,7 @@ func (s *service) PullParts(stream grpc.BidiStreamingServer[pspb.Part, pspb.Part
 	if err != nil {
 		return err
 	}
-	return cut(b, s.most, stream.Send)
+	return cut(b, s.maxMessage, stream.Send)
 }
 
 // PushParts implements pspb.PSServer.
@@ -128,7 +129,7 @@ func (s *service) PushParts(stream grpc.ClientStreamingServer[pspb.Part, pspb.Pu
 
 func (c *client) pullParts(ctx context.Context, m *pspb.PullRequest, req *wire.PullRequest, into *wire.PullReply) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream, however far it has come
+	defer cancel() // closes the stream even if it was not read to the end
 	stream, err := c.ps.PullParts(ctx)
 	if err != nil {
 		return failed("pull", err)
@@ -159,17 +160,18 @@ func (c *client) pushParts(ctx context.Context, m *pspb.PushRequest) error {
 	return nil
 }
 
-// sender is the half of a stream that takes parts.
+// sender is the sending half of a stream of parts.
 type sender interface {
 	Send(*pspb.Part) error
 	CloseSend() error
 }
 
-// send sends m in parts. Where the server has ended the call, whoever reads its answer learns why.
+// send sends m in parts. If the server has ended the call, send returns nil, and the caller gets the error when it
+// reads the reply.
 func (c *client) send(m proto.Message, to sender) error {
 	b, err := proto.Marshal(m)
 	if err == nil {
-		err = cut(b, c.most, to.Send)
+		err = cut(b, c.maxMessage, to.Send)
 	}
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -180,10 +182,10 @@ func (c *client) send(m proto.Message, to sender) error {
 	return to.CloseSend()
 }
 
-// failedParts is failed for a call that servers of earlier releases do not know.
+// failedParts is like failed for the calls that send parts, which older servers do not implement.
 func failedParts(op string, err error) error {
 	if status.Code(err) == codes.Unimplemented {
-		return fmt.Errorf("%s: the batch is larger than a message may be, and a parameter server of an earlier release takes no more (upgrade it, or use smaller batches): %w", op, tidemill.ErrInvalid)
+		return fmt.Errorf("%s: the batch exceeds the message size limit, and a parameter server of an earlier release does not accept split messages (upgrade it, or use smaller batches): %w", op, tidemill.ErrInvalid)
 	}
 	return failed(op, err)
 }

@@ -15,43 +15,43 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// arrival is a shard that is on its way here. It belongs to the goroutine that fetches it, one
-// at a time, until the core installs or discards it.
+// arrival is a shard that is being copied to this server. It belongs to the goroutine that is fetching it, of which
+// there is at most one, until the core installs or discards it.
 type arrival struct {
 	model  *model.Model
 	shard  *shard
-	since  []*wire.Since      // by table: what came of it with the rest; nil: nothing
-	cancel context.CancelFunc // ends the fetch that is under way
+	since  []*wire.Since      // changes since the last snapshots as sent by the old owner, indexed by table; nil if none
+	cancel context.CancelFunc // cancels the fetch in progress
 }
 
-// handout is a shard that another ps copies: what has changed since it was last asked for, by
-// table. Guarded by the job's mu.
+// handout is a shard that another server is copying. It tracks each table's changes since the last copy request. The
+// job's mu guards it.
 type handout struct {
 	shard *shard
 	since []*changes
 }
 
-// giving is a part of a shard's state, frozen.
-type giving struct {
+// frozenShard is the frozen state of a shard that one reply to a copy request sends.
+type frozenShard struct {
 	copy     uint64
 	images   []*image
-	only     []*changes // by table: what to send; nil: all rows
+	only     []*changes // changes to send, indexed by table; nil to send all rows
 	blocks   []snapshot.Block
 	aux      map[string][]byte
 	overflow []int64
 	ledger   *wire.Ledger
 	since    []*changes
-	stored   []*wire.Since // by table
+	stored   []*wire.Since // changes since the last snapshots, indexed by table
 }
 
-// Passes over a shard while training goes on: another one as long as more than fewRows rows
-// have changed during the last, and that helps.
+// A shard is copied in up to maxPasses passes while training continues. Another pass follows if more than fewRows rows
+// changed during the last one, and that number is still at least halving with each pass.
 const (
-	fewRows    = 4096
-	mostPasses = 6
+	fewRows   = 4096
+	maxPasses = 6
 )
 
-// pieceValues is about how many float32 travel in one piece.
+// pieceValues is the approximate number of float32 values in one piece.
 const pieceValues = 1 << 16
 
 // Adopt implements wire.PS.
@@ -84,21 +84,21 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	defer func() {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		c.giving.release()
+		c.frozen.release()
 	}()
 	left := func() (n int64) {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		for _, d := range c.giving.since {
+		for _, d := range c.frozen.since {
 			n += int64(d.len())
 		}
 		return n
 	}
-	return c.giving.send(left, piece)
+	return c.frozen.send(left, piece)
 }
 
-// give freezes what Effect e is to send of a shard. mu is held.
-func (j *job) give(e *core.Effect) (*giving, error) {
+// give freezes the part of a shard that the effect e sends. The caller holds mu.
+func (j *job) give(e *core.Effect) (*frozenShard, error) {
 	sh := j.shards[e.Shard]
 	h := j.handouts[e.Shard]
 	if e.Kind == core.Give && e.Whole {
@@ -112,9 +112,9 @@ func (j *job) give(e *core.Effect) (*giving, error) {
 		j.handouts[e.Shard] = h
 	}
 	if slices.ContainsFunc(h.since, func(c *changes) bool { return c.lost }) {
-		return nil, fmt.Errorf("ps: too much has changed in shard %d since it was copied: %w", e.Shard, tidemill.ErrConflict)
+		return nil, fmt.Errorf("ps: shard %d has changed too much since it was copied: %w", e.Shard, tidemill.ErrConflict)
 	}
-	g := &giving{copy: e.Copy, since: h.since, ledger: e.Ledger}
+	g := &frozenShard{copy: e.Copy, since: h.since, ledger: e.Ledger}
 	for i, t := range sh.tables {
 		g.images = append(g.images, t.capture(&j.mu))
 		if !e.Whole {
@@ -145,14 +145,14 @@ func (j *job) give(e *core.Effect) (*giving, error) {
 	return g, nil
 }
 
-// release lets go of what was frozen. The job's mu is held.
-func (g *giving) release() {
+// release releases the frozen table images. The caller holds the job's mu.
+func (g *frozenShard) release() {
 	for _, m := range g.images {
 		m.release()
 	}
 }
 
-// forget stops noting what changes in a shard. mu is held.
+// forget stops tracking the changes of a shard that was being copied. The caller holds mu.
 func (j *job) forget(shard int) {
 	h := j.handouts[shard]
 	if h == nil {
@@ -164,8 +164,8 @@ func (j *job) forget(shard int) {
 	delete(j.handouts, shard)
 }
 
-// send passes the frozen state on in pieces, each with memory of its own.
-func (g *giving) send(left func() int64, piece func(*wire.Piece) error) error {
+// send passes the frozen state to the callback in pieces. The pieces do not share buffers with each other.
+func (g *frozenShard) send(left func() int64, piece func(*wire.Piece) error) error {
 	for t, m := range g.images {
 		most := max(1, pieceValues/m.width)
 		rows := make([]uint32, 0, most)
@@ -179,7 +179,7 @@ func (g *giving) send(left func() int64, piece func(*wire.Piece) error) error {
 			return piece(p)
 		}
 		if g.only != nil {
-			// Before the rows, since some may have come back.
+			// Send removals before rows, because some removed ids may have been inserted again.
 			for gone := range slices.Chunk(g.only[t].gone, pieceValues/2) {
 				if err := piece(&wire.Piece{Copy: g.copy, Table: t, Removed: gone}); err != nil {
 					return err
@@ -218,15 +218,15 @@ func (g *giving) send(left func() int64, piece func(*wire.Piece) error) error {
 	return piece(&wire.Piece{Copy: g.copy, Aux: g.aux, Overflow: g.overflow, Ledger: g.ledger})
 }
 
-// numbers yields the rows of a table that are to be sent.
-func (g *giving) numbers(table int) iter.Seq[int] {
+// numbers yields the numbers of the rows to send for a table.
+func (g *frozenShard) numbers(table int) iter.Seq[int] {
 	if g.only != nil {
 		return g.only[table].rows.rows()
 	}
 	return g.images[table].numbers()
 }
 
-// put sets the row of id, which may be new.
+// put sets the row of id, inserting it if necessary.
 func (t *table) put(id uint64, values []float32) {
 	if row := t.find(id); row >= 0 {
 		t.writable(row)
@@ -236,14 +236,14 @@ func (t *table) put(id uint64, values []float32) {
 	t.add(id, values)
 }
 
-// fetch carries out Fetch and FetchRest. It returns at once; the core hears how it ended. mu is
-// held.
+// fetch starts a Fetch or FetchRest effect in the background and returns at once. The result is reported to the core as
+// an event. The caller holds mu.
 func (s *Server) fetch(ctx context.Context, j *job, a *tidemill.Assignment, e core.Effect) {
 	ctx, cancel := context.WithCancel(ctx)
 	r := j.arrivals[e.Shard]
 	if e.Kind == core.Fetch {
 		if r != nil {
-			r.cancel() // it goes on alone, and nobody hears of it
+			r.cancel() // the old fetch ends on its own, and its result is ignored
 		}
 		r = &arrival{}
 		j.arrivals[e.Shard] = r
@@ -270,11 +270,11 @@ func (s *Server) fetch(ctx context.Context, j *job, a *tidemill.Assignment, e co
 	}()
 }
 
-// receive fills r from the shard's owner, and ev's Copy or Ledger.
+// receive copies the shard from its owner into r, and sets ev.Copy or ev.Ledger.
 func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tidemill.Assignment, e *core.Effect, ev *core.Event) error {
 	owner, ok := a.Members[a.Shards[e.Shard].Member]
 	if !ok || s.cfg.Peer == nil {
-		return fmt.Errorf("ps: shard %d has no owner that could be asked: %w", e.Shard, tidemill.ErrUnavailable)
+		return fmt.Errorf("ps: shard %d has no reachable owner: %w", e.Shard, tidemill.ErrUnavailable)
 	}
 	peer, err := s.cfg.Peer(ctx, owner)
 	if err != nil {
@@ -309,11 +309,11 @@ func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tid
 		req.Copy = ev.Copy
 		if req.Rest {
 			if ev.Ledger == nil {
-				return fmt.Errorf("ps: the rest of shard %d came without its ledger: %w", e.Shard, tidemill.ErrCorrupt)
+				return fmt.Errorf("ps: the final changes of shard %d arrived without a ledger: %w", e.Shard, tidemill.ErrCorrupt)
 			}
 			return nil
 		}
-		if left <= fewRows || pass == mostPasses || before >= 0 && left > before/2 {
+		if left <= fewRows || pass == maxPasses || before >= 0 && left > before/2 {
 			return nil
 		}
 		before = left
@@ -323,11 +323,11 @@ func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tid
 // take adds a piece to the arriving shard.
 func (r *arrival) take(p *wire.Piece) error {
 	if p.Table < 0 || p.Table > len(r.shard.tables) || p.Table == len(r.shard.tables) && (len(p.IDs)+len(p.Removed) > 0 || p.Since != nil) {
-		return fmt.Errorf("ps: handover: rows of table %d of %d: %w", p.Table, len(r.shard.tables), tidemill.ErrCorrupt)
+		return fmt.Errorf("ps: handover: rows for table %d, but the model has %d tables: %w", p.Table, len(r.shard.tables), tidemill.ErrCorrupt)
 	}
 	for _, id := range p.Removed {
 		t := r.shard.tables[p.Table]
-		if row := t.find(id); row >= 0 { // it may have come and gone between two answers
+		if row := t.find(id); row >= 0 { // the row may have been inserted and removed between two replies
 			t.remove(row)
 		}
 	}
@@ -357,7 +357,7 @@ func (r *arrival) take(p *wire.Piece) error {
 	}
 	if p.Overflow != nil {
 		if len(p.Overflow) != len(r.shard.tables) {
-			return fmt.Errorf("ps: handover: overflow of %d tables of %d: %w", len(p.Overflow), len(r.shard.tables), tidemill.ErrCorrupt)
+			return fmt.Errorf("ps: handover: overflow counts for %d tables, but the model has %d: %w", len(p.Overflow), len(r.shard.tables), tidemill.ErrCorrupt)
 		}
 		for i, n := range p.Overflow {
 			r.shard.tables[i].overflow = n
@@ -366,7 +366,7 @@ func (r *arrival) take(p *wire.Piece) error {
 	return nil
 }
 
-// discard drops what was fetched of a shard. mu is held.
+// discard drops the fetched copy of a shard. The caller holds mu.
 func (j *job) discard(shard int) {
 	if r := j.arrivals[shard]; r != nil {
 		r.cancel()
@@ -374,8 +374,8 @@ func (j *job) discard(shard int) {
 	}
 }
 
-// install makes an arrived shard part of the job; whole says that nothing is known of what the
-// snapshots hold of it. mu is held.
+// install makes a fetched shard part of the job. If whole is set, the shard's snapshot history is dropped, so the next
+// snapshot writes all of its rows. The caller holds mu.
 func (j *job) install(number int, whole bool) {
 	r := j.arrivals[number]
 	delete(j.arrivals, number)
@@ -390,7 +390,7 @@ func (j *job) install(number int, whole bool) {
 	j.set(number, r.shard)
 }
 
-// set makes a shard this ps's, or no longer (nil). mu is held.
+// set adds the shard s to this server, or removes the shard if s is nil. The caller holds mu.
 func (j *job) set(number int, s *shard) {
 	j.shards[number] = s
 	j.owned = j.owned[:0]

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// FuzzPiece: whatever a piece of a shard holds, it is taken or refused as corrupt; what is
-// taken has the shapes of the model.
+// FuzzPiece checks that any piece of a shard is either accepted or rejected as corrupt, and that accepted data has the
+// model's shapes.
 func FuzzPiece(f *testing.F) {
 	w := randomWork(f, 1, 0)
 	f.Cleanup(w.release)

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// move hands a shard over: it is copied while rounds (from, to] are trained, and the rest
-// follows at their end.
+// move hands a shard over. The shard is copied while the rounds (from, to] are trained, and its remaining changes are
+// fetched afterwards.
 func (w *work) move(ctx context.Context, c *cluster, shard int, member string, from, to int64, remote bool) error {
 	at := -1
 	for i, id := range c.ids {
@@ -31,7 +31,7 @@ func (w *work) move(ctx context.Context, c *cluster, shard int, member string, f
 	}
 	rest := *req
 	rest.Rest, rest.Round, rest.Cut = true, to, w.cut(to)
-	for range 2 { // the trainer may ask again
+	for range 2 { // the trainer may repeat the request
 		if err := c.ps[at].Adopt(ctx, &rest); err != nil {
 			return err
 		}
@@ -48,8 +48,8 @@ func (w *work) move(ctx context.Context, c *cluster, shard int, member string, f
 	return nil
 }
 
-// TestHandover moves random shards between servers, one of which begins with none, while a
-// random job is trained: the end must be that of a job in which nothing moved.
+// TestHandover trains a random job while it moves random shards between servers, one of which starts without shards.
+// The result must equal that of a job in which no shard moved.
 func TestHandover(t *testing.T) {
 	ctx := context.Background()
 	for seed := range uint64(seeds) {

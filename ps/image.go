@@ -10,37 +10,37 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// image is a table as it was when captured. Capturing copies nothing: a row that changes while
-// the image is held leaves its former values with the image, so what is held twice is what
-// training touches meanwhile, and a row that is written to costs one copy of a row.
+// image is a copy-on-write view of a table at the time of its capture. Capturing copies no rows. When a row first
+// changes afterwards, the image saves its old values. The extra memory is therefore one copy of each row that training
+// updates while the image is held.
 type image struct {
-	// cells are the table's as they were: their number, and ids, which never change. Values are
-	// to be read from the table.
+	// cells is the table's storage at the time of the capture. It provides the number of cells and their ids, which do
+	// not change. Values must be read from the table.
 	cells
-	dead dirty // cells without a row then
+	dead dirty // cells that had no row at the time of the capture
 	t    *table
 	mu   *sync.RWMutex // guards the table, and touched, at and kept
 
-	touched dirty            // rows that changed since
-	at      map[uint32]int32 // row → which of the kept rows it is
-	// kept are the former values, keptRows rows each: growing copies nothing, so no update pays
-	// for those before it.
+	touched dirty            // rows that have changed since the capture
+	at      map[uint32]int32 // position of a changed row in kept, by row number
+	// kept holds the old values of changed rows, in chunks of keptRows rows. Adding a chunk copies nothing, so the cost
+	// of an update does not depend on earlier updates.
 	kept  [][]float32
-	keeps int // how many rows are kept
+	keeps int // number of rows in kept
 }
 
-// keptRows is how many rows' former values are allocated at a time.
+// keptRows is the number of rows in each chunk of image.kept.
 const keptRows = 128
 
-// capture freezes the present rows. mu is the lock that guards the table; it is held. The
-// image must be released once it is done with.
+// capture freezes the current rows. mu is the lock that guards the table, and the caller holds it. The caller must
+// release the image after use.
 func (t *table) capture(mu *sync.RWMutex) *image {
 	m := &image{cells: t.cells, dead: t.dead.clone(), t: t, mu: mu}
 	t.images = append(t.images, m)
 	return m
 }
 
-// release lets go of the image. The lock is held. Releasing twice does no harm.
+// release detaches the image from its table. The caller holds the table's lock. Releasing twice is harmless.
 func (m *image) release() {
 	m.t.images = slices.DeleteFunc(m.t.images, func(o *image) bool { return o == m })
 	m.kept, m.keeps, m.at, m.touched = nil, 0, nil, dirty{}
@@ -49,7 +49,7 @@ func (m *image) release() {
 	}
 }
 
-// keep saves the values of a row that is about to change. The lock is held.
+// keep saves the values of a row that is about to change. The caller holds the table's lock.
 func (m *image) keep(row int, values []float32) {
 	if row >= m.n || !m.touched.add(row) {
 		return
@@ -66,7 +66,7 @@ func (m *image) keep(row int, values []float32) {
 	m.keeps++
 }
 
-// was returns the former values of a row that changed.
+// was returns the values that a changed row had at the time of the capture.
 func (m *image) was(row uint32) []float32 {
 	k := int(m.at[row])
 	return m.kept[k/keptRows][k%keptRows*m.width:][:m.width]
@@ -86,16 +86,16 @@ func (m *image) numbers() iter.Seq[int] {
 	}
 }
 
-// Copy copies rows, by number, to dst [len(rows) × width]. It takes the lock, again and again
-// for some of the rows (snapshot.CopyRows), so training goes on beside it: it waits for some hundred
-// microseconds. Several may copy at the same time.
+// Copy copies the rows with the given numbers to dst [len(rows) × width]. It takes the read lock separately for each
+// group of snapshot.CopyRows rows, so training is blocked for only a few hundred microseconds at a time. It is safe for
+// concurrent use.
 func (m *image) Copy(dst []float32, rows []uint32) {
 	var at [blockRows]unsafe.Pointer
 	lines := (4*m.stride-1)/kernel.LineBytes + 2
 	for part := range slices.Chunk(rows, snapshot.CopyRows(m.width)) {
 		m.mu.RLock()
 		for i, row := range part {
-			if i%blockRows == 0 { // rows come in the order of their ids, so they lie anywhere
+			if i%blockRows == 0 { // prefetch, because rows in id order are scattered in memory
 				some := part[i:min(len(part), i+blockRows)]
 				for k, row := range some {
 					at[k] = m.t.address(int(row))
@@ -114,45 +114,44 @@ func (m *image) Copy(dst []float32, rows []uint32) {
 	}
 }
 
-// since is what a table knows of its rows in comparison with the last snapshots: which ones
-// changed, and what they contributed to the digest. The lock of the job guards it.
+// since tracks the differences between a table and its last snapshots: which rows have changed, and their old
+// contributions to the digest. The job's lock guards it.
 //
-// A snapshot's rows are either as they were in its base or among those that changed, so its
-// digest is the base's, less what the changed rows were in the base, plus what they are now.
-// The first is known, the second is summed up here as rows change, the third by whoever writes
-// them.
+// Each row of a snapshot is either unchanged from the base or recorded as changed. The snapshot's digest is therefore
+// the base's digest, minus the old digests of the changed rows, plus their new digests. The first term is stored, the
+// second is accumulated here as rows change, and the snapshot writer computes the third.
 type since struct {
-	rows dirty           // changed since the last capture
-	was  snapshot.Digest // what those of them that tried does not hold were
-	// again is what those that tried holds were when it was captured: they count when it is
-	// committed, and not when it fails.
+	rows dirty           // rows changed since the last capture
+	was  snapshot.Digest // sum of the old digests of the changed rows that are not in tried
+	// again is the sum of the digests, as of the last capture, of the changed rows that are also in tried. It is added
+	// to was if that capture is committed, and dropped if it fails.
 	again snapshot.Digest
-	gone  []uint64 // ids whose rows went since the last capture, and that the base may have
+	gone  []uint64 // ids removed since the last capture, which the base may still contain
 
-	base  *base // of the last committed snapshot; nil: nothing is known, everything must be written
+	base  *base // the last committed snapshot; nil if unknown, in which case all rows must be written
 	tried *tried
 }
 
-// base is what a committed snapshot holds of a table's rows.
+// base describes a table's rows in a committed snapshot.
 type base struct {
 	blobs  []snapshot.Blob
-	digest snapshot.Digest // of the rows
+	digest snapshot.Digest // digest of all rows
 }
 
 // tried is a capture that is not known to be committed yet.
 type tried struct {
-	rows  *dirty // that differ from the base
+	rows  *dirty // rows that differ from the base
 	was   snapshot.Digest
-	sum   snapshot.Digest // of all rows, once they were read
+	sum   snapshot.Digest // digest of all rows, set once the snapshot writer has read them
 	gone  []uint64
-	wrote *base // nil: it was not written
+	wrote *base // blobs written for this capture; nil if it was not written
 }
 
 func (s *since) inserted(row int) {
 	s.rows.add(row)
 }
 
-// changed notes that a row is about to change; r is what it still is.
+// changed records that a row is about to change. r holds its values before the change.
 func (s *since) changed(t *table, row int, r []float32) {
 	if !s.rows.add(row) || s.base == nil && s.tried == nil {
 		return
@@ -165,7 +164,7 @@ func (s *since) changed(t *table, row int, r []float32) {
 	}
 }
 
-// removed notes that the row of id is about to go.
+// removed records that the row of id is about to be removed.
 func (s *since) removed(t *table, row int, id uint64) {
 	s.changed(t, row, t.row(row))
 	s.rows.remove(row)
@@ -174,14 +173,14 @@ func (s *since) removed(t *table, row int, id uint64) {
 	}
 }
 
-// loaded says that the rows are those of a committed snapshot.
+// loaded records that the table's rows equal those of the committed snapshot b.
 func (s *since) loaded(b *base) { *s = since{base: b} }
 
-// forget says that no snapshot is known that the rows could be compared with.
+// forget drops the record of earlier snapshots, so that the next snapshot writes all rows.
 func (s *since) forget() { *s = since{} }
 
-// settle says what became of the capture before: it was committed, or what it held must be
-// written again.
+// settle records the outcome of the previous capture. If it was committed, it becomes the base. Otherwise its rows must
+// be written again.
 func (s *since) settle(committed bool) {
 	t := s.tried
 	s.tried = nil
@@ -200,23 +199,23 @@ func (s *since) settle(committed bool) {
 	s.again = snapshot.Digest{}
 }
 
-// take begins the next capture, of a settled table.
+// take starts the next capture. The previous capture must have been settled.
 func (s *since) take() *tried {
 	s.tried = &tried{rows: s.rows.take(), was: s.was, gone: s.gone}
 	s.was, s.gone = snapshot.Digest{}, nil
 	return s.tried
 }
 
-// tableImage is a table for snapshot.WritePart.
+// tableImage adapts an image for snapshot.WritePart.
 type tableImage struct {
 	*image
 	tried *tried
 }
 
-// freeze captures a table for a snapshot. mu is the lock that guards the table; it is held.
-// What became of the capture before is settled.
+// freeze captures a table for a snapshot. mu is the lock that guards the table, and the caller holds it. The previous
+// capture must have been settled.
 func (t *table) freeze(mu *sync.RWMutex) (snapshot.TableImage, tableImage) {
-	t.since.rows.minus(&t.dead) // what a failed capture had of rows that are gone
+	t.since.rows.minus(&t.dead) // a failed capture may have listed rows that were removed since
 	rows := tableImage{t.capture(mu), t.since.take()}
 	out := snapshot.TableImage{Rows: rows}
 	if b := t.since.base; b != nil {
@@ -227,7 +226,7 @@ func (t *table) freeze(mu *sync.RWMutex) (snapshot.TableImage, tableImage) {
 	return out, rows
 }
 
-// List yields numbers and ids of all rows, or of those that differ from the base. It needs no
+// List yields the number and id of every row or, if changed is set, of the rows that differ from the base. It needs no
 // lock.
 func (m tableImage) List(changed bool) iter.Seq2[uint32, uint64] {
 	return func(yield func(uint32, uint64) bool) {
@@ -250,10 +249,10 @@ func (m tableImage) List(changed bool) iter.Seq2[uint32, uint64] {
 // Changed reports whether a row differs from the base.
 func (m tableImage) Changed(row uint32) bool { return m.tried.rows.has(int(row)) }
 
-// CountChanged returns how many rows do.
+// CountChanged returns the number of rows that differ from the base.
 func (m tableImage) CountChanged() int { return m.tried.rows.len() }
 
-// Done releases the image: what else is to be written of the part needs it no more.
+// Done records the digest of the rows and releases the image, which the rest of the snapshot part does not need.
 func (m tableImage) Done(sum snapshot.Digest) {
 	m.mu.Lock()
 	m.release()

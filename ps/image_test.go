@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// history is a table whose snapshots are taken, and a map of what the table must hold.
+// history is a table that is snapshotted repeatedly, together with a map of its expected rows.
 type history struct {
 	t      rapid.TB
 	rng    *rand.Rand
@@ -30,9 +30,9 @@ type history struct {
 	tab    *table
 	now    map[uint64][]float32
 	number int64
-	base   int64 // committed last
-	tries  int   // blobs' names differ by it
-	// Of the committed snapshot.
+	base   int64 // number of the last committed snapshot
+	tries  int   // number of attempts, which makes blob names unique
+	// held and part are the rows and the files of the last committed snapshot.
 	held map[uint64][]float32
 	part snapshot.Part
 	// layers is the largest number of blobs that a part had.
@@ -41,7 +41,7 @@ type history struct {
 
 func newHistory(t rapid.TB, rng *rand.Rand) *history {
 	r := optim.Adagrad{LR: 0.1, Initial: 0.1, Epsilon: 1e-10}
-	// Wide rows, so that a few hundred are more than the size below which everything is written.
+	// The rows are wide, so that a few hundred exceed the size below which snapshots are always full.
 	l := layout(r, 64, rng.IntN(2) == 0, 0)
 	l.Uses = rng.IntN(2) == 0
 	l.Values = quant.Names()[rng.IntN(4)]
@@ -72,7 +72,7 @@ func (h *history) apply(n int) {
 	}
 }
 
-// remove takes a few rows away, where rows can go.
+// remove removes a few rows if the table supports expiry.
 func (h *history) remove(n int) {
 	if !h.layout.Tables[0].Uses {
 		return
@@ -88,8 +88,8 @@ func (h *history) remove(n int) {
 	}
 }
 
-// snapshot captures, trains on while it is written, and ends as fate says: "committed",
-// "written" and never committed, or "lost" before it was written.
+// snapshot captures the table and keeps training while the snapshot is written. fate selects the outcome: "committed",
+// "written" (but never committed), or "lost" (before it was written).
 func (h *history) snapshot(fate string) {
 	h.number++
 	h.mu.Lock()
@@ -117,7 +117,7 @@ func (h *history) snapshot(fate string) {
 	h.mu.Unlock()
 }
 
-// compare reads a part back: it must hold want, and have want's digest.
+// compare reads a snapshot part back and checks that its rows and digest match want.
 func (h *history) compare(part snapshot.Part, want map[uint64][]float32) {
 	h.t.Helper()
 	got := rowSink{width: h.layout.Tables[0].Width(), rows: map[uint64][]float32{}}
@@ -134,7 +134,7 @@ func (h *history) compare(part snapshot.Part, want map[uint64][]float32) {
 	}
 }
 
-// restore begins again from the committed snapshot, as another process would.
+// restore reloads the table from the committed snapshot, as another process would.
 func (h *history) restore() {
 	h.tab = newTable(h.layout.Tables[0], h.rule, 0.99, 7, 0, 1)
 	h.now = map[uint64][]float32{}
@@ -147,7 +147,7 @@ func (h *history) restore() {
 	h.now = maps.Clone(h.held)
 	h.number = h.base
 	if h.rng.IntN(2) == 0 {
-		h.number += 3 // fence records took numbers
+		h.number += 3 // fence records have used up some snapshot numbers
 		h.base = h.number
 	}
 }
@@ -174,9 +174,8 @@ func (s *rowSink) Rows(_, _ int, ids []uint64, rows []float32) error {
 func (*rowSink) Block(int, snapshot.Block) error { return nil }
 func (*rowSink) Aux(int, string, []byte) error   { return nil }
 
-// TestSnapshotsOfWhatChanged: whatever is trained while a snapshot is written, whichever
-// snapshots fail, and wherever training begins again, what is read back is the table as it was
-// when captured, and its digest that of all rows.
+// TestSnapshotsOfWhatChanged mixes concurrent training, failed snapshots and restores at random. Each snapshot must
+// read back as the table at the time of its capture, and its digest must cover all rows.
 func TestSnapshotsOfWhatChanged(t *testing.T) {
 	testrun.FewChecks(t, 30)
 	rapid.Check(t, func(r *rapid.T) {
@@ -204,8 +203,8 @@ func TestSnapshotsOfWhatChanged(t *testing.T) {
 	})
 }
 
-// TestOnlyWhatChanged: a snapshot after a few changes writes a few rows on top of what is there,
-// and in the end everything is written anew instead.
+// TestOnlyWhatChanged checks that a snapshot after a few changes writes only a few rows on top of its base, and that a
+// full snapshot is eventually written again.
 func TestOnlyWhatChanged(t *testing.T) {
 	h := newHistory(t, rand.New(rand.NewPCG(3, 4)))
 	defer h.bucket.Close()

@@ -10,19 +10,19 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// lineSlots is how many entries a line of an index has.
+// lineSlots is the number of entries in an index line.
 const lineSlots = kernel.LineSlots
 
-// line is one cache line of an index: twelve entries, each a tag of the id's hash and the number
-// of its row, so that a look-up touches one line here and then the row.
+// line is one cache line of an index. It has twelve entries, each with a tag from the id's hash and a row number. A
+// lookup usually reads one line and then the row.
 //
-// The upper half of Tags[1] counts the rows that found this line full on their way to a later one: at 0 a look-up
-// ends here.
+// The upper half of Tags[1] counts the rows that overflowed to a later line because this one was full. If the count is
+// 0, a lookup ends at this line.
 type line kernel.Line
 
 func (l *line) match(tag uint8) (lo, hi uint64) { return (*kernel.Line)(l).Match(tag) }
 
-// passed returns how many rows found the line full.
+// passed returns the number of rows that overflowed past this line because it was full.
 func (l *line) passed() uint32 { return uint32(l.Tags[1] >> 32) }
 
 func (l *line) set(entry int, tag uint8, row uint32) {
@@ -33,7 +33,7 @@ func (l *line) set(entry int, tag uint8, row uint32) {
 
 func (l *line) tag(entry int) uint8 { return uint8(l.Tags[entry>>3] >> (entry & 7 * 8)) }
 
-// place puts a row into the first free entry; false when there is none.
+// place puts a row into the first free entry. It returns false if the line is full.
 func (l *line) place(tag uint8, row uint32) bool {
 	lo, hi := l.match(0)
 	switch {
@@ -47,69 +47,68 @@ func (l *line) place(tag uint8, row uint32) bool {
 	return true
 }
 
-// A segment holds at most segmentLines lines, unless ids were chosen to fall into one; it is
-// all that ever moves at a time.
+// segmentLines is the size at which a segment splits instead of growing, unless the ids were crafted to fall into one
+// segment. An insertion moves the entries of at most one segment.
 const segmentLines = 1024
 
-// crowded reports whether a segment of m lines with n rows needs more lines before it takes
-// another row: with more than seven of eight entries in use, too many look-ups need a second line.
+// crowded reports whether a segment with m lines and n rows must grow before it takes another row. With more than 7/8
+// of the entries in use, too many lookups need a second line.
 func crowded(m int, n int32) bool { return int(n)*8 >= m*lineSlots*7 }
 
-// linesOf and asLines turn a place in the directory of an index into the lines of its segment, and back.
+// linesOf returns the lines of the segment that a directory entry points to. asLines is its inverse.
 func linesOf(l *kernel.Lines) []line { return unsafe.Slice((*line)(l.First), l.N) }
 
 func asLines(in []line, segment uint32) kernel.Lines {
 	return kernel.Lines{First: (*kernel.Line)(&in[0]), N: uint32(len(in)), Number: segment}
 }
 
-// segment is one of the small hash tables that an index consists of: those rows whose hashes
-// agree in the lowest depth bits.
+// segment is one of the small hash tables that make up an index. It holds the rows whose hashes agree in the lowest
+// depth bits.
 type segment struct {
 	n     int32
 	depth uint8
-	low   uint32 // those bits
+	low   uint32 // the lowest depth bits of the hashes in this segment
 }
 
-// index finds the number of a row by its id. It holds no ids: whoever looks up compares the id
-// in the row's cell.
+// index maps ids to row numbers. It stores no ids; a lookup compares with the id in the row's cell.
 //
-// It is a directory of segments (extendible hashing). A segment that is full gets twice the lines,
-// or, once it is large, splits in two with as many each. So what an insertion moves is bounded,
-// however many rows there are, a row moves once for each time that the table doubles, and the garbage
-// collector sees a pointer for every few thousand rows.
+// The index is a directory of segments (extendible hashing). A full segment doubles its lines or, once it is large,
+// splits into two segments of the same size. An insertion therefore moves a bounded number of entries, however large
+// the table is. Each entry moves once per doubling of the table, and the garbage collector sees only one pointer per
+// few thousand rows.
 type index struct {
-	dir      []kernel.Lines // 1<<depth, by segment number
+	dir      []kernel.Lines // directory of 1<<depth entries, indexed by the lowest bits of the hash
 	depth    uint8
 	segments []segment
-	most     int // entries that one insertion has moved at most
+	maxMoved int // largest number of entries that a single insertion has moved
 }
 
 func newIndex() index {
 	return index{dir: []kernel.Lines{asLines(make([]line, 1), 0)}, segments: make([]segment, 1)}
 }
 
-// reserve makes room for n rows in an index that has none, so that they come in without moving
-// each other.
+// reserve sizes an empty index for n rows, so that inserting them moves no entries.
 func (x *index) reserve(n int) {
 	per := int32(min(n, 1<<31-1))
 	depth := uint8(0)
-	for room(per) > segmentLines {
+	for linesFor(per) > segmentLines {
 		per /= 2
 		depth++
 	}
-	*x = index{dir: make([]kernel.Lines, 1<<depth), depth: depth, segments: make([]segment, 1<<depth), most: x.most}
+	*x = index{dir: make([]kernel.Lines, 1<<depth), depth: depth, segments: make([]segment, 1<<depth), maxMoved: x.maxMoved}
 	for i := range x.segments {
 		x.segments[i] = segment{depth: depth, low: uint32(i)}
-		x.dir[i] = asLines(make([]line, room(per)), uint32(i))
+		x.dir[i] = asLines(make([]line, linesFor(per)), uint32(i))
 	}
 }
 
-// Of the hash of an id, tidemill.Mix, the upper bits choose the shard, those below tell the tag
-// and the lower half the segment, by its lowest bits, and the line, by its highest.
+// tagOf returns the tag of a hash. The bits of an id's hash (tidemill.Mix) are used as follows: the top bits select the
+// shard, and the bits below them give the tag. In the lower half, the lowest bits select the segment and the highest
+// bits select the line.
 
 func tagOf(hash uint64) uint8 { return kernel.TagOf(hash) }
 
-// at returns the lines where a hash is looked up, and which of them first.
+// at returns the lines of the segment for a hash, and the index of the first line to probe.
 func (x *index) at(hash uint64) (in []line, first int) {
 	in = linesOf(&x.dir[hash&uint64(len(x.dir)-1)])
 	return in, startOf(in, hash)
@@ -117,7 +116,7 @@ func (x *index) at(hash uint64) (in []line, first int) {
 
 func startOf(in []line, hash uint64) int { return kernel.StartOf(hash, len(in)) }
 
-// find returns the row whose cell has the id, or -1. hash is the id's.
+// find returns the row number of id, or -1 if it has no row. hash is the hash of id.
 func (x *index) find(c *cells, id, hash uint64) int {
 	in, i := x.at(hash)
 	tag := tagOf(hash)
@@ -155,7 +154,7 @@ func (x *index) insert(c *cells, hash uint64, row int) {
 	put(linesOf(d), hash, uint32(row))
 }
 
-// put places a row in lines that have a free entry.
+// put inserts a row into the lines of a segment, which must have a free entry.
 func put(in []line, hash uint64, row uint32) {
 	tag := tagOf(hash)
 	for i := startOf(in, hash); ; {
@@ -169,7 +168,7 @@ func put(in []line, hash uint64, row uint32) {
 	}
 }
 
-// remove takes a row out. It must be there.
+// remove deletes the entry of a row, which must be in the index.
 func (x *index) remove(hash uint64, row int) {
 	d := &x.dir[hash&uint64(len(x.dir)-1)]
 	x.segments[d.Number].n--
@@ -189,17 +188,17 @@ func (x *index) remove(hash uint64, row int) {
 	}
 }
 
-// grow gives a crowded segment twice the lines, or splits it.
+// grow doubles the lines of a crowded segment, or splits it.
 func (x *index) grow(c *cells, number uint32) {
 	s := &x.segments[number]
 	old := linesOf(&x.dir[s.low])
 	moved, _ := movings.Get().(*moving)
 	defer movings.Put(moved)
 	rows, hashes := moved.collect(c, old)
-	x.most = max(x.most, len(rows))
+	x.maxMoved = max(x.maxMoved, len(rows))
 	m := 2 * len(old)
-	// Halves of rows that agree in many more bits would not be halves: rows that were made to
-	// fall into one segment stay in one.
+	// Grow instead of splitting if the segment is small, or far deeper than the table's size explains. In that case the
+	// ids were crafted to share hash bits, and a split would not separate them.
 	if m <= segmentLines || int(s.depth) >= bits.Len(uint(c.n/segmentLines))+4 {
 		in := make([]line, m)
 		for i, row := range rows {
@@ -225,7 +224,7 @@ func (x *index) grow(c *cells, number uint32) {
 	}
 	x.segments = append(x.segments, other)
 	s = &x.segments[number]
-	pair := [2][]line{make([]line, max(segmentLines, room(s.n))), make([]line, max(segmentLines, room(other.n)))}
+	pair := [2][]line{make([]line, max(segmentLines, linesFor(s.n))), make([]line, max(segmentLines, linesFor(other.n)))}
 	hugepage.Advise(pair[0])
 	hugepage.Advise(pair[1])
 	for i, row := range rows {
@@ -239,10 +238,11 @@ func (x *index) grow(c *cells, number uint32) {
 	x.point(uint32(len(x.segments)-1), pair[1])
 }
 
-// room returns how many lines n rows get: a fifth more than would be crowded.
-func room(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
+// linesFor returns the number of lines to allocate for n rows. It leaves them a fifth below the load at which they are
+// crowded.
+func linesFor(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
 
-// moving holds the rows of a segment while it grows.
+// moving is a scratch buffer for the rows of a segment that is growing.
 type moving struct {
 	rows   []uint32
 	hashes []uint64
@@ -250,7 +250,7 @@ type moving struct {
 
 var movings = sync.Pool{New: func() any { return new(moving) }}
 
-// collect returns the rows of lines and the hashes of their ids, in the memory of m.
+// collect returns the rows in the given lines and the hashes of their ids. The results use m's buffers.
 func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
 	rows, hashes = m.rows[:0], m.hashes[:0]
 	for i := range in {
@@ -261,7 +261,7 @@ func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
 			}
 		}
 	}
-	// The ids lie anywhere in memory.
+	// The ids are scattered in memory, so prefetch them in blocks.
 	var cell [blockRows]unsafe.Pointer
 	for from := 0; from < len(rows); from += blockRows {
 		part := rows[from:min(len(rows), from+blockRows)]
@@ -277,7 +277,7 @@ func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
 	return rows, hashes
 }
 
-// point makes in the lines of a segment.
+// point updates the directory entries of a segment to point to the given lines.
 func (x *index) point(number uint32, in []line) {
 	s := &x.segments[number]
 	for i := int(s.low); i < len(x.dir); i += 1 << s.depth {

@@ -73,8 +73,8 @@ func TestLines(t *testing.T) {
 	})
 }
 
-// TestIndexIsAMap compares an index with a map, over ids that fall everywhere and over ids that
-// were chosen to fall into one line or one segment.
+// TestIndexIsAMap compares an index with a map, both for evenly spread ids and for ids crafted to fall into one line or
+// one segment.
 func TestIndexIsAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 3))
@@ -123,7 +123,7 @@ func TestIndexIsAMap(t *testing.T) {
 		if len(ids) == len(want) { // nothing was removed
 			return
 		}
-		for _, d := range x.dir { // with nothing in it, nothing has passed a line
+		for _, d := range x.dir { // in an empty index, every line's overflow count must be 0
 			lines := linesOf(&d)
 			for i := range lines {
 				for e := range lineSlots {
@@ -143,8 +143,8 @@ func TestIndexIsAMap(t *testing.T) {
 	})
 }
 
-// TestInsertionsMoveLittle: on the way to many rows no insertion moves more than one segment's, so
-// that none takes longer than another would; and the collector has little to follow.
+// TestInsertionsMoveLittle fills a large table. No insertion may move more than one segment's entries, which bounds its
+// latency. The index must also have few pointers for the garbage collector to follow.
 func TestInsertionsMoveLittle(t *testing.T) {
 	const n = 400_000
 	r := optim.SGD{LR: 1}
@@ -152,8 +152,8 @@ func TestInsertionsMoveLittle(t *testing.T) {
 	for i := range uint64(n) {
 		tab.add(i, []float32{float32(i)})
 	}
-	if most := segmentLines * lineSlots; tab.index.most == 0 || tab.index.most > most {
-		t.Errorf("one insertion moved %d rows, %d are allowed", tab.index.most, most)
+	if most := segmentLines * lineSlots; tab.index.maxMoved == 0 || tab.index.maxMoved > most {
+		t.Errorf("one insertion moved %d rows, %d are allowed", tab.index.maxMoved, most)
 	}
 	if pointers := len(tab.index.dir) + len(tab.Chunks); pointers > n/1000 {
 		t.Errorf("%d pointers for %d rows", pointers, n)
@@ -166,7 +166,7 @@ func TestInsertionsMoveLittle(t *testing.T) {
 			t.Errorf("segment %d has %d lines", i, len(in))
 		}
 	}
-	if perRow := 64 * float64(lines) / n; perRow > 12.5 { // an entry takes 64/12 bytes, and 7 of 16 are in use, or more
+	if perRow := 64 * float64(lines) / n; perRow > 12.5 { // an entry takes 64/12 bytes, and at least 7/16 of the entries are in use
 		t.Errorf("%.1f bytes of index for a row", perRow)
 	}
 	for i := range uint64(n) {
@@ -176,10 +176,9 @@ func TestInsertionsMoveLittle(t *testing.T) {
 	}
 }
 
-// TestTableTwin pulls and pushes batches, with ids that come twice and ids that nobody knows, to
-// one to seven shards, one of them at times too small for all rows. Pushes come with the row numbers
-// that a pull found, just now or long ago, or with any. All rows, and all that is pulled, must be those
-// of a map.
+// TestTableTwin pulls and pushes batches with repeated and unknown ids on one to seven shards, which sometimes have too
+// small a row limit. Pushes carry fresh, outdated or arbitrary row hints. The stored and the pulled rows must match a
+// reference map.
 func TestTableTwin(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seed := rapid.Uint64().Draw(t, "seed")
@@ -293,7 +292,7 @@ func TestTableTwin(t *testing.T) {
 		if pulls != 0 || pushes != 0 {
 			t.Fatalf("%d pulls and %d pushes are not counted", pulls, pushes)
 		}
-		if v > 1 { // a shard that is not here
+		if v > 1 { // simulate a shard that another server owns
 			j.shards[rng.IntN(v)] = nil
 			if j.readRows(0, make([]float32, 1000*dim), slices.Repeat([]uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}, 100), nil) && v < 4 {
 				t.Fatal("ids of a shard that is elsewhere were read")

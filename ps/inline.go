@@ -15,7 +15,8 @@ type Inline struct {
 	j *job
 }
 
-// NewInline returns a server that holds the job of a. The job has one shard, which cfg.Member owns. The server needs no call of Run.
+// NewInline returns a server that holds the job of the assignment a. The job must have one shard, owned by cfg.Member.
+// Run need not be called.
 func NewInline(ctx context.Context, cfg Config, a tidemill.Assignment) (*Inline, error) {
 	if len(a.Shards) != 1 || a.Shards[0].Member != cfg.Member {
 		return nil, tidemill.Invalid("an inline server for a job with %d shards", "give it the only shard", len(a.Shards))
@@ -33,7 +34,7 @@ func NewInline(ctx context.Context, cfg Config, a tidemill.Assignment) (*Inline,
 	return &Inline{s, j}, ctx.Err()
 }
 
-// Learned returns the state that the job has learned beside its parameters. known is as in wire.PullRequest.
+// Learned returns the job's learned state other than parameters. known has the same meaning as in wire.PullRequest.
 func (s *Inline) Learned(known uint64) ([]byte, error) { return s.j.homeShard().since(known) }
 
 // Rows copies the served weights of ids in a table to dst [len(ids) × dim].
@@ -79,7 +80,8 @@ func (s *Inline) TableRows() (n int64) {
 	return n
 }
 
-// Version returns a copy of everything that serving needs of the present state. The caller adds the graph file, if the job has one.
+// Version returns a copy of the parts of the current state that serving needs. The caller adds the graph file, if the
+// job has one.
 func (s *Inline) Version() (f *snapshot.VersionFiles, err error) {
 	j := s.j
 	f = &snapshot.VersionFiles{Spec: j.assigned.Spec, SchemaIPC: j.assigned.Schema}

@@ -23,73 +23,73 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// auxNotes names the home shard's notes in a snapshot.
+// auxNotes is the name under which a snapshot stores the home shard's notes.
 const auxNotes = "notes"
 
-// job is one job in this process. mu guards everything below it; every request builds an
-// event, steps the core and carries out its effects under mu.
+// job is the state of one job in this process. mu guards the fields after it. Every request builds an event, steps the
+// core and carries out the effects while it holds mu.
 type job struct {
 	name   string
 	log    *slog.Logger
-	record func(job string, ev *core.Event, effects []core.Effect) // nil: not recorded
+	record func(job string, ev *core.Event, effects []core.Effect) // Config.Record; nil if events are not recorded
 
-	sharing        atomic.Pointer[gang] // what the holder of mu shares out, or nil
+	sharing        atomic.Pointer[taskGroup] // parallel work of the holder of mu, which waiters may help with; nil if none
 	mu             sync.RWMutex
 	core           *core.Core
 	assigned       tidemill.Assignment
 	model          *model.Model
-	shards         []*shard // by number; nil where another ps is the owner
+	shards         []*shard // indexed by shard number; nil for shards that another server owns
 	owned          []*shard
 	calls          map[uint64]*call
 	nextID         uint64
-	checked        uint64                    // pushes whose blocks were looked at
-	restore        func(generation uint64)   // starts bringing the state to the generation's cut
-	stopRestore    func() (interrupted bool) // ends the last restore and waits for it; nil before the first
-	pulled, pushed int64                     // rows, over all shards that were ever here
-	fetch          func(e core.Effect)       // starts a Fetch or FetchRest
-	arrivals       map[int]*arrival          // by shard
-	handouts       map[int]*handout          // by shard
-	places         places
+	checked        uint64                    // number of pushes whose blocks were validated
+	restore        func(generation uint64)   // starts to restore the state to the generation's cut
+	stopRestore    func() (interrupted bool) // cancels the last restore and waits for it; nil before the first restore
+	pulled, pushed int64                     // row counts over all shards that this server has ever owned
+	fetch          func(e core.Effect)       // starts a Fetch or FetchRest effect
+	arrivals       map[int]*arrival          // shards being copied to this server, by shard number
+	handouts       map[int]*handout          // shards being copied from this server, by shard number
+	rowHints       rowHints
 	sum            *roundSum // nil until a round of several pushes is summed
-	// fault, once set, answers everything: the state of this generation cannot be used.
+	// fault is set if the state of this generation is unusable. Every request then fails with it.
 	fault error
 }
 
-// shard is the atom of ownership: its part of every table, its dense blocks, and in the home
-// shard what the job learns beside parameters.
+// shard is the unit of ownership. It holds a part of every table and some dense blocks. The home shard also holds the
+// job's learned state other than parameters.
 type shard struct {
 	number int
 	tables []*table
 	blocks []*block
-	home   *home // nil but in the home shard
-	// Rows read for pulls, and rows that pushes were applied to, since the shard came here.
-	pulled atomic.Int64 // rows; several goroutines may read them for one pull
+	home   *home // nil except in the home shard
+	// pulled and pushed count the rows read and updated since this server got the shard.
+	pulled atomic.Int64 // atomic because several goroutines may read rows for one pull
 	pushed int64
 }
 
-// home is what the home shard keeps beside parameters.
+// home is the state other than parameters that the home shard holds.
 type home struct {
 	learned  engine.Learned
-	public   []byte // its public form; nil: not made since it changed
-	moving   []byte // likewise, without what is frozen
-	stale    bool   // it has changed
+	public   []byte // cached public encoding of learned; nil if not yet computed
+	moving   []byte // cached public encoding without the frozen part; nil if not yet computed
+	stale    bool   // learned has changed, so the cached encodings are outdated
 	progress *progress.State
 	notes    notes
 }
 
-// notes are small facts that a snapshot keeps.
+// notes holds the event times and bad rows of a job. It is stored in snapshots.
 type notes struct {
-	EventMax []int64 `json:"event_max,omitempty"` // by partition
-	// EventTrials lets later batches take an element of EventMax back. Only jobs of RulesLanes have it.
+	EventMax []int64 `json:"event_max,omitempty"` // newest event time, indexed by partition
+	// EventTrials lets later batches undo an advance of EventMax. Only jobs with tidemill.RulesLanes or later have it.
 	EventTrials map[int]watermark.Trial `json:"event_trials,omitempty"`
-	// Bad lists the rows put aside that are not known to be in the dead-letter topic.
+	// Bad lists the skipped bad rows that are not yet known to be in the dead-letter topic.
 	Bad []snapshot.BadRow `json:"bad,omitempty"`
-	// BadCounts counts all rows ever put aside, by cause.
+	// BadCounts counts all rows that were ever skipped, by cause.
 	BadCounts map[string]int64 `json:"bad_counts,omitempty"`
 }
 
-// reach records the event time of a partition's next batch.
-func (n *notes) reach(s *tidemill.Spec, p int, ms int64) {
+// recordEventTime records the event time of a partition's next batch.
+func (n *notes) recordEventTime(s *tidemill.Spec, p int, ms int64) {
 	for len(n.EventMax) <= p {
 		n.EventMax = append(n.EventMax, 0)
 	}
@@ -105,8 +105,8 @@ func (n *notes) reach(s *tidemill.Spec, p int, ms int64) {
 	n.EventTrials[p] = trial
 }
 
-// putAside notes rows of one batch. Those without a label are counted and no more.
-func (n *notes) putAside(bad []snapshot.BadRow) {
+// addBadRows records the skipped rows of one batch. Rows without a label are only counted, not listed.
+func (n *notes) addBadRows(bad []snapshot.BadRow) {
 	if len(bad) > 0 && n.BadCounts == nil {
 		n.BadCounts = map[string]int64{}
 	}
@@ -118,35 +118,35 @@ func (n *notes) putAside(bad []snapshot.BadRow) {
 	}
 }
 
-// settle forgets the rows below the cut: they are in the dead-letter topic.
+// settle drops the bad rows before the cut, which are now in the dead-letter topic.
 func (n *notes) settle(cut tidemill.Cut) {
 	n.Bad = slices.DeleteFunc(n.Bad, func(r snapshot.BadRow) bool { return cut.Covers(r.Partition, r.Offset) })
 }
 
-// counts is what a shard has counted; it is in snapshots unless all of it is zero.
+// counts holds the counters of a shard. Snapshots omit it if all counters are zero.
 type counts struct {
-	Overflow []int64 `json:"overflow"` // by table
+	Overflow []int64 `json:"overflow"` // number of ids that found the table full, indexed by table
 }
 
-// call is a request waiting for its effect.
+// call is a request that is waiting for the effect that answers it.
 type call struct {
 	done  chan error
 	push  *wire.PushRequest
 	pull  *wire.PullRequest
-	ids   []shares // of the pull
+	ids   []shares // division of the pull's ids among goroutines, indexed by table
 	snap  *wire.SnapshotRequest
 	reply *wire.PullReply
 	held  wire.Held
 	image *capture
-	// Of a Copy, and of Changes.
-	giving  *giving
+	// frozen is the result of a Copy request, and changed is the result of a Changes request.
+	frozen  *frozenShard
 	changed *changed
 }
 
-// Pushed is the payload of a push's events: the request, and how its ids are shared out.
+// Pushed is the payload of a push event: the request, and the division of its ids among goroutines.
 type Pushed struct {
 	*wire.PushRequest
-	parts []shares // by table
+	parts []shares // division of the ids, indexed by table
 }
 
 func newShard(m *model.Model, number, v int) *shard {
@@ -167,13 +167,12 @@ func newShard(m *model.Model, number, v int) *shard {
 	return s
 }
 
-// step runs one event and its effects. mu is held. What panics in it breaks this job, and no
-// other.
+// step runs one event and carries out its effects. The caller holds mu. A panic in step fails this job but no other.
 func (j *job) step(ev *core.Event) {
-	var c *call // being answered
+	var c *call // the call that is currently being answered
 	defer func() {
 		if p := recover(); p != nil {
-			err := j.broken(p)
+			err := j.failAfterPanic(p)
 			if c != nil {
 				c.done <- err
 			}
@@ -190,7 +189,7 @@ func (j *job) step(ev *core.Event) {
 		}
 		switch e.Kind {
 		case core.Restore:
-			j.fault = nil // of the generation before
+			j.fault = nil // the fault belonged to the previous generation
 			j.restore(e.Generation)
 		case core.Apply:
 			if !e.More {
@@ -210,7 +209,7 @@ func (j *job) step(ev *core.Event) {
 			j.forgetChanges()
 		default:
 			if c = j.calls[e.ID]; c == nil {
-				continue // its caller gave up waiting
+				continue // the caller has stopped waiting
 			}
 			delete(j.calls, e.ID)
 			var err error
@@ -227,7 +226,7 @@ func (j *job) step(ev *core.Event) {
 				}
 				c.image, err = j.capture(e.Base, e.Attempt)
 			case core.Give, core.GiveRest:
-				c.giving, err = j.give(&e)
+				c.frozen, err = j.give(&e)
 			case core.GiveChanges:
 				c.changed, err = j.changes(e.Whole)
 			}
@@ -237,11 +236,11 @@ func (j *job) step(ev *core.Event) {
 	}
 }
 
-// broken notes that an event panicked: the state of this generation cannot be used any more, and
-// everybody who waits for it is told. It returns what they are told. mu is held.
-func (j *job) broken(panicked any) error {
-	j.log.Error("an event panicked; the job is out of order until it goes back to a cut", "job", j.name, "panic", panicked, "stack", string(debug.Stack()))
-	j.fault = fmt.Errorf("ps: the parameter server's code panicked and has to be mended, its log has the place: %w: %v", tidemill.ErrCorrupt, panicked)
+// failAfterPanic marks the state of this generation as unusable after an event has panicked. It sends the error to all
+// waiting calls and returns it. The caller holds mu.
+func (j *job) failAfterPanic(panicked any) error {
+	j.log.Error("panic while handling an event; the job is unavailable until it is rewound", "job", j.name, "panic", panicked, "stack", string(debug.Stack()))
+	j.fault = fmt.Errorf("ps: the parameter server panicked; this is a bug, see its log for the stack trace: %w: %v", tidemill.ErrCorrupt, panicked)
 	for id, c := range j.calls {
 		delete(j.calls, id)
 		c.done <- j.fault
@@ -251,8 +250,8 @@ func (j *job) broken(panicked any) error {
 
 var calls = sync.Pool{New: func() any { return &call{done: make(chan error, 1)} }}
 
-// lock takes mu. Where its holder shares out work, it does some of that first: that is sooner done than a processor
-// goes to sleep and wakes.
+// lock acquires mu. If the holder of mu is running parallel tasks, lock first helps with them, which is faster than
+// sleeping and being woken.
 func (j *job) lock() {
 	if j.mu.TryLock() {
 		return
@@ -263,7 +262,7 @@ func (j *job) lock() {
 	j.mu.Lock()
 }
 
-// begin steps an event whose answer goes to c. An error means that c gets none.
+// begin steps an event whose answer will be sent to c. If it returns an error, c receives no answer.
 func (j *job) begin(ev *core.Event, c *call) (err error) {
 	j.lock()
 	defer j.mu.Unlock()
@@ -272,11 +271,11 @@ func (j *job) begin(ev *core.Event, c *call) (err error) {
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			err = j.broken(p)
+			err = j.failAfterPanic(p)
 		}
 	}()
 	if c.push != nil {
-		// Under the same lock as the step, so that nothing is restored in between.
+		// Validate under the same lock as the step, so that no restore can happen in between.
 		if j.core.Admits(ev.Generation, ev.Routes) {
 			if err := j.check(c.push); err != nil {
 				return err
@@ -290,7 +289,7 @@ func (j *job) begin(ev *core.Event, c *call) (err error) {
 	return nil
 }
 
-// do runs an event that has an answer and waits for it.
+// do runs a request event and waits for its answer.
 func (j *job) do(ctx context.Context, ev *core.Event, c *call) error {
 	if err := j.begin(ev, c); err != nil {
 		return err
@@ -307,7 +306,7 @@ func (j *job) do(ctx context.Context, ev *core.Event, c *call) error {
 		j.mu.Lock()
 		delete(j.calls, ev.ID)
 		j.mu.Unlock()
-		select { // answered meanwhile: the answer counts
+		select { // prefer an answer that has arrived in the meantime
 		case err := <-c.done:
 			return err
 		default:
@@ -316,7 +315,7 @@ func (j *job) do(ctx context.Context, ev *core.Event, c *call) error {
 	}
 }
 
-// read serves a pull from the current state. mu is held.
+// read serves a pull from the current state. The caller holds mu.
 func (j *job) read(req *wire.PullRequest, parts []shares, into *wire.PullReply) error {
 	into.Home = nil
 	if h := j.homeShard(); h != nil && j.model.Learns() {
@@ -360,8 +359,8 @@ func (j *job) read(req *wire.PullRequest, parts []shares, into *wire.PullReply) 
 		rows := slices.Grow(into.Rows[t][:0], len(ids)*dim)[:len(ids)*dim]
 		into.Rows[t] = rows
 		j.pulled += int64(len(ids))
-		if !j.readTable(t, rows, ids, &parts[t], j.places.begin(req.Partition, t, len(ids)), n, copyBlock) {
-			return fmt.Errorf("ps: id of a shard that another ps owns: %w", tidemill.ErrFenced)
+		if !j.readTable(t, rows, ids, &parts[t], j.rowHints.begin(req.Partition, t, len(ids)), n, copyBlock) {
+			return fmt.Errorf("ps: the pull has an id of a shard that another server owns: %w", tidemill.ErrFenced)
 		}
 		n = 0
 	}
@@ -371,8 +370,8 @@ func (j *job) read(req *wire.PullRequest, parts []shares, into *wire.PullReply) 
 	return nil
 }
 
-// check refuses a push that does not fit the model before it reaches the core, so that a
-// buffered entry can always be applied.
+// check validates a push against the model before the push reaches the core, so that a buffered push can always be
+// applied.
 func (j *job) check(req *wire.PushRequest) error {
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("ps: push: "+format+": %w", append(args, tidemill.ErrInvalid)...)
@@ -393,7 +392,7 @@ func (j *job) check(req *wire.PushRequest) error {
 		}
 		for _, id := range ids {
 			if j.shards[tidemill.ShardOf(id, len(j.shards))] == nil {
-				return bad("an id of a shard that another ps owns")
+				return bad("an id belongs to a shard that another server owns")
 			}
 		}
 	}
@@ -403,13 +402,13 @@ func (j *job) check(req *wire.PushRequest) error {
 		if own == nil || len(own.Weight) != len(b.Values) {
 			return bad("block %d of tensor %d with %d values", b.Index, b.Tensor, len(b.Values))
 		}
-		if own.checked == j.checked { // blocks are updated at the same time
-			return bad("block %d of tensor %d twice", b.Index, b.Tensor)
+		if own.checked == j.checked { // blocks are updated concurrently, so a duplicate would be a data race
+			return bad("block %d of tensor %d occurs twice", b.Index, b.Tensor)
 		}
 		own.checked = j.checked
 	}
 	if req.Tag != nil && j.homeShard() == nil {
-		return bad("a tag, and another ps owns the home shard")
+		return bad("the push has a tag, but another server owns the home shard")
 	}
 	return nil
 }
@@ -437,8 +436,8 @@ func (j *job) homeShard() *home {
 	return nil
 }
 
-// applyRound applies the pushes of a round, given as their Apply effects. At a staleness other than 0 every push is a round
-// of its own. mu is held; check has passed.
+// applyRound applies the pushes of a round, given as their Apply effects. At a staleness other than 0, each push is its
+// own round. The caller holds mu, and the pushes have passed check.
 func (j *job) applyRound(round []core.Effect) {
 	summed := len(round) > 1 && j.model.Spec.Rules >= tidemill.RulesLanes
 	if summed {
@@ -462,11 +461,12 @@ func (j *job) applyRound(round []core.Effect) {
 	}
 }
 
-// apply applies a push. If its round was summed, it skips the tables and tensors that the sum has updated. mu is held.
+// apply applies a push. If its round was summed, it skips the tables and tensors that the sum has updated. The caller
+// holds mu.
 func (j *job) apply(req *Pushed, before int64, summed bool) {
 	k := req.Examples
 	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.DecayAt(before)
-	// What is not of tables: the blocks, and the tag.
+	// The tasks other than table updates: one for each dense block, and one for the tag.
 	others := len(req.Blocks) + 1
 	var failed error
 	other := func(i int) {
@@ -482,7 +482,7 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 			return
 		}
 		if _, moving := rule.(optim.Moving); moving && k == 0 {
-			return // a batch without examples says nothing of their statistics
+			return // an empty batch must not decay the moving statistics
 		}
 		j.block(b.Tensor, b.Index).apply(rule, b.Values, dense, decay, before, k)
 	}
@@ -492,7 +492,7 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 		}
 		scale := optim.Scale(j.model.Sparse[t].Schedule, before)
 		j.pushed += int64(len(ids))
-		j.updateTable(t, ids, &req.parts[t], req.Grads[t], j.places.of(req.Partition, t, len(ids), j.model.Sparse[t].Rule), scale, before, k, others, other)
+		j.updateTable(t, ids, &req.parts[t], req.Grads[t], j.rowHints.forPush(req.Partition, t, len(ids), j.model.Sparse[t].Rule), scale, before, k, others, other)
 		others = 0
 	}
 	for i := range others {
@@ -507,8 +507,8 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 			t.forget(req.Partition, req.Clock, req.Range)
 		}
 	}
-	if req.Clock != 0 && looks(forgetEvery, req.Range.First) < looks(forgetEvery, req.Range.Next) {
-		together(&j.sharing, len(j.owned), clean) // there are pages to be looked at
+	if req.Clock != 0 && slicesScanned(forgetEvery, req.Range.First) < slicesScanned(forgetEvery, req.Range.Next) {
+		parallel(&j.sharing, len(j.owned), clean) // a page scan is due, which is worth running in parallel
 	} else {
 		for i := range j.owned {
 			clean(i)
@@ -519,8 +519,8 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 	}
 }
 
-// since returns the public form of what was learned, without what a worker has that names it as known. Answers share
-// it, so it is made anew and not changed.
+// since returns the public encoding of the learned state. It omits the frozen part if known shows that the worker
+// already has it. Replies share the result, so it is replaced and never modified.
 func (h *home) since(known uint64) (_ []byte, err error) {
 	if h.stale {
 		h.public, h.moving, h.stale = nil, nil, false
@@ -537,7 +537,7 @@ func (h *home) since(known uint64) (_ []byte, err error) {
 	return h.public, err
 }
 
-// served returns what answers need of what was learned.
+// served returns the part of the learned state that predictions need.
 func (h *home) served() ([]byte, error) {
 	if _, ok := h.learned.(engine.RecentKeeper); ok {
 		return h.learned.AppendPublic(nil)
@@ -545,11 +545,11 @@ func (h *home) served() ([]byte, error) {
 	return h.learned.AppendBinary(nil)
 }
 
-// mergeTag adds the tag of a push to the home shard. mu is held.
+// mergeTag merges the tag of a push into the home shard. The caller holds mu.
 func (j *job) mergeTag(req *wire.PushRequest) error {
 	h, tag := j.homeShard(), req.Tag
 	log, position := req.Partition, req.Range.First
-	if lanes := len(j.assigned.Lanes); lanes > 1 && log < lanes { // progress is kept by rank, and the lanes' offsets add up to it
+	if lanes := len(j.assigned.Lanes); lanes > 1 && log < lanes { // progress is kept by rank, which is the sum of the lanes' offsets
 		log, position = 0, max(0, j.core.Cut()[:lanes].Rows()-req.Examples)
 	}
 	if len(tag.Transforms) > 0 {
@@ -561,8 +561,8 @@ func (j *job) mergeTag(req *wire.PushRequest) error {
 	if err := h.progress.Add(log, position, tag.Outcomes, tag.Weights); err != nil {
 		return err
 	}
-	h.notes.reach(&j.assigned.Spec, req.Partition, tag.EventMax)
-	h.notes.putAside(tag.Bad)
+	h.notes.recordEventTime(&j.assigned.Spec, req.Partition, tag.EventMax)
+	h.notes.addBadRows(tag.Bad)
 	return nil
 }
 

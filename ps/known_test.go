@@ -6,7 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A worker that names what it has of the learned state is not sent that again, and one that names anything else is sent all.
+// A worker that reports the frozen learned state that it has does not receive that part again. A worker that reports
+// any other value receives the whole state.
 func TestFrozenIsSentOnce(t *testing.T) {
 	seed := uint64(0)
 	w := randomWork(t, seed, 0)

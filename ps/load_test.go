@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// TestLoad: every row pulled and pushed is counted for its shard, in process and over gRPC, and
-// a shard that is restored begins again at none.
+// TestLoad checks that every pulled and pushed row is counted for its shard, in process and over gRPC, and that a
+// restore resets the counts.
 func TestLoad(t *testing.T) {
 	ctx := context.Background()
 	both(t, func(t *testing.T, w *work, c *cluster) {

@@ -6,38 +6,38 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// blockRows is how many rows are looked up together. Each look-up waits for memory twice, for a
-// line of the index and for the row; together they wait twice in all.
+// blockRows is the number of rows that are looked up together. A single lookup has two cache misses, one for the index
+// line and one for the row. In a block of lookups these misses overlap.
 const blockRows = 64
 
-// found are the rows of up to blockRows ids of one table, of whatever shards.
+// found is the result of looking up at most blockRows ids of one table, in any shards.
 type found struct {
 	runs   [blockRows]run
-	n      int // runs
+	n      int // number of elements of runs in use
 	hashes [blockRows]uint64
-	// rows are numbers that the rows may have: whoever uses one compares the id. -1: there is none,
-	// or none was known before.
+	// rows holds a candidate row number for each id. The user must verify it by comparing the id. -1 means that the id
+	// has no row, or that no hint was available.
 	rows [blockRows]int32
-	// weights are where those of the rows were when they were looked up, or nil; an insertion may move them.
+	// weights points to each row's weights at the time of the lookup, or is nil. An insertion may move the rows.
 	weights [blockRows]*float32
 }
 
-// run are ids that follow one another and are of one shard, whose table is tab.
+// run is a range of consecutive ids that belong to the same shard. tab is that shard's table.
 type run struct {
 	shard     *shard
 	tab       *table
 	from, end int
 }
 
-// route finds the runs of ids, at least one and at most blockRows, in table t, and counts them as pulled or pushed. It
-// is false when the shard of one of them is not here.
+// route splits 1 to blockRows ids of table t into runs by shard, and counts them as pulled or pushed. It returns false
+// if this server does not own one of their shards.
 func (j *job) route(f *found, t int, ids []uint64, push bool) bool {
 	v, last := uint64(len(j.shards)), ^uint64(0)
 	f.n = 0
 	for i, id := range ids {
 		hash := tidemill.Mix(id)
 		f.hashes[i%blockRows] = hash
-		at := (hash >> 32) * v >> 32 // as tidemill.ShardOf
+		at := (hash >> 32) * v >> 32 // same formula as tidemill.ShardOf
 		if at == last {
 			continue
 		}
@@ -63,8 +63,9 @@ func (j *job) route(f *found, t int, ids []uint64, push bool) bool {
 	return true
 }
 
-// look finds the rows of ids, which were routed, and asks for their cells: the first size bytes of each.
-func (f *found) look(ids []uint64, size int) {
+// probe finds the candidate rows of ids and prefetches the first size bytes of their cells. route must have been called
+// for ids.
+func (f *found) probe(ids []uint64, size int) {
 	var lines [blockRows]*kernel.Line
 	for _, r := range f.runs[:f.n] {
 		kernel.ProbeLines(lines[r.from:r.end], r.tab.index.dir, f.hashes[r.from:r.end])
@@ -80,9 +81,9 @@ func (f *found) look(ids []uint64, size int) {
 	}
 }
 
-// lookKnown is look for ids that had the row numbers known, or -1, a moment ago. Those without one are not looked
-// up; only the lines where they would be found are asked for.
-func (f *found) lookKnown(known []int32, size int) {
+// probeKnown is like probe, but takes the row numbers from a recent lookup. For an id without a row number (-1), it
+// only prefetches the index line.
+func (f *found) probeKnown(known []int32, size int) {
 	var lines [1]*kernel.Line
 	for _, r := range f.runs[:f.n] {
 		for i := r.from; i < r.end; i++ {
@@ -95,7 +96,7 @@ func (f *found) lookKnown(known []int32, size int) {
 	}
 }
 
-// row returns the number of the row of ids[i], which is of table t, or -1.
+// row returns the verified row number of id, the i-th id of the lookup, in table t. It returns -1 if id has no row.
 func (f *found) row(t *table, i int, id uint64) int {
 	row := int(f.rows[i])
 	if row >= 0 && (t.id(row) != id || t.dead.len() > 0 && t.dead.has(row)) {
@@ -104,8 +105,9 @@ func (f *found) row(t *table, i int, id uint64) int {
 	return row
 }
 
-// readRows copies the weights of ids in table t to dst [len(ids) × dim], and their row numbers, or
-// -1, to rows, unless that is nil. It is false when the shard of one of them is not here. mu is held.
+// readRows copies the weights of ids in table t to dst [len(ids) × dim]. If rows is not nil, it receives their row
+// numbers, with -1 for unknown ids. readRows returns false if this server does not own one of their shards. The caller
+// holds mu.
 func (j *job) readRows(t int, dst []float32, ids []uint64, rows []int32) bool {
 	var f found
 	dim := j.model.Layout.Tables[t].Dim
@@ -114,12 +116,12 @@ func (j *job) readRows(t int, dst []float32, ids []uint64, rows []int32) bool {
 		if !j.route(&f, t, some, false) {
 			return false
 		}
-		f.look(some, 4*(idFloats+f.runs[0].tab.words))
+		f.probe(some, 4*(idFloats+f.runs[0].tab.words))
 		for _, r := range f.runs[:f.n] {
 			plain := r.tab.format == quant.Float32 && r.tab.dead.len() == 0
 			for i := r.from; i < r.end; i++ {
 				if plain {
-					// Most rows of most tables: what the general way below would copy.
+					// Fast path for most rows of most tables. It copies the same values as the general path below.
 					if i += kernel.ProbeWeights(dst[i*dim:r.end*dim], dim, f.weights[i:r.end], some[i:r.end]); i == r.end {
 						break
 					}
@@ -138,16 +140,16 @@ func (j *job) readRows(t int, dst []float32, ids []uint64, rows []int32) bool {
 	return true
 }
 
-// updateRows applies gradients grads [len(ids) × dim] to the rows of ids in table t, whose shards
-// are all here, in the order of ids. rows, if any, are the numbers that readRows found for them, as
-// long ago as may be. mu is held.
+// updateRows applies the gradients grads [len(ids) × dim] to the rows of ids in table t, in the order of ids. This
+// server must own all their shards. rows is nil or holds row numbers from an earlier readRows, which may be outdated.
+// The caller holds mu.
 func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, scale float32, before, k int64) {
 	if len(ids) == 0 {
 		return
 	}
 	u := newUpdates(j.shards[tidemill.ShardOf(ids[0], len(j.shards))].tables[t], scale, before, k)
 	if u != nil {
-		defer u.release() // outside the loop, where a defer would allocate
+		defer u.release() // deferred outside the loop, because a defer in a loop would allocate
 	}
 	var f found
 	dim := j.model.Layout.Tables[t].Dim
@@ -156,13 +158,13 @@ func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, sca
 		j.route(&f, t, some, true)
 		size := 4 * f.runs[0].tab.stride
 		if rows != nil {
-			f.lookKnown(rows, size)
+			f.probeKnown(rows, size)
 			rows = rows[len(some):]
 		} else {
-			f.look(some, size)
+			f.probe(some, size)
 		}
 		for _, r := range f.runs[:f.n] {
-			plain := u != nil && r.tab.plain() // most of its rows need nothing but the optimizer
+			plain := u != nil && r.tab.plain() // most rows of this table need no bookkeeping, only the optimizer
 			for i := r.from; i < r.end; i++ {
 				if plain && !u.moved {
 					if i += u.addPlain(r.tab, some[i:r.end], f.rows[i:r.end], f.weights[i:r.end], grads[i*dim:]); i == r.end {
@@ -171,7 +173,7 @@ func (j *job) updateRows(t int, ids []uint64, grads []float32, rows []int32, sca
 				}
 				id, grad := some[i], grads[i*dim:(i+1)*dim]
 				row := f.row(r.tab, i, id)
-				if row < 0 { // an id may come twice, and have a row by now
+				if row < 0 { // a repeated id may have been inserted since the lookup
 					row = r.tab.index.find(&r.tab.cells, id, f.hashes[i])
 				}
 				if u != nil {

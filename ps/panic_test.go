@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// A panic while an event of one job is applied is answered, to who asked and to who waits, and
-// the job answers nothing more until it goes back to a cut. The process and its lock live.
+// A panic while a job handles an event fails the current request and all waiting ones. The job then refuses requests
+// until it is rewound. The process survives, and the job's lock is released.
 func TestPanicBreaksTheJobAlone(t *testing.T) {
 	both(t, func(t *testing.T, w *work, c *cluster) {
 		p, asg := c.ps[0], c.asg
@@ -32,7 +32,7 @@ func TestPanicBreaksTheJobAlone(t *testing.T) {
 				t.Errorf("%s was answered with %v", what, err)
 			}
 		}
-		j.mu.Lock() // would wait for ever
+		j.mu.Lock() // would block forever if the panic had left the lock held
 		j.record = nil
 		j.mu.Unlock()
 		asg.Generation++

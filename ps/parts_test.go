@@ -23,7 +23,7 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// methodCount counts the calls of each method that ended well.
+// methodCount counts the successful calls of each method.
 type methodCount struct {
 	mu sync.Mutex
 	n  map[string]int // guarded by mu
@@ -37,7 +37,8 @@ func (c *methodCount) Call(method string, code codes.Code, _ time.Duration) {
 	}
 }
 
-// connect returns a connection to a server with so small messages until the test ends.
+// connect starts a server whose messages are limited to most bytes, and returns a connection that lasts until the test
+// ends.
 func connect(t testing.TB, most int, calls *methodCount, register func(*grpc.Server)) *grpc.ClientConn {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
@@ -62,8 +63,8 @@ func connect(t testing.TB, most int, calls *methodCount, register func(*grpc.Ser
 	return conn
 }
 
-// TestPartsAreOne trains random jobs over connections whose messages are too small for their pulls and pushes: they end in the
-// bits of those that were not cut.
+// TestPartsAreOne trains random jobs over connections whose message limit forces pulls and pushes to be split. The
+// results must have the same bits as without splitting.
 func TestPartsAreOne(t *testing.T) {
 	const most = 300
 	calls := &methodCount{n: map[string]int{}}
@@ -80,7 +81,7 @@ func TestPartsAreOne(t *testing.T) {
 				c.ps = append(c.ps, NewClientWithin(connect(t, most, calls, func(r *grpc.Server) { RegisterWithin(r, s, most) }), most))
 			}
 			must(t, w.train(context.Background(), c, 0, w.last(), true))
-			c.ps = own // what follows has no parts
+			c.ps = own // the remaining calls cannot be split, so bypass the limited connection
 			if got, want := w.end(t, c, 1), w.end(t, whole, 1); !reflect.DeepEqual(got, want) {
 				t.Errorf("in parts: %s\n%+v\nwhole: %s\n%+v", got.digest, got, want.digest, want)
 			}
@@ -91,7 +92,7 @@ func TestPartsAreOne(t *testing.T) {
 	}
 }
 
-// pushed notes the pushes that reach a server.
+// pushed counts the pushes that reach a server.
 type pushed struct {
 	wire.PS
 	n int
@@ -102,7 +103,8 @@ func (p *pushed) Push(context.Context, *wire.PushRequest) error {
 	return nil
 }
 
-// TestHalfAPushIsNone: a push that breaks off, or is not what its first part said, reaches nobody.
+// TestHalfAPushIsNone checks that a split push that is interrupted, or differs from its declared size, never reaches
+// the server.
 func TestHalfAPushIsNone(t *testing.T) {
 	var server pushed
 	conn := connect(t, 1000, nil, func(r *grpc.Server) { RegisterWithin(r, &server, 1000) })
@@ -121,7 +123,7 @@ func TestHalfAPushIsNone(t *testing.T) {
 		must(t, err)
 		for _, p := range parts {
 			if err := stream.Send(p); err != nil {
-				break // the server has said no
+				break // the server has rejected the push
 			}
 		}
 		if _, err = stream.CloseAndRecv(); !errors.Is(err, tidemill.ErrInvalid) {
@@ -134,7 +136,7 @@ func TestHalfAPushIsNone(t *testing.T) {
 	small, err := proto.Marshal(&pspb.PushRequest{Header: &pspb.Header{Job: "j"}, Next: 5})
 	must(t, err)
 	must(t, stream.Send(&pspb.Part{Of: small, Size: int64(len(small))}))
-	cancel() // the worker dies before it has said that this was all
+	cancel() // the worker dies before it closes the stream
 	if err := stream.RecvMsg(new(pspb.PushReply)); err == nil {
 		t.Error("a push without an end is answered")
 	}
@@ -149,7 +151,7 @@ func TestHalfAPushIsNone(t *testing.T) {
 	}
 }
 
-// Parts are as large as they may be, and what is put together is what was cut.
+// Parts have the largest allowed size, and joining them restores the original bytes.
 func TestCut(t *testing.T) {
 	for _, n := range []int{0, 1, 68, 69, 1000} {
 		b := make([]byte, n)
@@ -182,7 +184,7 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// A server that knows no parts is named, with the way on.
+// If a server does not support split messages, the error explains this and gives the remedy.
 func TestPartsOfEarlierServers(t *testing.T) {
 	conn := connect(t, 1000, nil, func(r *grpc.Server) {
 		desc := pspb.PS_ServiceDesc

@@ -7,10 +7,10 @@ import (
 	"unsafe"
 )
 
-// number is what travels as raw little-endian bytes.
+// number lists the types that are sent as raw little-endian bytes.
 type number interface{ uint64 | float32 }
 
-// native reports whether numbers lie in this machine's memory as they travel.
+// native is true if this machine is little-endian, like the wire format.
 var native = binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 
 func size[T number]() int {
@@ -18,11 +18,11 @@ func size[T number]() int {
 	return int(unsafe.Sizeof(v))
 }
 
-// whole reports whether b is a number of whole values.
+// whole reports whether len(b) is a multiple of the size of T.
 func whole[T number](b []byte) bool { return len(b)%size[T]() == 0 }
 
-// rawOf returns v as bytes. They are v's own memory where that is possible: whoever gets them
-// reads them only, and only while v stays as it is.
+// rawOf returns v as little-endian bytes. The result aliases v if possible, so it is read-only and valid only while v
+// is unchanged.
 func rawOf[T number](v []T) []byte {
 	if native {
 		return bytesOf(v)
@@ -30,18 +30,18 @@ func rawOf[T number](v []T) []byte {
 	return encode(v)
 }
 
-// valuesOf returns the values that b holds, and takes b: they are b's own memory where that is
-// possible. b must be whole.
+// valuesOf decodes b and takes ownership of it: the result aliases b if possible. len(b) must be a multiple of the size
+// of T.
 func valuesOf[T number](b []byte) []T {
-	// The allocator aligns what it hands out, but b may be part of something larger.
+	// Allocations are aligned, but b may be an unaligned part of a larger buffer.
 	if p := unsafe.Pointer(unsafe.SliceData(b)); native && uintptr(p)%uintptr(size[T]()) == 0 {
 		return unsafe.Slice((*T)(p), len(b)/size[T]())
 	}
 	return copyValues[T](nil, b)
 }
 
-// copyValues replaces dst by a copy of the values that b holds, in dst's memory if they fit.
-// b must be whole.
+// copyValues returns a copy of the values encoded in b, reusing dst if it is large enough. len(b) must be a multiple of
+// the size of T.
 func copyValues[T number](dst []T, b []byte) []T {
 	n := len(b) / size[T]()
 	dst = slices.Grow(dst[:0], n)[:n]
@@ -53,18 +53,18 @@ func copyValues[T number](dst []T, b []byte) []T {
 	return dst
 }
 
-// resized returns s with n elements, of which the first are those that it had.
+// resized returns s with length n, keeping its existing elements.
 func resized[T any](s []T, n int) []T {
 	s = s[:min(n, cap(s))]
 	return append(s, make([]T, n-len(s))...)
 }
 
-// bytesOf returns the memory of v.
+// bytesOf returns a byte slice that aliases v.
 func bytesOf[T number](v []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(v))), len(v)*size[T]())
 }
 
-// encode and decode say what the bytes are, on any machine.
+// encode and decode define the little-endian wire format, independently of the machine's byte order.
 func encode[T number](v []T) []byte {
 	b := make([]byte, 0, len(v)*size[T]())
 	switch v := any(v).(type) {

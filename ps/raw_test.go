@@ -16,8 +16,8 @@ func bitsOf(v []float32) []uint32 {
 	return out
 }
 
-// TestRaw: what goes out is little-endian, whatever the machine, and comes back bit for bit,
-// NaNs and unaligned bytes included.
+// TestRaw checks that the encoding is little-endian on any machine and round-trips bit for bit, including NaNs and
+// unaligned bytes.
 func TestRaw(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for n := range 40 {

@@ -12,17 +12,16 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// Register offers p over gRPC, as Server.Register does for a Server; a process whose Server
-// changes with its session registers something that stands in for the present one. r is a server of
-// internal/rpc.
+// Register exposes p over gRPC, as Server.Register does for a Server. A process that replaces its Server with each
+// session registers a proxy for the current one. r must be a server from internal/rpc.
 func Register(r grpc.ServiceRegistrar, p wire.PS) { RegisterWithin(r, p, rpc.DefaultMaxMessage) }
 
-// RegisterWithin is Register on a server whose messages have at most so many bytes.
+// RegisterWithin is like Register for a server whose messages are limited to most bytes.
 func RegisterWithin(r grpc.ServiceRegistrar, p wire.PS, most int) {
 	desc := pspb.PS_ServiceDesc
 	desc.Methods = slices.Clone(desc.Methods)
 	for i := range desc.Methods {
-		// Almost all bytes come and go with these two, in memory that is used again.
+		// Pull and Push carry almost all the traffic, so their handlers reuse buffers.
 		switch m := &desc.Methods[i]; m.MethodName {
 		case "Pull":
 			m.Handler = unary(pspb.PS_Pull_FullMethodName, (*service).lendPull)
@@ -30,10 +29,10 @@ func RegisterWithin(r grpc.ServiceRegistrar, p wire.PS, most int) {
 			m.Handler = unary(pspb.PS_Push_FullMethodName, (*service).Push)
 		}
 	}
-	r.RegisterService(&desc, &service{ps: p, most: most})
+	r.RegisterService(&desc, &service{ps: p, maxMessage: most})
 }
 
-// unary returns what answers calls of one method as the generated code does, but that the request's byte fields
+// unary returns a handler for one method. It works like the generated handler, except that the request's byte fields
 // are valid only until answer returns.
 func unary[M any, P interface {
 	*M

@@ -20,14 +20,13 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// BenchmarkPullPush is BenchmarkTable through all of a parameter server: its core, its lock, and
-// over gRPC its messages, on a connection of this machine's loopback. One or two workers, each
-// with batches of its own, pull and push 16 floats a row with Adagrad's state, asynchronously. It
-// reports
+// BenchmarkPullPush is like BenchmarkTable, but runs through a whole parameter server: its core, its lock and, for
+// gRPC, its messages over a loopback connection. One or two workers asynchronously pull and push their own batches. A
+// row has 16 floats plus Adagrad's state. The benchmark reports
 //
-//	rows/s      rows pulled plus rows pushed, by the clock
-//	rows/cpu-s  and by second of processor time, of both sides
-//	B/row       bytes that crossed the connection, by row pulled or pushed (gRPC)
+//	rows/s      rows pulled plus rows pushed, per second of wall-clock time
+//	rows/cpu-s  the same per second of processor time, of client and server together
+//	B/row       bytes sent over the connection per row pulled or pushed (gRPC only)
 func BenchmarkPullPush(b *testing.B) {
 	for _, remote := range []bool{false, true} {
 		for _, workers := range []int{1, 2} {

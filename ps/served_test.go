@@ -10,14 +10,14 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// TestServedAsTrained: a version predicts what training does on the parameters that it is made of, whatever
-// tables have no room for, let go or keep in fewer bits.
+// TestServedAsTrained checks that a version makes the same predictions as training does with the same parameters, also
+// with full tables, expired rows and quantized weights.
 func TestServedAsTrained(t *testing.T) {
 	ctx := context.Background()
-	for seed := range uint64(8 * seeds) { // some average, few have a full table
+	for seed := range uint64(8 * seeds) { // many seeds, because some jobs are skipped and few fill a table
 		w := randomWork(t, 400+seed, 0)
 		defer w.release()
-		if w.spec.Optimizer.Average != nil { // then the averages are served
+		if w.spec.Optimizer.Average != nil { // the version would serve averaged weights, which training does not use
 			continue
 		}
 		c := start(t, w.assignment(1), store(t), false)

@@ -23,32 +23,31 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// Config of a Server.
+// Config configures a Server.
 type Config struct {
 	Member string       // this process's id in assignments
-	Bucket *blob.Bucket // where snapshots are; the caller closes it
+	Bucket *blob.Bucket // object store that holds the snapshots; the caller closes it
 	Logger *slog.Logger
-	// Peer connects to another ps, to take over shards from it; the caller owns the connection.
-	// Nil: shards come from snapshots alone.
+	// Peer connects to another parameter server, from which shards are taken over. The caller owns the connection. If
+	// Peer is nil, shards can only be loaded from snapshots.
 	Peer func(ctx context.Context, m tidemill.Member) (wire.PS, error)
-	// Alive reports whether this process still holds its session lease by its own clock. A
-	// server that is not alive refuses to apply or to write.
+	// Alive reports whether this process still holds its session lease, according to its own clock. A server that has
+	// lost the lease refuses to apply gradients or write snapshots.
 	Alive func() bool
-	// Record, when given, is called with every event of a job's Core and what followed from
-	// it, in order; a recording replays on a new Core to the same effects. It must not block,
-	// and must not keep the slices.
+	// Record, if set, is called with every event of a job's Core and the resulting effects, in order. Replaying the
+	// events on a new Core gives the same effects. Record must not block or retain the slices.
 	Record func(job string, ev *core.Event, effects []core.Effect)
 }
 
-// Server owns the shards that assignments give to its member. It is the in-process form of
-// wire.PS; Register offers it over gRPC.
+// Server owns the shards that assignments give to its member. It implements wire.PS in process, and Register exposes it
+// over gRPC.
 type Server struct {
 	cfg Config
 
 	mu   sync.Mutex
 	jobs map[string]*job
 
-	background sync.WaitGroup // restores, and shards that are taken over
+	background sync.WaitGroup // counts the running restores and shard fetches
 }
 
 // New returns a server without jobs.
@@ -59,9 +58,9 @@ func New(cfg Config) *Server {
 	return &Server{cfg: cfg, jobs: map[string]*job{}}
 }
 
-// Run follows assignments until ctx ends or the channel is closed, and returns once no
-// restore and no handover is under way. A job whose state is terminal is dropped; of one that
-// has no shard here its assignment is kept, since a shard may be handed over.
+// Run follows assignments until ctx ends or the channel is closed. It returns once all restores and handovers have
+// ended. A job in a terminal state is dropped. The assignment of a job without shards on this server is kept, because a
+// shard may be handed over later.
 func (s *Server) Run(ctx context.Context, assignments <-chan tidemill.Assignment) error {
 	defer s.background.Wait()
 	for {
@@ -83,7 +82,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	if a.State != tidemill.JobRunning && a.State != tidemill.JobPaused {
 		delete(s.jobs, a.Job)
 		s.mu.Unlock()
-		if j != nil { // wake whoever waits for a round that will not come
+		if j != nil { // fail the requests that wait for a round that will never come
 			j.mu.Lock()
 			j.restore = func(uint64) {}
 			j.step(&core.Event{Kind: core.Assign, Seq: a.Seq, Generation: a.Generation + 1})
@@ -121,12 +120,13 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 		Kind: core.Assign, Seq: a.Seq, Generation: a.Generation, Epochs: epochs, Routes: a.Routes(), Shards: mine, Cut: order.Start(&a),
 	})
 	if n := len(j.owned); n != had {
-		s.cfg.Logger.Info("shards changed hands", "job", a.Job, "shards", n, "before", had, "assignment", a.Seq)
+		s.cfg.Logger.Info("shard ownership changed", "job", a.Job, "shards", n, "before", had, "assignment", a.Seq)
 	}
 }
 
-// reload drops the job's shards and, if loads is set, starts to restore those of an assignment. Nothing is answered from the old shards.
-// Their memory is freed first, as is that of an unfinished restore, so that the server never holds two states. The job's mu is held.
+// reload drops the job's shards and, if loads is set, starts to restore the shards of an assignment. No request is
+// answered from the old shards. Their memory, and that of an unfinished restore, is freed first, so that the server
+// never holds two states. The caller holds the job's mu.
 func (s *Server) reload(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
 	large, stopEarlier := j.tableBytes() >= largeTables, j.stopRestore
 	j.shards, j.owned = nil, nil
@@ -178,7 +178,7 @@ func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
 		j.mu.Lock()
 		g, _ := j.core.Generation()
 		if g == a.Generation && !wire.Transient(err) {
-			// It would fail again: whoever asks is told why, and the job fails with it.
+			// The error is permanent. Requests receive it from now on, which fails the job.
 			j.fault = fmt.Errorf("ps: restore snapshot %d: %w", a.Snapshot, err)
 			g = 0
 		}
@@ -246,12 +246,12 @@ func (s *Server) job(name string) (*job, error) {
 	j := s.jobs[name]
 	s.mu.Unlock()
 	if j == nil {
-		return nil, fmt.Errorf("ps: job %q has no shard here: %w", name, tidemill.ErrNotReady)
+		return nil, fmt.Errorf("ps: job %q has no shard on this server: %w", name, tidemill.ErrNotReady)
 	}
 	return j, nil
 }
 
-// own returns the job if this process may still act for it.
+// own returns the named job, or an error if this process has lost its session lease.
 func (s *Server) own(name string) (*job, error) {
 	if !s.cfg.Alive() {
 		return nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced)
@@ -386,7 +386,7 @@ func (s *Server) status(name string, withProgress bool) (wire.Status, error) {
 	return st, nil
 }
 
-// Jobs lists the jobs of which shards are here.
+// Jobs lists the jobs that have shards on this server.
 func (s *Server) Jobs() []string {
 	s.mu.Lock()
 	jobs := maps.Clone(s.jobs)
@@ -406,7 +406,7 @@ func (s *Server) Jobs() []string {
 // largeTables is the size in bytes from which a job's dropped tables are worth a garbage collection.
 const largeTables = 32 << 20
 
-// TableBytes returns the memory of the table rows that each job has here, without their indexes.
+// TableBytes returns the memory in bytes of each job's table rows on this server, not counting the indexes.
 func (s *Server) TableBytes() map[string]int64 {
 	s.mu.Lock()
 	jobs := maps.Clone(s.jobs)
@@ -420,7 +420,7 @@ func (s *Server) TableBytes() map[string]int64 {
 	return bytes
 }
 
-// tableBytes returns the memory of the job's table rows. mu is held.
+// tableBytes returns the memory in bytes of the job's table rows. The caller holds mu.
 func (j *job) tableBytes() (bytes int64) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
@@ -430,7 +430,7 @@ func (j *job) tableBytes() (bytes int64) {
 	return bytes
 }
 
-// Release frees the shards of all jobs. It is for a server whose Run has returned, and which takes no more requests.
+// Release frees the shards of all jobs. Call it only after Run has returned, when the server receives no more requests.
 func (s *Server) Release() {
 	var bytes int64
 	for _, n := range s.TableBytes() {

@@ -12,8 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// both runs a test on two servers in process and over gRPC. The job has two partitions at
-// least.
+// both runs a test on two servers, once in process and once over gRPC. The job has at least two partitions.
 func both(t *testing.T, f func(t *testing.T, w *work, c *cluster)) {
 	seed := uint64(0)
 	w := randomWork(t, seed, 0)
@@ -32,7 +31,7 @@ func (c *cluster) header(partition int, round int64) wire.Header {
 	return wire.Header{Job: c.asg.Job, Generation: c.asg.Generation, Partition: partition, Epoch: c.asg.Partitions[partition].Epoch, Round: round, Routes: c.asg.Routes()}
 }
 
-// members are all partitions.
+// members returns all partitions.
 func (w *work) members() (all []int) {
 	for p := range w.rows {
 		all = append(all, p)
@@ -40,7 +39,7 @@ func (w *work) members() (all []int) {
 	return all
 }
 
-// empty is a push for a partition that changes nothing.
+// empty returns a push for a partition that has no gradients.
 func (w *work) empty(c *cluster, partition int, round int64, rng tidemill.Range) *wire.PushRequest {
 	n := len(w.model.Layout.Tables)
 	return &wire.PushRequest{
@@ -49,13 +48,13 @@ func (w *work) empty(c *cluster, partition int, round int64, rng tidemill.Range)
 	}
 }
 
-// waiting calls f, which asks ps i for what it has to wait for, and returns once it waits.
+// waiting calls f, which sends a blocking request to server i, in a goroutine. It returns once the request is waiting.
 func waiting(c *cluster, i int, f func() error) <-chan error {
 	j, _ := c.servers[i].job(c.asg.Job)
-	before := j.asked()
+	before := j.callCount()
 	done := make(chan error, 1)
 	go func() { done <- f() }()
-	for j.asked() == before {
+	for j.callCount() == before {
 		select {
 		case err := <-done:
 			done <- err
@@ -67,14 +66,14 @@ func waiting(c *cluster, i int, f func() error) <-chan error {
 	return done
 }
 
-// asked returns how many calls the core has heard of.
-func (j *job) asked() uint64 {
+// callCount returns the number of calls that have reached the core.
+func (j *job) callCount() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.nextID
 }
 
-// TestKinds: errors keep their kind on the way.
+// TestKinds checks that errors reach the client with their kind intact.
 func TestKinds(t *testing.T) {
 	ctx := context.Background()
 	both(t, func(t *testing.T, w *work, c *cluster) {
@@ -108,7 +107,7 @@ func TestKinds(t *testing.T) {
 		if twice == 0 {
 			t.Error("no server has a block")
 		}
-		foreign := uint64(0) // an id of the other server
+		foreign := uint64(0) // an id that the other server owns
 		for tidemill.ShardOf(foreign, w.spec.Shards)%2 == 0 {
 			foreign++
 		}
@@ -165,7 +164,7 @@ func TestKinds(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// others pushes empty batches of four rows for all partitions but one, to the first ps.
+// others sends the first server an empty four-row push for every partition except but.
 func (w *work) others(c *cluster, round int64, but int) error {
 	for p := range w.rows {
 		if p != but {
@@ -177,8 +176,8 @@ func (w *work) others(c *cluster, round int64, but int) error {
 	return nil
 }
 
-// TestWaiting: a pull for the next round waits until the present one is applied; its caller
-// may give up, a rewind refuses it, and so does a job that ends.
+// TestWaiting checks that a pull for the next round waits until the current round is applied. The wait also ends if the
+// caller cancels, if the job is rewound, or if the job ends.
 func TestWaiting(t *testing.T) {
 	both(t, func(t *testing.T, w *work, c *cluster) {
 		tables := make([][]uint64, len(w.model.Layout.Tables))
@@ -235,15 +234,15 @@ func TestWaiting(t *testing.T) {
 	})
 }
 
-// TestMarkedThenWritten: training goes on as soon as a snapshot is marked, and nothing of what
-// follows gets into it.
+// TestMarkedThenWritten checks that training continues as soon as a snapshot is marked, and that later updates do not
+// enter the snapshot.
 func TestMarkedThenWritten(t *testing.T) {
 	ctx := context.Background()
 	both(t, func(t *testing.T, w *work, c *cluster) {
 		must(t, w.train(ctx, c, 0, 2, false))
 		want, _, _, err := w.snapshot(ctx, c, 1, 2)
 		must(t, err)
-		// Both servers have to mark before either may be trained further.
+		// Both servers must mark the snapshot before training continues on either.
 		marks := make(chan int, len(c.ps))
 		goOn := make(chan struct{})
 		got := make([]wire.Written, len(c.ps))
@@ -271,7 +270,7 @@ func TestMarkedThenWritten(t *testing.T) {
 				t.Errorf("ps %d: training went into a snapshot that was marked before", i)
 			}
 		}
-		// The images are let go: pages are changed in place again.
+		// The images have been released, so rows are updated in place again.
 		for _, s := range c.servers {
 			j, err := s.job("job")
 			must(t, err)
@@ -286,7 +285,7 @@ func TestMarkedThenWritten(t *testing.T) {
 	})
 }
 
-// TestReplyIsReused: a reply's buffers serve the next pull.
+// TestReplyIsReused checks that the next pull reuses the buffers of a reply.
 func TestReplyIsReused(t *testing.T) {
 	ctx := context.Background()
 	both(t, func(t *testing.T, w *work, c *cluster) {
@@ -318,7 +317,7 @@ func TestReplyIsReused(t *testing.T) {
 	})
 }
 
-// TestLostLease: a process that is no longer alive by its lease neither applies nor writes.
+// TestLostLease checks that a process that has lost its lease neither applies gradients nor writes snapshots.
 func TestLostLease(t *testing.T) {
 	ctx := context.Background()
 	w := randomWork(t, 1, 0)
@@ -350,7 +349,7 @@ func TestLostLease(t *testing.T) {
 	}
 }
 
-// TestCutOff: calls without a connection, or whose connection breaks, are ErrUnavailable.
+// TestCutOff checks that calls return ErrUnavailable if there is no connection or the connection breaks.
 func TestCutOff(t *testing.T) {
 	ctx := context.Background()
 	w := randomWork(t, 1, 0)
@@ -379,7 +378,8 @@ func TestCutOff(t *testing.T) {
 	}
 }
 
-// TestRun follows assignments from a channel, waits for restores and ends with the channel.
+// TestRun checks that Run follows the assignments from a channel, waits for restores, and returns when the channel is
+// closed.
 func TestRun(t *testing.T) {
 	ctx := context.Background()
 	w := randomWork(t, 1, 0)
@@ -408,7 +408,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestPartNames: what two members, or two generations, write never has the same name.
+// TestPartNames checks that different members or generations never write blobs with the same name.
 func TestPartNames(t *testing.T) {
 	ctx := context.Background()
 	w := randomWork(t, 2, 0)

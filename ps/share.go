@@ -11,29 +11,29 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// Shards share nothing, so what one request asks of several can be done at the same time while the
-// job's lock is held. Workers send ids in the order of their shards; then every shard's are
-// together, and a few cuts between shards give each processor its share.
+// Shards have no common state, so one request can process several shards in parallel while it holds the job's lock.
+// Workers send ids sorted by shard. Splitting the ids at a few shard boundaries therefore gives each processor its
+// share.
 
 const (
-	// shareRows is how many ids one share has at least: enough for the time that it takes to be far
-	// above that of waking somebody.
+	// shareRows is the minimum number of ids in a share. It makes the work of a share much larger than the cost of
+	// waking a goroutine.
 	shareRows = 256
-	// mostShares is how many shares there are at most, and sharesEach how many for each processor: one that comes
-	// late, or is slower, takes fewer of them.
-	mostShares = 32
+	// maxShares is the maximum number of shares, and sharesEach the maximum per processor. With several shares per
+	// processor, a late or slow processor simply takes fewer.
+	maxShares  = 32
 	sharesEach = 8
 )
 
-// shares are n parts of a table's ids: part i is ids[cuts[i]:cuts[i+1]]. Of what is written no shard has ids in two of them: there is
-// one part where the ids are not in the order of their shards, or few.
+// shares divides a table's ids into n parts; part i is ids[cuts[i]:cuts[i+1]]. For a write, no shard has ids in two
+// parts. There is only one part if the ids are few, or if the ids of a write are not sorted by shard.
 type shares struct {
 	n    int
-	cuts [mostShares + 1]int
+	cuts [maxShares + 1]int
 }
 
-// share appends the shares of each table's ids, of a job with v shards; written says that their rows are not only read. It may go over all
-// ids, so it is for the time before the job's lock is taken.
+// share appends the shares of each table's ids to to. v is the job's number of shards, and written is true if the rows
+// will be updated. share may scan all ids, so call it before taking the job's lock.
 func share(to []shares, tables [][]uint64, v int, written bool) []shares {
 	for _, ids := range tables {
 		to = append(to, shares{})
@@ -44,7 +44,7 @@ func share(to []shares, tables [][]uint64, v int, written bool) []shares {
 
 func (s *shares) find(ids []uint64, v int, written bool) {
 	s.n, s.cuts[1] = 1, len(ids)
-	most := min(mostShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
+	most := min(maxShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
 	if most < 2 {
 		return
 	}
@@ -53,7 +53,8 @@ func (s *shares) find(ids []uint64, v int, written bool) {
 	}
 	n := 1
 	for ; n < most; n++ {
-		// The next share begins with the next shard. Rows that are only read may be cut anywhere, so their order is not checked.
+		// The next share starts at the next shard boundary. A read may be split anywhere, so the order of its ids is
+		// not checked.
 		from := max(n*len(ids)/most, s.cuts[n-1]+1)
 		shard := tidemill.ShardOf(ids[from-1], v)
 		at := from + sort.Search(len(ids)-from, func(i int) bool { return tidemill.ShardOf(ids[from+i], v) > shard })
@@ -65,7 +66,7 @@ func (s *shares) find(ids []uint64, v int, written bool) {
 	s.n, s.cuts[n] = n, len(ids)
 }
 
-// byShard reports whether ids are in the order of their shards.
+// byShard reports whether ids are sorted by shard.
 func byShard(ids []uint64, v int) bool {
 	last, falls := 0, 0
 	for _, id := range ids {
@@ -75,10 +76,11 @@ func byShard(ids []uint64, v int) bool {
 	return falls >= 0
 }
 
-// together calls f for 0 to n-1, on as many goroutines as there are processors to run them, and
-// returns when all calls have. The caller's own does whatever no other has begun, so it never waits for one
-// that has not been given a processor. A panic of f is the caller's. Whoever finds the call in shared may help.
-func together(shared *atomic.Pointer[gang], n int, f func(i int)) {
+// parallel calls f(0) to f(n-1), on at most one goroutine per processor, and returns when all calls have returned. The
+// calling goroutine runs every call that no other has started, so it never waits for a goroutine that has not been
+// scheduled. A panic in f is raised again in the caller. The task group is published in shared, so that other
+// goroutines can help.
+func parallel(shared *atomic.Pointer[taskGroup], n int, f func(i int)) {
 	helpers := min(n, runtime.GOMAXPROCS(0)) - 1
 	if helpers < 1 {
 		for i := range n {
@@ -86,7 +88,7 @@ func together(shared *atomic.Pointer[gang], n int, f func(i int)) {
 		}
 		return
 	}
-	g := &gang{f: f, n: int32(n), done: make(chan struct{}), lanes: make([]lane, helpers+1)}
+	g := &taskGroup{f: f, n: int32(n), done: make(chan struct{}), lanes: make([]lane, helpers+1)}
 	shared.Store(g)
 	for range helpers {
 		go g.work()
@@ -99,37 +101,37 @@ func together(shared *atomic.Pointer[gang], n int, f func(i int)) {
 	}
 }
 
-// gang is a call of together. Its calls of f are in as many lanes as there are processors: one that has done its
-// own takes from the others'. A push touches the rows of the pull before it in the same order, so most of them are in
-// the caches of the processor that comes for them.
-type gang struct {
+// taskGroup is the state of one call of parallel. The tasks are divided into one lane per processor, and a goroutine
+// that has finished its lane steals from the others. A push updates the rows of the preceding pull in the same order,
+// so most of a lane's rows are still in its processor's cache.
+type taskGroup struct {
 	f        func(i int)
 	n        int32
 	lanes    []lane
 	ended    atomic.Int32
-	done     chan struct{} // closed when all have ended
+	done     chan struct{} // closed when all tasks have ended
 	panicked atomic.Pointer[any]
 }
 
-// lane is a contiguous part of a gang's calls.
+// lane is a contiguous range of the tasks of a taskGroup.
 type lane struct {
 	begun atomic.Int32
-	_     [60]byte // a cache line for each
+	_     [60]byte // pads each lane to its own cache line
 }
 
-// seats hold the lane that whoever runs on a processor begins with. A pool gives back what was put into it on the
-// same processor, nearly always.
+// startLanes gives each processor the lane that it works on first. It relies on sync.Pool almost always returning an
+// item to the processor that put it there.
 var (
-	seats = sync.Pool{New: func() any {
-		seat := int(seated.Add(1))
+	startLanes = sync.Pool{New: func() any {
+		seat := int(startLaneCount.Add(1))
 		return &seat
 	}}
-	seated atomic.Int32
+	startLaneCount atomic.Int32
 )
 
-func (g *gang) work() {
-	seat := seats.Get().(*int)
-	defer seats.Put(seat)
+func (g *taskGroup) work() {
+	seat := startLanes.Get().(*int)
+	defer startLanes.Put(seat)
 	lanes := len(g.lanes)
 	for k := range lanes {
 		l := (*seat + k) % lanes
@@ -147,17 +149,18 @@ func (g *gang) work() {
 	}
 }
 
-func (g *gang) call(i int) {
+func (g *taskGroup) call(i int) {
 	defer func() {
 		if p := recover(); p != nil {
-			kept := p // what escapes is allocated only here
+			kept := p // the copy escapes instead of p, so only a panic allocates
 			g.panicked.CompareAndSwap(nil, &kept)
 		}
 	}()
 	g.f(i)
 }
 
-// readTable is readRows, by shares. others calls of other are made beside them. mu is held.
+// readTable runs readRows on the shares in parallel. It also calls other(0) to other(others-1) as further tasks. The
+// caller holds mu.
 func (j *job) readTable(t int, dst []float32, ids []uint64, parts *shares, rows []int32, others int, other func(i int)) bool {
 	dim := j.model.Layout.Tables[t].Dim
 	var missing atomic.Bool
@@ -169,7 +172,8 @@ func (j *job) readTable(t int, dst []float32, ids []uint64, parts *shares, rows 
 	return !missing.Load()
 }
 
-// updateTable is updateRows, by shares. others calls of other are made beside them. mu is held.
+// updateTable runs updateRows on the shares in parallel. It also calls other(0) to other(others-1) as further tasks.
+// The caller holds mu.
 func (j *job) updateTable(t int, ids []uint64, parts *shares, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
 	dim := j.model.Layout.Tables[t].Dim
 	j.byShares(parts, others, other, func(lo, hi int) {
@@ -181,7 +185,8 @@ func (j *job) updateTable(t int, ids []uint64, parts *shares, grads []float32, r
 	})
 }
 
-// byShares calls f for each of parts, and other for 0 to others-1. mu is held.
+// byShares calls f for each of parts, and other(0) to other(others-1). The calls run in parallel if there are several
+// parts. The caller holds mu.
 func (j *job) byShares(parts *shares, others int, other func(i int), f func(lo, hi int)) {
 	n := parts.n
 	if n == 1 {
@@ -191,7 +196,7 @@ func (j *job) byShares(parts *shares, others int, other func(i int), f func(lo, 
 		}
 		return
 	}
-	together(&j.sharing, n+others, func(i int) {
+	parallel(&j.sharing, n+others, func(i int) {
 		if i < n {
 			f(parts.cuts[i], parts.cuts[i+1])
 		} else {
@@ -200,13 +205,13 @@ func (j *job) byShares(parts *shares, others int, other func(i int), f func(lo, 
 	})
 }
 
-// places are the row numbers that the last pull of each partition found, by table: its push names the
-// same ids in the same order, or of pages the first ones, and need not look them up again. They are hints: whoever uses one
-// compares the id.
-type places [][][]int32
+// rowHints holds the row numbers that the last pull found, indexed by partition and table. The following push has the
+// same ids in the same order (for a page table, a prefix of them), so it can skip the index lookup. A hint may be
+// outdated, so its user must compare the id.
+type rowHints [][][]int32
 
-// begin makes room for n ids of a table and returns it: what a pull finds goes there.
-func (p *places) begin(partition, t, n int) []int32 {
+// begin returns the buffer in which a pull of n ids from table t stores its row numbers.
+func (p *rowHints) begin(partition, t, n int) []int32 {
 	for len(*p) <= partition {
 		*p = append(*p, nil)
 	}
@@ -218,9 +223,9 @@ func (p *places) begin(partition, t, n int) []int32 {
 	return *rows
 }
 
-// of returns the row numbers for a push of n ids to a table with the given rule, or nil if the partition's last pull was of other
-// ids, as it is when a worker pulls for several lanes at once.
-func (p places) of(partition, t, n int, rule optim.Rule) []int32 {
+// forPush returns the row numbers for a push of n ids to a table with the given rule. It returns nil if the partition's
+// last pull was for other ids, as happens when a worker pulls for several lanes at once.
+func (p rowHints) forPush(partition, t, n int, rule optim.Rule) []int32 {
 	if partition >= len(p) || t >= len(p[partition]) {
 		return nil
 	}

@@ -30,8 +30,8 @@ type bigTable struct {
 	n      uint64
 }
 
-// newBigTable has n rows of 16 floats with Adagrad's state, as rows of a job have it: 128 bytes
-// of values and 8 of id.
+// newBigTable returns a table of n rows with 16 floats and Adagrad's state, as in a typical job. A row has 128 bytes of
+// values and 8 bytes of id.
 func newBigTable(n int) *bigTable {
 	r := optim.Adagrad{LR: 0.1, Initial: 0.1, Epsilon: 1e-10}
 	l := layout(r, 16, false, 0)
@@ -54,7 +54,7 @@ func (b *bigTable) touch(i uint64, grad []float32) {
 	b.shards[tidemill.ShardOf(id, len(b.shards))].apply(id, grad, 1, 0, 1)
 }
 
-// touchSome changes a share of all rows, at random.
+// touchSome updates a random fraction of all rows.
 func (b *bigTable) touchSome(rng *rand.Rand, share float64) {
 	grad := make([]float32, 16)
 	for i := range grad {
@@ -67,7 +67,7 @@ func (b *bigTable) touchSome(rng *rand.Rand, share float64) {
 	}
 }
 
-// snapshot captures and writes; stall is how long the lock was held.
+// snapshot captures the table and writes it. stall is the time for which the lock was held.
 func (b *bigTable) snapshot(t testing.TB, bucket *blob.Bucket, number int, committed bool) (part snapshot.Part, stall time.Duration) {
 	b.mu.Lock()
 	start := time.Now()
@@ -91,8 +91,7 @@ func (b *bigTable) snapshot(t testing.TB, bucket *blob.Bucket, number int, commi
 	return part, stall
 }
 
-// benchRows is 10 million, the size that the figures are stated for, or what TIDEMILL_BENCH_ROWS
-// says.
+// benchRows returns the value of TIDEMILL_BENCH_ROWS, or 10 million, the size used for the documented figures.
 func benchRows() int {
 	if n, err := strconv.Atoi(os.Getenv("TIDEMILL_BENCH_ROWS")); err == nil {
 		return n
@@ -100,16 +99,16 @@ func benchRows() int {
 	return 10_000_000
 }
 
-// BenchmarkSnapshot writes full and incremental snapshots of 10 million rows to a directory,
-// while 100,000 rows a second are trained on beside it. It reports
+// BenchmarkSnapshot writes full and incremental snapshots of 10 million rows to a directory, while 100,000 rows per
+// second are updated concurrently. It reports
 //
-//	full-MB/s      bytes of a full snapshot by time, fsync included
-//	dd-MB/s        the same bytes written to one file and flushed, in the same run
-//	delta-ratio    time of a snapshot after 1 % of the rows changed, at random, by that of a full one
-//	stall-p99-ms   how long the lock is held to capture
-//	apply-p99-us   how long one row's update waits and takes while a snapshot is written
-//	heap-ratio     most heap while writing, by the heap before; what waits for the garbage
-//	               collector counts, so run it with GOGC=20 to see what is in use
+//	full-MB/s      write speed of a full snapshot, including fsync
+//	dd-MB/s        speed of writing and flushing as many bytes to one file, in the same run
+//	delta-ratio    time of a snapshot after 1 % of the rows changed at random, relative to a full one
+//	stall-p99-ms   time for which a capture holds the lock
+//	apply-p99-us   latency of one row's update while a snapshot is written
+//	heap-ratio     peak heap while writing, relative to the heap before; this includes
+//	               uncollected garbage, so run with GOGC=20 to see the live heap
 func BenchmarkSnapshot(b *testing.B) {
 	big := newBigTable(benchRows())
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -161,7 +160,7 @@ func BenchmarkSnapshot(b *testing.B) {
 		for _, info := range part.Blobs {
 			bytes += info.Bytes
 		}
-		// What was trained beside the full snapshot goes into one that is not measured.
+		// The updates made during the full snapshot go into a snapshot that is not measured.
 		_, stall = big.snapshot(b, bucket, 2, true)
 		stalls = append(stalls, stall)
 		for n := range 3 {
@@ -189,8 +188,8 @@ func BenchmarkSnapshot(b *testing.B) {
 	b.ReportMetric(float64(max(peak, before.HeapAlloc))/float64(before.HeapAlloc), "heap-ratio")
 }
 
-// BenchmarkRestore loads a tenth of those rows from a directory into new tables, as a parameter server
-// does that takes over from one that died.
+// BenchmarkRestore loads a tenth of benchRows rows from a directory into new tables, as a parameter server does when it
+// replaces a failed one.
 func BenchmarkRestore(b *testing.B) {
 	big := newBigTable(benchRows() / 10)
 	bucket, err := fileblob.Open(b.TempDir(), fileblob.Options{})

@@ -28,7 +28,7 @@ const (
 	groupIDs = 512
 	// spanIDs is the number of ids that a span should have at least on average. It limits the groups in rounds of many small pushes.
 	spanIDs = 12
-	// parallelValues is the number of pushed dense values from which the blocks alone are worth several processors.
+	// parallelValues is the number of pushed dense values from which the blocks alone justify running in parallel.
 	parallelValues = 1 << 17
 )
 
@@ -50,9 +50,9 @@ type roundSum struct {
 	model   *model.Model
 	mean    bool         // gradients are weighted by their share of the round's examples
 	partial bool         // the model also has tables or tensors that are not summable
-	tables  []int        // the summable tables
-	rules   []optim.Rule // by tensor
-	blocks  [][]blockSum // by tensor and block; nil for a tensor that is not summable
+	tables  []int        // indexes of the summable tables
+	rules   []optim.Rule // optimizers, indexed by tensor
+	blocks  [][]blockSum // indexed by tensor and block; nil for a tensor that is not summable
 	task    func(i int)  // runTask, bound once because binding allocates
 
 	// The other fields describe the current round.
@@ -70,7 +70,7 @@ type term struct {
 
 // shardGroup lists the pushed ids of some consecutive shards.
 type shardGroup struct {
-	spans   [][]span // by table, in the order of the terms
+	spans   [][]span // indexed by table; each list is in the order of the terms
 	updated int      // number of distinct ids in all tables
 }
 
@@ -126,7 +126,7 @@ func (s *roundSum) apply(round []core.Effect) {
 	s.listIDs()
 	values := s.listBlocks()
 	if tasks := len(s.groups) + len(s.pushedBlocks); len(s.groups) > 1 || values >= parallelValues {
-		together(&j.sharing, tasks, s.task)
+		parallel(&j.sharing, tasks, s.task)
 	} else {
 		for i := range tasks {
 			s.runTask(i)
@@ -161,7 +161,7 @@ func (s *roundSum) listIDs() {
 			total += len(p.IDs[t])
 		}
 	}
-	groups := max(1, total/max(groupIDs, spanIDs*len(s.terms)*len(s.tables))) // at most
+	groups := max(1, total/max(groupIDs, spanIDs*len(s.terms)*len(s.tables))) // upper bound on the number of groups
 	shift := bits.Len(uint((v - 1) / groups))                                 // a group has 1<<shift shards
 	s.groups = resize(s.groups, (v-1)>>shift+1)
 	for i := range s.groups {
@@ -185,7 +185,7 @@ func (s *roundSum) listIDs() {
 
 // leadingGroup returns the group of the first id, and the number of leading ids that are in that group.
 func leadingGroup(ids []uint64, v, shift int) (group, n int) {
-	shift &= 63 // spares the loop a range check
+	shift &= 63 // lets the compiler omit a range check in the loop
 	group = tidemill.ShardOf(ids[0], v) >> shift
 	n = 1
 	for n < len(ids) && tidemill.ShardOf(ids[n], v)>>shift == group {
@@ -253,7 +253,7 @@ func (s *roundSum) updateTable(a *accumulator, t int, spans []span) int {
 	hinted := true
 	for _, sp := range spans {
 		p := s.terms[sp.term]
-		hints := s.job.places.of(p.Partition, t, len(p.IDs[t]), s.model.Sparse[t].Rule)
+		hints := s.job.rowHints.forPush(p.Partition, t, len(p.IDs[t]), s.model.Sparse[t].Rule)
 		if hints != nil {
 			hints = hints[sp.from:sp.end]
 		} else {
@@ -284,10 +284,10 @@ type accumulator struct {
 	slots     []int32 // hash table with linear probing: the position of an id in ids plus 1, or 0 for a free slot
 	distinct  int     // number of ids in the set
 	ids       []uint64
-	hints     []int32 // for each of ids, the row number that a pull found (see places)
+	hints     []int32 // for each of ids, the row number that a pull found (see rowHints)
 	positions []int32 // for each inserted id, repeated ones too, its position in ids
 	sums      []float32
-	products  []float32 // result of scaled
+	products  []float32 // buffer for the result of the method scaled
 	ones      []float32
 }
 
@@ -311,8 +311,9 @@ func (a *accumulator) insert(ids []uint64, hints []int32) {
 	}
 }
 
-// insertIDs adds ids to the n ids of set, writes their positions, and returns the new size. Whether an id is new cannot be
-// predicted, so the loop avoids that branch: it stores every id behind the set, and lets a free slot stand for that position.
+// insertIDs adds ids to the n ids of set, writes their positions, and returns the new size. The processor cannot
+// predict whether an id is new, so the loop avoids that branch. It stores every id at set[n], and treats a free slot as
+// pointing to that position.
 func insertIDs(positions []int32, ids []uint64, slots []int32, set []uint64, n int) int {
 	positions = positions[:len(ids)]
 	mask := uint64(len(slots) - 1)
@@ -333,7 +334,7 @@ func insertIDs(positions []int32, ids []uint64, slots []int32, set []uint64, n i
 	return n
 }
 
-// zero starts n sums.
+// zero resets the accumulator to n sums of 0.
 func (a *accumulator) zero(n int) {
 	a.sums = resize(a.sums, n)
 	clear(a.sums)

@@ -4,8 +4,8 @@ package ps
 
 import "testing"
 
-// With one processor a summed round allocates nothing; with several, together does. The race detector would make
-// the pools drop their contents.
+// With one processor a summed round allocates nothing; with several, the function parallel allocates. The race detector
+// would make the pools drop their contents.
 func TestSumDoesNotAllocate(t *testing.T) {
 	m := sumModel(t, 3, "architecture: {kind: deepfm, dim: 8, hidden: [4]}\ntrain: {reduction: mean}")
 	j := sumJob(m, 64)

@@ -265,7 +265,7 @@ func gradientOf(t *testing.T, j *job, partition int, rec arrow.RecordBatch) *wir
 	var reply wire.PullReply
 	pullFor(t, j, req, &reply)
 	params := engine.Params{Rows: reply.Rows}
-	for k := range m.Layout.Tensors { // of one block each
+	for k := range m.Layout.Tensors { // each tensor has a single block
 		params.Dense = append(params.Dense, j.block(k, 0).Weight)
 	}
 	res := m.Engine.NewStepper().Step(&in, look, &params)
@@ -400,7 +400,7 @@ func TestSumByRule(t *testing.T) {
 				for _, p := range round {
 					for _, grads := range p.Grads {
 						for i := range grads {
-							grads[i] = 2000 * (grads[i] + 0.5) // beyond the memory of a tally, where the order matters
+							grads[i] = 2000 * (grads[i] + 0.5) // exceeds the tally's Memory, so the order of the pushes matters
 						}
 					}
 				}

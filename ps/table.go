@@ -10,38 +10,38 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// table is one shard's part of a sparse table: rows by id, collision-free, growing. It
-// belongs to whoever holds the lock of its job.
+// table is one shard's part of a sparse table. It maps each id to its own row and grows on demand. The job's lock
+// guards it.
 type table struct {
 	cells
 	holes
-	index  index
-	layout snapshot.TableLayout
-	decay  float64 // of averages
-	rule   optim.Rule
-	seed   uint64
-	name   uint64
-	most   int // rows admitted; 0: no bound
-	// admission says which ids get a row; nil: all do.
+	index   index
+	layout  snapshot.TableLayout
+	decay   float64 // decay of the weight averages
+	rule    optim.Rule
+	seed    uint64
+	name    uint64
+	maxRows int // maximum number of rows in this shard; 0 means no limit
+	// admission decides which ids get a row. If it is nil, all ids do.
 	admission *admission
 
-	// overflow counts look-ups for training that found the table full; they share the row
-	// sparse.FallbackID, which lies outside the bound.
-	overflow int64
-	fallback uint64 // id of the fallback row
-	fresh    []float32
-	rounding uint64 // key of the randomness that weights are rounded by
-	watchers []*changes
-	images   []*image // captured and not yet released
-	since    since    // what changed since the last snapshot
-	news     *changes // what changed since the last delta; nil: nobody asks
+	// overflow counts the updates of new ids that found the table full. These ids share the row sparse.FallbackID,
+	// which does not count towards the row limit.
+	overflow   int64
+	fallback   uint64 // id of the fallback row
+	fresh      []float32
+	rounding   uint64 // seed for the stochastic rounding of weights
+	watchers   []*changes
+	images     []*image // images that were captured and not yet released
+	since      since    // changes since the last snapshot
+	sinceDelta *changes // changes since the last delta; nil if no deltas are being requested
 }
 
-// newTable returns the empty table of one of v shards.
+// newTable returns an empty table for one of v shards.
 func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed uint64, shard, v int) *table {
 	format, ok := quant.Parse(layout.Values)
 	if !ok {
-		panic("ps: a table's values are " + layout.Values + ", which its spec was to refuse")
+		panic("ps: unknown table value format " + layout.Values + ", which spec validation should have rejected")
 	}
 	t := &table{
 		cells: newCells(layout.Width(), layout.Dim, format), index: newIndex(),
@@ -51,29 +51,29 @@ func newTable(layout snapshot.TableLayout, rule optim.Rule, decay float64, seed 
 	t.rounding = tidemill.Mix(seed^0xa54ff53a5f1d36f1) ^ t.name
 	t.admission = newAdmission(layout.Admit, seed, t.name, v)
 	if layout.MaxRows > 0 {
-		t.most = int(max(1, layout.MaxRows/int64(v)))
+		t.maxRows = int(max(1, layout.MaxRows/int64(v)))
 	}
 	return t
 }
 
-// track notes what becomes of rows from now on in c, until untrack.
+// track records all further changes to the table's rows in c, until untrack is called.
 func (t *table) track(c *changes) { t.watchers = append(t.watchers, c) }
 
 func (t *table) untrack(c *changes) {
 	t.watchers = slices.DeleteFunc(t.watchers, func(w *changes) bool { return w == c })
 }
 
-// rows returns how many rows there are.
+// rows returns the number of rows.
 func (t *table) rows() int { return t.n - t.dead.len() }
 
 // find returns the row number of id, or -1.
 func (t *table) find(id uint64) int { return t.index.find(&t.cells, id, tidemill.Mix(id)) }
 
-// read copies the weights of id, whose row number is row, to dst [dim] and inserts nothing: an
-// unknown id (row -1) has its initial weights, or the fallback row's when the table is full.
+// read copies the weights of id, whose row number is row, to dst [dim]. It inserts nothing. An unknown id (row -1)
+// reads as its initial weights, or as the fallback row if the table is full.
 func (t *table) read(dst []float32, id uint64, row int) {
 	if row < 0 && t.layout.Lasts > 0 {
-		t.blank(dst)
+		t.missingPage(dst)
 		return
 	}
 	if row < 0 && t.full() {
@@ -87,14 +87,14 @@ func (t *table) read(dst []float32, id uint64, row int) {
 	t.unpack(dst, row)
 }
 
-// full reports whether there are as many rows as are admitted, the fallback row not counted.
+// full reports whether the table has reached its row limit. The fallback row does not count.
 func (t *table) full() bool {
 	n := t.rows()
-	return t.most > 0 && (n > t.most || n == t.most && t.find(t.fallback) < 0)
+	return t.maxRows > 0 && (n > t.maxRows || n == t.maxRows && t.find(t.fallback) < 0)
 }
 
-// admit returns the id whose row a gradient of id goes to, the id itself or that of the fallback row,
-// and the number of that row, -1 if it is to be inserted. It is false if the id gets none.
+// admit selects the row that receives a gradient for id. It returns id itself or the id of the fallback row, and the
+// row number, which is -1 if the row must be inserted. It returns false if admission control rejects the id.
 func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
 	if row >= 0 || t.layout.Lasts > 0 {
 		return id, row, true
@@ -110,9 +110,8 @@ func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
 	return id, row, true
 }
 
-// update updates the row of id, whose number is row, by gradient grad [dim] of a batch of k
-// examples after before examples of the job. A row of -1 is inserted, if the id is admitted: it
-// must not be there.
+// update applies the gradient grad [dim] to the row of id, whose number is row. The batch has k examples, and the job
+// trained before examples earlier. If row is -1, the id must not be in the table, and it is inserted if it is admitted.
 func (t *table) update(id uint64, row int, grad []float32, scale float32, before, k int64) {
 	id, row, ok := t.admit(id, row, before)
 	if !ok {
@@ -137,7 +136,7 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 		t.format.Round(w, t.rounding^tidemill.Mix(id+uint64(before)*0x9e3779b97f4a7c15))
 	}
 	if t.layout.Average {
-		t.pass(r, before, k)
+		t.advanceAverage(r, before, k)
 	}
 	if fresh {
 		t.add(id, r)
@@ -146,22 +145,24 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 	}
 }
 
-// pass lets a batch of k examples after before others pass for the average of row r, which was just updated. The
-// fallback row may be updated several times by one batch, whose examples pass once.
-func (t *table) pass(r []float32, before, k int64) {
+// advanceAverage advances the weight average of the just-updated row r to the end of a batch of k examples, which
+// follows before earlier examples. One batch may update the fallback row several times, but its examples are counted
+// only once.
+func (t *table) advanceAverage(r []float32, before, k int64) {
 	now := before + k
 	catchUp(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.At(r))))
 	t.layout.PutAt(r, uint64(now))
 }
 
-// catchUp lets n examples pass during which the weight stayed w.
+// catchUp advances the average avg by n examples during which the weights stayed at w.
 func catchUp(avg, w []float32, decay float64, n int64) {
 	if n > 0 {
 		snapshot.CatchUp(avg, w, avg, decay, uint64(n))
 	}
 }
 
-// initial returns a row with initial weights and an average that equals them, until the next call.
+// initial returns a new row for id, with initial weights and an average equal to them. The result is valid until the
+// next call.
 func (t *table) initial(id uint64, examples int64) []float32 {
 	r := t.fresh
 	clear(r)
@@ -175,15 +176,15 @@ func (t *table) initial(id uint64, examples int64) []float32 {
 	return r
 }
 
-// remove takes a row away. Whoever watches the table learns of it, and images keep it.
+// remove deletes a row. Watchers record the removal, and existing images still contain the row.
 func (t *table) remove(row int) {
 	id := t.id(row)
 	t.since.removed(t, row, id)
 	for _, c := range t.watchers {
 		c.removed(row, id)
 	}
-	if t.news != nil {
-		t.news.removed(row, id)
+	if t.sinceDelta != nil {
+		t.sinceDelta.removed(row, id)
 	}
 	t.index.remove(tidemill.Mix(id), row)
 	t.dead.add(row)
@@ -194,7 +195,7 @@ func (t *table) remove(row int) {
 	}
 }
 
-// add appends a row as it is; id must be new.
+// add inserts a row with the given values and returns its number. id must not be in the table.
 func (t *table) add(id uint64, values []float32) int {
 	var row int
 	if last := len(t.free) - 1; last >= 0 {
@@ -207,8 +208,8 @@ func (t *table) add(id uint64, values []float32) int {
 	t.store(row, values)
 	t.index.insert(&t.cells, tidemill.Mix(id), row)
 	t.since.inserted(row)
-	if t.news != nil {
-		t.news.rows.add(row)
+	if t.sinceDelta != nil {
+		t.sinceDelta.rows.add(row)
 	}
 	for _, c := range t.watchers {
 		c.rows.add(row)
@@ -216,18 +217,19 @@ func (t *table) add(id uint64, values []float32) int {
 	return row
 }
 
-// plain reports whether a row that is there, and changed since the last snapshot, may be updated without telling anybody.
+// plain reports whether an existing row that is already marked as changed since the last snapshot can be updated
+// without further bookkeeping.
 func (t *table) plain() bool {
 	return len(t.watchers)+len(t.images)+t.dead.len() == 0 && !t.layout.Uses && !t.layout.Average
 }
 
-// writable returns a row for writing: whoever watches the table learns that the row changes,
-// and images of it keep what it was.
+// writable returns the values of a row for modification. It marks the row as changed for all watchers, and saves its
+// old values in all images.
 func (t *table) writable(row int) []float32 {
 	r := t.row(row)
 	t.since.changed(t, row, r)
-	if t.news != nil {
-		t.news.rows.add(row)
+	if t.sinceDelta != nil {
+		t.sinceDelta.rows.add(row)
 	}
 	for _, c := range t.watchers {
 		c.rows.add(row)

@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// tableJob is a job of one table in 64 shards, without its core: what a pull or a push does under
-// the lock.
+// tableJob returns a job with one table in 64 shards and no core. It serves to measure the work that a pull or push
+// does under the lock.
 func tableJob(l snapshot.TableLayout, r optim.Rule) *job {
 	j := &job{model: &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}}
 	for s := range tidemill.DefaultShards {
@@ -29,7 +29,7 @@ func tableJob(l snapshot.TableLayout, r optim.Rule) *job {
 	return j
 }
 
-// tableRows is how many rows are resident: 2 million, or what TIDEMILL_TABLE_ROWS says.
+// tableRows returns the number of rows in the table: the value of TIDEMILL_TABLE_ROWS, or 2 million.
 func tableRows() int {
 	if n, err := strconv.Atoi(os.Getenv("TIDEMILL_TABLE_ROWS")); err == nil {
 		return n
@@ -37,11 +37,11 @@ func tableRows() int {
 	return 2_000_000
 }
 
-// batchRows of a batch: 512 examples of 26 features.
+// drawn is the number of ids drawn for a batch: 512 examples with 26 features each.
 const drawn = 512 * 26
 
-// idBatches returns batches of the distinct ids among drawn ones, in the order of their shards as
-// workers send them, and how many ids they hold.
+// idBatches draws batches of ids, removes duplicates, and sorts each batch by shard as workers do. It also returns the
+// total number of ids.
 func idBatches(n int, draw func() uint64) (batches [][]uint64, total int) {
 	for range 64 {
 		seen := make(map[uint64]bool, drawn)
@@ -60,8 +60,7 @@ func idBatches(n int, draw func() uint64) (batches [][]uint64, total int) {
 	return batches, total
 }
 
-// cpu is the time that the processors have spent on this process: what others do beside it does
-// not count.
+// cpu returns the processor time that this process has used. Other processes on the machine do not affect it.
 func cpu(t testing.TB) time.Duration {
 	var u syscall.Rusage
 	must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
@@ -77,16 +76,16 @@ func gauge(name string) float64 {
 	return s[0].Value.Float64()
 }
 
-// BenchmarkTable pulls and pushes batches of distinct ids, drawn by a Zipf law or evenly, from and
-// to a table that holds 2 million rows (TIDEMILL_TABLE_ROWS) already. It reports
+// BenchmarkTable pulls and pushes batches of distinct ids, drawn from a Zipf or uniform distribution. The table already
+// holds 2 million rows (TIDEMILL_TABLE_ROWS). The benchmark reports
 //
-//	rows/cpu-s      rows pulled plus rows pushed by second of processor time
-//	pull-ns, push-ns  processor time by row
-//	insert-ns       likewise, when the table was filled
-//	B/row, ratio    memory in use by row, and by the size of key, values and state
-//	ptrs/krow       pointers that the garbage collector follows, by thousand rows
-//	moved           most entries of the index that one insertion moved
-//	gc-%            share of the processors' time that the garbage collector took while pulling and pushing
+//	rows/cpu-s        rows pulled plus rows pushed, per second of processor time
+//	pull-ns, push-ns  processor time per row
+//	insert-ns         processor time per row while the table was being filled
+//	B/row, ratio      memory per row, in bytes and relative to the size of key, values and state
+//	ptrs/krow         pointers that the garbage collector follows, per thousand rows
+//	moved             largest number of index entries that one insertion moved
+//	gc-%              the garbage collector's share of processor time during pulls and pushes
 func BenchmarkTable(b *testing.B) {
 	adagrad := optim.Adagrad{LR: 0.05, Initial: 0.1, Epsilon: 1e-10}
 	ftrl := optim.FTRL{Alpha: 0.1, Beta: 1}
@@ -130,8 +129,8 @@ func benchTable(b *testing.B, dim int, r optim.Rule, values, draw string) {
 	moved, pointers := 0, 0
 	for _, s := range j.shards {
 		t := s.tables[0]
-		moved = max(moved, t.index.most)
-		pointers += len(t.Chunks) + len(t.index.dir) + 8 // and those of a table itself
+		moved = max(moved, t.index.maxMoved)
+		pointers += len(t.Chunks) + len(t.index.dir) + 8 // 8 stands for the pointers in the table struct itself
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	next := func() uint64 { return rng.Uint64N(uint64(n)) }

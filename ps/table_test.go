@@ -38,7 +38,7 @@ func layout(r optim.Rule, dim int, average bool, most int64) snapshot.TableLayou
 	}
 }
 
-// naive is a table as its contract describes it: a map, each row copied before it changes.
+// naive is a reference implementation of a table: a map whose rows are copied before they change.
 type naive struct {
 	layout  snapshot.TableLayout
 	rule    optim.Rule
@@ -77,14 +77,14 @@ func (m *naive) apply(seed, id uint64, grad []float32, before, k int64) {
 	m.rows[id] = r
 }
 
-// weights and apply do for one id what a pull and a push do for many.
+// weights and apply are the equivalents of a pull and a push for a single id.
 func (t *table) weights(dst []float32, id uint64) { t.read(dst, id, t.find(id)) }
 
 func (t *table) apply(id uint64, grad []float32, scale float32, before, k int64) {
 	t.update(id, t.find(id), grad, scale, before, k)
 }
 
-// all yields the ids of an image and their rows; a row's slice is used again. It takes the lock.
+// all yields the ids and rows of an image, reusing the row slice. It takes the table's lock.
 func (m *image) all() iter.Seq2[uint64, []float32] {
 	return func(yield func(uint64, []float32) bool) {
 		values := make([]float32, m.width)
@@ -96,7 +96,8 @@ func (m *image) all() iter.Seq2[uint64, []float32] {
 	}
 }
 
-// same compares an image with what it should hold; "" means that it does.
+// same compares an image with the expected rows. It returns "" if they are equal, and otherwise describes the
+// difference.
 func same(img *image, want map[uint64][]float32) string {
 	got := 0
 	for id, row := range img.all() {
@@ -111,7 +112,7 @@ func same(img *image, want map[uint64][]float32) string {
 	return ""
 }
 
-// TestImagesAreCopiedTogether: a snapshot and a handover of one table read its rows at the same time.
+// TestImagesAreCopiedTogether checks that a snapshot and a handover can read the rows of one table concurrently.
 func TestImagesAreCopiedTogether(t *testing.T) {
 	for _, values := range quant.Names() {
 		l := layout(optim.SGD{}, 8, false, 0)
@@ -142,8 +143,8 @@ func TestImagesAreCopiedTogether(t *testing.T) {
 	}
 }
 
-// TestTableAndItsImages applies random gradients, captures and releases in random order. The
-// table must equal a map, and every image must stay what the table was when it was captured.
+// TestTableAndItsImages applies random gradients, captures and releases in random order. The table must equal a
+// reference map, and every image must keep the rows from the time of its capture.
 func TestTableAndItsImages(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		seed := rapid.Uint64().Draw(r, "seed")
@@ -232,14 +233,14 @@ func TestTableAndItsImages(t *testing.T) {
 	})
 }
 
-// TestTableGrows: every one of many rows stays where its id finds it.
+// TestTableGrows checks that every row can still be found by its id after many insertions.
 func TestTableGrows(t *testing.T) {
 	r := optim.SGD{LR: 1}
 	tab := newTable(layout(r, 1, false, 0), r, 0, 7, 0, 64)
 	const n = 20_000
 	ids := make([]uint64, n)
 	for i := range ids {
-		ids[i] = uint64(i) << 40 // ids that differ in their upper bits alone
+		ids[i] = uint64(i) << 40 // ids that differ only in their upper bits
 		before := make([]float32, 1)
 		tab.weights(before, ids[i])
 		tab.apply(ids[i], []float32{before[0] - float32(i)}, 1, 0, 1)
@@ -255,8 +256,8 @@ func TestTableGrows(t *testing.T) {
 	}
 }
 
-// TestFullTable: ids that come once the table is full share one row that lies outside the
-// bound, and the rows that are there stay their own.
+// TestFullTable checks that new ids share the fallback row once the table is full. The fallback row does not count
+// towards the limit, and existing ids keep their own rows.
 func TestFullTable(t *testing.T) {
 	r := optim.SGD{LR: 1}
 	tab := newTable(layout(r, 2, false, 30), r, 0, 3, 0, 10) // three rows in this shard
@@ -286,8 +287,8 @@ func TestFullTable(t *testing.T) {
 	}
 }
 
-// A row that goes makes room for another one: the shared row takes no place.
-// A batch's examples pass once for the average of the shared row, however many of its ids share it.
+// The examples of a batch count only once in the average of the fallback row, however many of the batch's ids share
+// that row.
 func TestAverageOfTheSharedRow(t *testing.T) {
 	const decay, k = 0.9, 4
 	r := optim.SGD{LR: 1}
@@ -306,6 +307,7 @@ func TestAverageOfTheSharedRow(t *testing.T) {
 	}
 }
 
+// Removing a row from a full table frees a place for another id. The fallback row does not count.
 func TestFullTableHasRoomAgain(t *testing.T) {
 	r := optim.SGD{LR: 1}
 	tab := newTable(layout(r, 2, false, 2), r, 0, 3, 0, 1)
@@ -325,8 +327,8 @@ func TestFullTableHasRoomAgain(t *testing.T) {
 	}
 }
 
-// TestPullLeavesNoTrace: what a pull gives for an unknown id is what training begins with, for
-// every optimizer, and pulling changes no bit of what would be written.
+// TestPullLeavesNoTrace checks, for every optimizer, that a pull of an unknown id returns the weights that training
+// starts from, and that pulling changes no stored bit.
 func TestPullLeavesNoTrace(t *testing.T) {
 	for _, c := range choices {
 		r := rule(t, c)
@@ -350,8 +352,7 @@ func TestPullLeavesNoTrace(t *testing.T) {
 	}
 }
 
-// TestAverages: rows and blocks catch up lazily, and get where a loop over every example
-// would.
+// TestAverages checks that the lazily updated averages of rows and blocks equal those of a loop over every example.
 func TestAverages(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		seed := rapid.Uint64().Draw(rt, "seed")
@@ -397,7 +398,7 @@ func TestAverages(t *testing.T) {
 			slow(&blkAvg, blk.Weight, k)
 			examples += k
 		}
-		// What was not touched at the end catches up when it is read.
+		// The average of a row that the last batches did not update is advanced when it is read.
 		if known {
 			row := tab.row(tab.find(id))
 			got := make([]float32, 2)
@@ -418,8 +419,8 @@ func TestAverages(t *testing.T) {
 	})
 }
 
-// TestBlockImages: a block that was captured does not change, and one that was not is changed
-// in place.
+// TestBlockImages checks that the captured values of a block do not change, and that a block that was not captured is
+// updated in place.
 func TestBlockImages(t *testing.T) {
 	for _, average := range []bool{false, true} {
 		r := rule(t, tidemill.OptimizerChoice{Kind: tidemill.Adam})
@@ -460,7 +461,7 @@ func TestBlockImages(t *testing.T) {
 	}
 }
 
-// oneTensor is a model of one dense tensor.
+// oneTensor returns a model with one dense tensor.
 func oneTensor(l snapshot.TensorLayout, r optim.Rule, seed uint64) *model.Model {
 	return &model.Model{
 		Spec: &tidemill.Spec{Seed: seed}, Layout: snapshot.Layout{Tensors: []snapshot.TensorLayout{l}}, Dense: model.Optimizer{Rule: r},

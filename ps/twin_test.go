@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// seeds is how many random jobs each comparison runs.
+// seeds is the number of random jobs in each comparison.
 const seeds = 8
 
-// ending is all that a job leaves behind.
+// ending is the final state of a job.
 type ending struct {
 	digest   snapshot.Digest
 	home     wire.Home
@@ -51,8 +51,8 @@ func (w *work) end(t *testing.T, c *cluster, number int64) ending {
 	return e
 }
 
-// TestTwoWaysSameAnswer trains random jobs in process and over gRPC, on one to three servers,
-// with the partitions racing each other: all must end in the same bits.
+// TestTwoWaysSameAnswer trains random jobs in process and over gRPC, on one to three servers, with concurrent
+// partitions. All runs of a job must end with the same bits.
 func TestTwoWaysSameAnswer(t *testing.T) {
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestTwoWaysSameAnswer(t *testing.T) {
 	}
 }
 
-// TestAsynchronous does the same without rounds, in one fixed order.
+// TestAsynchronous is like TestTwoWaysSameAnswer for asynchronous training, with the pushes in a fixed order.
 func TestAsynchronous(t *testing.T) {
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -109,9 +109,8 @@ func TestAsynchronous(t *testing.T) {
 	}
 }
 
-// TestRestore takes a snapshot while training goes on, throws everything away, and goes on
-// from the snapshot on another number of servers: the end must be that of a job to which
-// nothing happened.
+// TestRestore takes a snapshot during training, discards all state, and resumes from the snapshot on a different number
+// of servers. The result must equal that of an uninterrupted job.
 func TestRestore(t *testing.T) {
 	ctx := context.Background()
 	for seed := range uint64(seeds) {
@@ -132,7 +131,7 @@ func TestRestore(t *testing.T) {
 				err      error
 			}
 			snapped := make(chan taken, 1)
-			go func() { // asked for before its cut is reached
+			go func() { // request the snapshot before training reaches its cut
 				var s taken
 				s.parts, _, s.examples, s.err = w.snapshot(ctx, c, 1, half)
 				snapped <- s
@@ -140,7 +139,7 @@ func TestRestore(t *testing.T) {
 			must(t, w.train(ctx, c, 0, half, remote))
 			s := <-snapped
 			must(t, s.err)
-			must(t, w.train(ctx, c, half, w.last(), remote)) // of no consequence
+			must(t, w.train(ctx, c, half, w.last(), remote)) // the restore discards this training
 
 			chain, err := snapshot.Snapshots(bucket, c.asg.Job)
 			must(t, err)
@@ -159,7 +158,8 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// withoutOverflow: the count of look-ups that found a table full begins anew with a restore.
+// withoutOverflow clears the count of ids that found a table full, so that runs with and without a restore can be
+// compared.
 func withoutOverflow(e ending) ending {
 	e.overflow = 0
 	return e

@@ -9,14 +9,15 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// narrowDim is how many weights a row has at most for several rows to be updated by one call of the
-// optimizer: its vectors, which a wide row fills by itself, are filled by the rows of a block.
+// narrowDim is the largest number of weights per row for which several rows are packed into one call of the optimizer.
+// A wide row fills the SIMD vectors by itself, but narrow rows must be combined to fill them.
 const narrowDim = 4
 
-// narrowGroups is how many groups of state the optimizers have that update values one by one.
+// narrowGroups is the largest number of state values per weight among the optimizers that update each weight
+// independently.
 const narrowGroups = 2
 
-// updates are gradients of one push for rows of a table, gathered until apply.
+// updates buffers the gradients of one push for the rows of a table until apply is called.
 type updates struct {
 	dim, groups int
 	narrow      bool
@@ -24,44 +25,46 @@ type updates struct {
 	before, k   int64
 
 	moved   bool // an insertion has moved rows since they were looked up
-	n       int  // rows gathered
+	n       int  // number of buffered rows
 	tables  [blockRows]*table
 	rows    [blockRows]int
-	weights [blockRows]*float32 // of each row, which its state follows
+	weights [blockRows]*float32 // start of each row: its weights, followed by its state
 	grads   [blockRows]*float32
-	taken   [takenWords]uint64 // a bit for each row gathered, by slot
+	taken   [takenWords]uint64 // bit set of the slots of the buffered rows
 
-	// Narrow rows as one wide one: the weights of all, then each group of their state.
+	// wide holds narrow rows packed as one wide row: first the weights of all rows, then each group of their state.
 	wide [blockRows * narrowDim * (1 + narrowGroups)]float32
 	g    [blockRows * narrowDim]float32
 }
 
-// takenWords is how large the set of slots is: so many that few of a block's rows share one by chance.
+// takenWords is the size of the bit set updates.taken. It is large enough that the rows of a block rarely share a slot.
 const takenWords = 64
 
-// slot returns the slot of a row, a word and a bit.
+// slot returns the position of a row in updates.taken, as a word index and a bit mask.
 func (t *table) slot(row int) (word int, bit uint64) {
-	at := uint(row) + 67*uint(^t.fallback) // which counts the shards
+	at := uint(row) + 67*uint(^t.fallback) // ^t.fallback differs by shard, which spreads equal row numbers
 	return int(at >> 6 % takenWords), 1 << (at & 63)
 }
 
 var updatesPool = sync.Pool{New: func() any { return &updates{} }}
 
-// newUpdates returns where to gather gradients for tab and its like in other shards, or nil when rows
-// are updated one by one because they are packed. Whoever gets it releases it.
+// newUpdates returns a buffer for gradients of tab and of the same table in other shards. It returns nil if the rows
+// are packed, because those are updated one by one. The caller must release the buffer.
 func newUpdates(tab *table, scale float32, before, k int64) *updates {
 	if tab.format != quant.Float32 {
 		return nil
 	}
 	u := updatesPool.Get().(*updates)
 	u.dim, u.groups, u.scale, u.before, u.k = tab.dim, tab.rule.StateLen(1), scale, before, k
-	// Other optimizers have state that belongs to the row as a whole.
+	// Rows can be packed only if the optimizer's state is per weight. Some optimizers have state for the row as a
+	// whole.
 	u.narrow = u.dim <= narrowDim && u.groups <= narrowGroups && tab.rule.StateLen(2) == 2*u.groups
-	u.n, u.taken, u.moved = 0, [takenWords]uint64{}, false // a push that panicked leaves some
+	u.n, u.taken, u.moved = 0, [takenWords]uint64{}, false // a push that panicked may have left rows in the buffer
 	return u
 }
 
-// release gives u back, without a hold on any table: that may be one of gigabytes that its job has dropped.
+// release returns u to the pool. It first clears all references to tables, which could otherwise keep gigabytes alive
+// after a job has dropped them.
 func (u *updates) release() {
 	clear(u.tables[:])
 	clear(u.weights[:])
@@ -69,7 +72,8 @@ func (u *updates) release() {
 	updatesPool.Put(u)
 }
 
-// add notes a gradient [dim] for the row of id, whose number is row, as table.update would apply it.
+// add buffers a gradient [dim] for the row of id, whose number is row. The final result is the same as that of
+// table.update.
 func (u *updates) add(t *table, id uint64, row int, grad []float32) {
 	id, row, ok := t.admit(id, row, u.before)
 	if !ok {
@@ -97,13 +101,13 @@ func (u *updates) add(t *table, id uint64, row int, grad []float32) {
 	u.n++
 }
 
-// addPlain is add for the first of ids that need nothing but the optimizer: t is plain, their rows are there, with weights
-// where they were looked up, and known to have changed. It returns how many those are.
+// addPlain is a fast path of add. It handles the leading ids whose rows exist, have not moved since the lookup, and are
+// already marked as changed. t.plain() must be true. It returns the number of ids handled.
 func (u *updates) addPlain(t *table, ids []uint64, rows []int32, weights []*float32, grads []float32) int {
 	n := kernel.ProbeMarked(weights, ids, rows, t.since.rows.words)
-	if t.news != nil {
+	if t.sinceDelta != nil {
 		for _, row := range rows[:n] {
-			t.news.rows.add(int(row))
+			t.sinceDelta.rows.add(int(row))
 		}
 	}
 	if n > 0 && !u.narrow {
@@ -127,7 +131,7 @@ func (u *updates) addPlain(t *table, ids []uint64, rows []int32, weights []*floa
 	return n
 }
 
-// insert adds the row of id to t. The rows gathered are found again if that moved them.
+// insert adds a row for id to t. If that moves the table's storage, it refreshes the pointers to the buffered rows.
 func (u *updates) insert(t *table, id uint64) int {
 	at := t.first()
 	row := t.add(id, t.initial(id, u.before))
@@ -140,7 +144,7 @@ func (u *updates) insert(t *table, id uint64) int {
 	return row
 }
 
-// has reports whether a row of t is gathered.
+// has reports whether a gradient for a row of t is buffered.
 func (u *updates) has(t *table, row int) bool {
 	if word, bit := t.slot(row); u.taken[word]&bit == 0 {
 		return false
@@ -153,7 +157,7 @@ func (u *updates) has(t *table, row int) bool {
 	return false
 }
 
-// apply updates the rows gathered, and forgets them.
+// apply applies the buffered gradients and empties the buffer.
 func (u *updates) apply() {
 	if u.n == 0 {
 		return
@@ -169,13 +173,14 @@ func (u *updates) apply() {
 	}
 	if u.tables[0].layout.Average {
 		for i, t := range u.tables[:u.n] {
-			t.pass(kernel.From(u.weights[i], t.width), u.before, u.k)
+			t.advanceAverage(kernel.From(u.weights[i], t.width), u.before, u.k)
 		}
 	}
 	u.n, u.taken = 0, [takenWords]uint64{}
 }
 
-// gather copies the rows to wide, n values for each part of a row, and their gradients to g; scatter copies the rows back.
+// gather packs the buffered rows into wide, with n values for the weights and for each group of state, and packs their
+// gradients into u.g. scatter copies the rows back.
 func (u *updates) gather(wide []float32, n int) {
 	for k := range u.dim {
 		for i, g := range u.grads[:u.n] {
@@ -201,7 +206,7 @@ func (u *updates) scatter(wide []float32, n int) {
 	}
 }
 
-// floatAt returns value i of the row that begins with first.
+// floatAt returns a pointer to value i of the row that starts at first.
 func floatAt(first *float32, i int) *float32 {
 	return (*float32)(unsafe.Add(unsafe.Pointer(first), 4*i))
 }

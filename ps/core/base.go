@@ -2,30 +2,29 @@ package core
 
 import "github.com/tidemill/tidemill/internal/wire"
 
-// Base says what a capture is written on top of.
+// Base identifies the earlier snapshot on which an incremental capture is based.
 type Base uint8
 
 const (
-	// NoBase: no committed snapshot is known that the rows could be compared with; all are
-	// written.
+	// NoBase means that no committed snapshot is known to compare the rows with, so all rows are written.
 	NoBase Base = iota
-	// LastBase: the capture before was committed; the rows that changed since are written.
+	// LastBase means that the previous capture was committed. Only the rows that have changed since then are written.
 	LastBase
-	// SameBase: the capture before was not, but what it was written on top of was: its rows
-	// are written again, with those that changed since.
+	// SameBase means that the previous capture was not committed, but its base was. The rows of the previous capture
+	// are written again, together with the rows that have changed since.
 	SameBase
 )
 
-// basis knows which snapshots the state here was compared with.
+// basis records the snapshots on which the next incremental snapshot can be based.
 type basis struct {
-	committed int64 // the one that the last capture was written on top of; 0: none
-	tried     int64 // the number of the last capture; 0: none since the state came here
-	captures  int64 // so far
+	committed int64 // number of the snapshot that the last capture was based on; 0 if none
+	tried     int64 // snapshot number of the last capture; 0 if none since the state was loaded
+	captures  int64 // number of captures so far
 }
 
-// settle says what becomes of the capture of a snapshot, given the one that was committed last. Whoever asks for
-// a snapshot says which that is. It is the one captured last, or the one before it, when that
-// failed; of any other nothing is known.
+// settle starts the capture of a snapshot, and returns its base and attempt number. committed is the last committed
+// snapshot, as named in the request. It is usable as a base if it is the last capture, or the base of that capture if
+// the capture failed. With any other snapshot, the result is NoBase.
 func (b *basis) settle(number, committed int64) (base Base, attempt int64) {
 	switch committed {
 	case 0:
@@ -39,13 +38,14 @@ func (b *basis) settle(number, committed int64) (base Base, attempt int64) {
 	return base, b.captures
 }
 
-// same reports whether two ps compare their state with the same snapshots.
+// same reports whether this server and the sender of l track their changes against the same snapshots.
 func (b *basis) same(l *wire.Ledger) bool { return b.committed == l.Committed && b.tried == l.Tried }
 
-// stands says that the state here is that of a committed snapshot; 0: of none.
-func (b *basis) stands(at int64) { b.committed, b.tried = at, 0 }
+// resetTo records that the state equals the committed snapshot at. 0 means that it equals no snapshot.
+func (b *basis) resetTo(at int64) { b.committed, b.tried = at, 0 }
 
-// last returns the number of the snapshot that the state was captured for last, or that it came from.
+// last returns the number of the last captured snapshot or, if there is none, of the snapshot that the state was
+// restored from.
 func (b *basis) last() int64 {
 	if b.tried != 0 {
 		return b.tried

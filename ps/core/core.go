@@ -9,37 +9,37 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Core is the protocol state of one job in one ps process: who may push, what was applied,
-// what waits. It is a step function (state, event) → (state, effects) without I/O, clock or
-// goroutine; the simulator and Server run the same one. Rows and tensors are the runner's.
+// Core is the protocol state of one job in one parameter server: which workers may push, which ranges were applied, and
+// which requests are waiting. It is a step function (state, event) → (state, effects) without I/O, clock or goroutine.
+// The simulator and Server run the same Core. The caller (the runner) holds the rows and tensors.
 //
-// All shards of a process see every entry (empty ones too), so they share one ledger.
+// All shards of a process see every push, even an empty one, so they share one ledger.
 type Core struct {
-	staleness  int
-	generation uint64 // 0: no assignment yet
-	seq        uint64 // of the newest assignment
-	routes     uint64 // of the map of shards that shards is of
-	ready      bool   // restored to the generation's cut, or taken over with the first shard
-	broken     bool   // what the assignment says is here is not
-	shards     []bool // by shard: is here
-	in         map[int]*incoming
-	handing    map[int]uint64 // shard → the copy that another ps makes of it
-	copies     uint64         // made so far
-	round      int64          // last round applied (staleness 0)
-	examples   int64          // applied so far, over all partitions
-	ledger     []mark
-	epochs     []uint64 // by partition: the newest epoch heard of
-	members    []int    // partitions of the round being gathered
-	gathered   []entry  // its entries, by ascending partition
-	waiting    []waiter // pulls that cannot be served yet
-	marking    *Event   // a snapshot that waits for its round or cut
-	basis      basis    // of the next one
-	deltas     deltas
-	out        []Effect
+	staleness       int
+	generation      uint64 // current generation; 0 before the first assignment
+	seq             uint64 // sequence number of the newest assignment
+	routes          uint64 // version of the shard map from which shards was taken
+	ready           bool   // the state was restored to the generation's cut, or arrived with the first adopted shard
+	broken          bool   // a shard that is assigned to this server is missing
+	shards          []bool // whether this server owns a shard, indexed by shard
+	in              map[int]*incoming
+	outgoing        map[int]uint64 // number of the newest copy sent to another server, by shard
+	copies          uint64         // number of shard copies sent so far
+	round           int64          // last round applied (staleness 0)
+	examples        int64          // number of examples applied so far, over all partitions
+	ledger          []mark
+	epochs          []uint64 // newest known epoch, indexed by partition
+	members         []int    // partitions that take part in the incomplete round
+	gathered        []entry  // buffered pushes of the incomplete round, by ascending partition
+	waiting         []waiter // pulls that cannot be served yet
+	pendingSnapshot *Event   // snapshot request that waits for its round or cut; nil if none
+	basis           basis    // possible bases of the next snapshot
+	deltas          deltas
+	out             []Effect
 }
 
-// mark is the ledger of one partition: everything below next is applied here, everything
-// below floor on every shard, and last holds the ranges between as they were pushed.
+// mark is the ledger of one partition. All offsets below next are applied on this server, and all offsets below floor
+// are applied on every shard. last lists the ranges between floor and next as they were pushed.
 type mark struct {
 	floor, next int64
 	last        []tidemill.Range
@@ -52,7 +52,8 @@ type entry struct {
 	payload   any
 }
 
-// waiter is a pull that waits for the round before its own, or at a staleness other than 0 for its partition's rows below after.
+// waiter is a pull that cannot be served yet. At staleness 0 it waits until the previous round is applied. Otherwise it
+// waits until the partition's offsets below after are applied.
 type waiter struct {
 	id        uint64
 	round     int64
@@ -60,49 +61,51 @@ type waiter struct {
 	after     int64
 }
 
-// EventKind says what happened.
+// EventKind is the type of an Event.
 type EventKind uint8
 
-// Events.
+// Kinds of events.
 const (
-	// Assign: a newer assignment was read: Seq, Generation, Epochs by partition, Routes, which
-	// Shards are this ps's, and Cut, where the generation begins; a partition that has joined
-	// since begins there too.
+	// Assign reports a newer assignment. It sets Seq, Generation, Epochs (by partition), Routes, Shards (the shards of
+	// this server) and Cut. Cut is the position at which the generation begins. A partition that was added later also
+	// begins at its offset in Cut.
 	Assign EventKind = iota + 1
-	// Restored: the runner stands at Cut, Round and Examples of Generation: snapshot Number's, or 0.
+	// Restored reports that the runner has restored the state of Generation to Cut, Round and Examples. Number is the
+	// snapshot that was loaded, or 0 if there was none.
 	Restored
-	// Pull asks for parameters: at staleness 0 those after round Round−1, otherwise any that include the partition's
-	// offsets below After.
+	// Pull requests parameters. At staleness 0 they must be the parameters after round Round−1. Otherwise they must
+	// include the partition's offsets below After.
 	Pull
-	// Push brings the gradient of Range: Rows examples, the round's Members, the Floor below
-	// which every shard has applied everything, and an opaque Payload.
+	// Push delivers the gradient of Range as an opaque Payload. Examples is the number of its examples, and Members
+	// lists the partitions of the round. Every shard has applied all offsets below Floor.
 	Push
-	// Fence makes Epoch the only one that may push a partition from now on.
+	// Fence makes Epoch the only epoch that may push for Partition from now on.
 	Fence
-	// Snapshot asks for the state after Round (staleness 0) or at Cut, for snapshot Number; Base was
-	// committed last, 0: none.
+	// Snapshot requests the state after Round (at staleness 0) or at Cut, for snapshot Number. Base is the last
+	// committed snapshot, or 0 if there is none.
 	Snapshot
-	// Adopt asks this ps to copy Shard from its owner; Settle to fetch the rest at a quiet
-	// point, after Round and at Cut.
+	// Adopt requests that this server copy Shard from its owner. Settle requests that it fetch the remaining changes
+	// while training is paused after Round and at Cut.
 	Adopt
 	Settle
-	// Fetched, Settled: request ID's Fetch or FetchRest has come to its end: with the number of
-	// the owner's last answer, with the Ledger that came with the rest, or with Err.
+	// Fetched and Settled report the end of the Fetch or FetchRest effect of request ID. Fetched carries the number of
+	// the owner's last reply in Copy, and Settled carries the owner's Ledger. If the effect failed, Err is set.
 	Fetched
 	Settled
-	// Copy: another ps asks for Shard, all of it (Copy 0) or what has changed since answer
-	// number Copy; CopyRest: for the rest and the ledger, after Round and at Cut.
+	// Copy is another server's request for Shard: for all of it if Copy is 0, otherwise for the changes since reply
+	// number Copy. CopyRest requests the remaining changes and the ledger, after Round and at Cut.
 	Copy
 	CopyRest
-	// Changes asks for delta Number, after Round (staleness 0) or at Cut: the rows that have changed since delta Base, or, where that
-	// is 0, since the last snapshot, which is number Since or an earlier one.
+	// Changes requests delta Number, after Round (at staleness 0) or at Cut. The delta holds the rows that have changed
+	// since delta Base. If Base is 0, it holds the rows that have changed since the last snapshot, whose number must be
+	// at most Since.
 	Changes
 )
 
-// Event is one input of the core. Fields that a kind does not name are ignored.
+// Event is one input of the core. Fields that are not documented for its kind are ignored.
 type Event struct {
 	Kind       EventKind
-	ID         uint64 // names the request in the effects that answer it
+	ID         uint64 // identifies the request in the effects that answer it
 	Generation uint64
 	Partition  int
 	Epoch      uint64
@@ -113,13 +116,13 @@ type Event struct {
 	Members    []int // partitions of the round, ascending; the core does not keep the slice
 	Examples   int64
 	Cut        tidemill.Cut
-	Epochs     []uint64 // Assign: by partition
+	Epochs     []uint64 // for Assign: current epochs, indexed by partition
 	Number     int64
 	Base       int64
 	Since      int64
 	Seq        uint64
-	Routes     uint64 // the map of shards that a request was made under
-	Shards     []bool // Assign: by shard
+	Routes     uint64 // version of the shard map that the sender of the request used
+	Shards     []bool // for Assign: whether this server owns a shard, indexed by shard
 	Shard      int
 	Copy       uint64
 	Ledger     *wire.Ledger
@@ -127,52 +130,52 @@ type Event struct {
 	Payload    any
 }
 
-// EffectKind says what the runner has to do.
+// EffectKind is the type of an Effect, an action that the runner must carry out.
 type EffectKind uint8
 
-// Effects.
+// Kinds of effects.
 const (
 	// Refuse answers request ID with Err.
 	Refuse EffectKind = iota + 1
-	// Restore brings rows, tensors and transform state to the cut of Generation, then
-	// reports Restored.
+	// Restore restores rows, tensors and transform state to the cut of Generation. The runner then reports Restored.
 	Restore
 	// Serve answers the pull ID from the current state.
 	Serve
-	// Apply applies Payload of Partition's Range; Before is the number of examples applied
-	// before it. At staleness 0 the Apply effects of a round are consecutive, by ascending
-	// partition, and all but the last have More set.
+	// Apply applies Payload, the gradient of Range in Partition. Before is the number of examples applied earlier. At
+	// staleness 0 the Apply effects of a round are consecutive and in ascending partition order, and all but the last
+	// have More set.
 	Apply
 	// Accept answers the push ID: its range is applied or buffered.
 	Accept
 	// Fenced answers the fence ID with Held.
 	Fenced
-	// Capture answers the snapshot ID: mark the state copy-on-write now, to be written on top of
-	// Base. Attempt numbers captures.
+	// Capture answers the snapshot request ID. The runner marks the state copy-on-write now, and writes it later as an
+	// increment on Base. Attempt is the sequence number of the capture.
 	Capture
-	// Fetch copies Shard from its owner, then reports Fetched for ID; FetchRest fetches what has
-	// changed since answer number Copy, then reports Settled.
+	// Fetch copies Shard from its owner, and then reports Fetched for ID. FetchRest fetches the changes since reply
+	// number Copy, and then reports Settled.
 	Fetch
 	FetchRest
-	// Discard drops what was fetched of Shard; Install makes it part of the job, and Whole says that
-	// what came of its snapshots is of no use here.
+	// Discard drops the fetched copy of Shard. Install makes the copy part of the job. If Whole is set, the snapshot
+	// history that came with the shard is not usable on this server.
 	Discard
 	Install
-	// Drop lets go of Shard, which is another's now.
+	// Drop releases Shard, which now belongs to another server.
 	Drop
-	// Give answers the copy ID under number Copy: mark Shard copy-on-write now, note what changes
-	// from now on, and send all of it (Whole) or what has changed since the last Give. GiveRest
-	// also sends what is small, and Ledger; Forget stops noting.
+	// Give answers the copy request ID with reply number Copy. The runner marks Shard copy-on-write and starts to track
+	// its changes. It sends the entire shard if Whole is set, and otherwise the changes since the last Give. GiveRest
+	// also sends Ledger and the small parts of the state, such as dense blocks. Forget stops tracking the changes.
 	Give
 	GiveRest
 	Forget
-	// GiveChanges answers the request for a delta ID: mark the state copy-on-write now, send the rows that have changed since the last
-	// one, or (Whole) since the last snapshot, and note what changes from now on. ForgetChanges stops noting.
+	// GiveChanges answers the delta request ID. The runner marks the state copy-on-write and starts to track further
+	// changes. It sends the rows that have changed since the last delta or, if Whole is set, since the last snapshot.
+	// ForgetChanges stops tracking the changes.
 	GiveChanges
 	ForgetChanges
 )
 
-// Effect is one output of the core, to be carried out in order.
+// Effect is one output of the core. The runner must carry out effects in order.
 type Effect struct {
 	Kind       EffectKind
 	ID         uint64
@@ -191,12 +194,12 @@ type Effect struct {
 	Round      int64
 	Cut        tidemill.Cut
 	Ledger     *wire.Ledger
-	More       bool // Apply: the next effect is another Apply of the same round
+	More       bool // for Apply: the next effect is another Apply of the same round
 }
 
 // New returns a core that has no assignment yet and refuses everything but Assign.
 func New(staleness int) *Core {
-	return &Core{staleness: staleness, in: map[int]*incoming{}, handing: map[int]uint64{}}
+	return &Core{staleness: staleness, in: map[int]*incoming{}, outgoing: map[int]uint64{}}
 }
 
 // Step applies an event. The returned effects are valid until the next Step.
@@ -279,32 +282,32 @@ func (c *Core) assign(ev *Event) {
 		c.reroute(ev)
 		return
 	}
-	// A new generation: whatever waits belongs to the old one.
+	// A new generation begins. All waiting requests belong to the old one and are refused.
 	for _, w := range c.waiting {
-		c.refuse(w.id, tidemill.ErrFenced, "the job went back to its last cut")
+		c.refuse(w.id, tidemill.ErrFenced, "the job was rewound to its last snapshot")
 	}
-	if c.marking != nil {
-		c.refuse(c.marking.ID, tidemill.ErrFenced, "the job went back to its last cut")
+	if c.pendingSnapshot != nil {
+		c.refuse(c.pendingSnapshot.ID, tidemill.ErrFenced, "the job was rewound to its last snapshot")
 	}
-	if w := c.deltas.waits; w != nil {
-		c.refuse(w.ID, tidemill.ErrFenced, "the job went back to its last cut")
+	if w := c.deltas.pending; w != nil {
+		c.refuse(w.ID, tidemill.ErrFenced, "the job was rewound to its last snapshot")
 	}
 	c.deltas = deltas{}
 	c.generation, c.ready = ev.Generation, false
-	c.waiting, c.gathered, c.members, c.marking = c.waiting[:0], c.gathered[:0], c.members[:0], nil
+	c.waiting, c.gathered, c.members, c.pendingSnapshot = c.waiting[:0], c.gathered[:0], c.members[:0], nil
 	c.ledger = make([]mark, len(ev.Epochs))
 	c.epochs = slices.Clone(ev.Epochs)
 	for _, s := range slices.Sorted(maps.Keys(c.in)) {
 		if in := c.in[s]; in.id != 0 {
-			c.refuse(in.id, tidemill.ErrFenced, "the job went back to its last cut")
+			c.refuse(in.id, tidemill.ErrFenced, "the job was rewound to its last snapshot")
 		}
 		c.emit(Effect{Kind: Discard, Shard: s})
 	}
-	for _, s := range slices.Sorted(maps.Keys(c.handing)) {
+	for _, s := range slices.Sorted(maps.Keys(c.outgoing)) {
 		c.emit(Effect{Kind: Forget, Shard: s})
 	}
 	clear(c.in)
-	clear(c.handing)
+	clear(c.outgoing)
 	had := slices.Contains(c.shards, true)
 	c.shards, c.routes, c.broken = slices.Clone(ev.Shards), ev.Routes, false
 	if slices.Contains(c.shards, true) || had {
@@ -318,7 +321,7 @@ func (c *Core) restored(ev *Event) {
 	}
 	c.ready = true
 	c.round, c.examples = ev.Round, ev.Examples
-	c.basis.stands(ev.Number)
+	c.basis.resetTo(ev.Number)
 	for p, next := range ev.Cut {
 		c.grow(p)
 		c.ledger[p] = mark{floor: next, next: next}
@@ -334,10 +337,10 @@ func (c *Core) grow(p int) {
 	}
 }
 
-// current checks generation, routes and readiness; it answers the event itself when they do
-// not fit.
+// current reports whether the event has the current generation and shard map, and the state is restored. If not, it
+// refuses the event.
 func (c *Core) current(ev *Event) bool {
-	if !c.dated(ev) {
+	if !c.checkRouting(ev) {
 		return false
 	}
 	if !c.ready {
@@ -346,26 +349,28 @@ func (c *Core) current(ev *Event) bool {
 	return c.ready
 }
 
-// dated checks generation and routes.
-func (c *Core) dated(ev *Event) bool {
+// checkRouting reports whether the event has the current generation and shard map, and no assigned shard is missing. If
+// not, it refuses the event.
+func (c *Core) checkRouting(ev *Event) bool {
 	switch {
 	case ev.Generation < c.generation:
-		c.refuse(ev.ID, tidemill.ErrFenced, "generation %d is over, %d is current", ev.Generation, c.generation)
+		c.refuse(ev.ID, tidemill.ErrFenced, "generation %d is outdated; the current one is %d", ev.Generation, c.generation)
 	case ev.Generation > c.generation:
-		c.refuse(ev.ID, tidemill.ErrNotReady, "generation %d is not known here yet", ev.Generation)
+		c.refuse(ev.ID, tidemill.ErrNotReady, "this server has not received generation %d yet", ev.Generation)
 	case ev.Routes < c.routes:
-		c.refuse(ev.ID, tidemill.ErrFenced, "map %d of the shards is over, %d is current", ev.Routes, c.routes)
+		c.refuse(ev.ID, tidemill.ErrFenced, "shard map %d is outdated; the current one is %d", ev.Routes, c.routes)
 	case ev.Routes > c.routes:
-		c.refuse(ev.ID, tidemill.ErrNotReady, "map %d of the shards is not known here yet", ev.Routes)
+		c.refuse(ev.ID, tidemill.ErrNotReady, "this server has not received shard map %d yet", ev.Routes)
 	case c.broken:
-		c.refuse(ev.ID, tidemill.ErrConflict, "a shard of map %d is not here as it should be", c.routes)
+		c.refuse(ev.ID, tidemill.ErrConflict, "shard map %d assigns this server a shard that it does not hold", c.routes)
 	default:
 		return true
 	}
 	return false
 }
 
-// admit checks generation and partition epoch.
+// admit reports whether a pull or push has the current generation, shard map and partition epoch. If not, it refuses
+// the event.
 func (c *Core) admit(ev *Event) bool {
 	if !c.current(ev) {
 		return false
@@ -374,7 +379,7 @@ func (c *Core) admit(ev *Event) bool {
 		return false
 	}
 	if ev.Epoch < c.epochs[ev.Partition] {
-		c.refuse(ev.ID, tidemill.ErrFenced, "epoch %d of partition %d is over, %d is current", ev.Epoch, ev.Partition, c.epochs[ev.Partition])
+		c.refuse(ev.ID, tidemill.ErrFenced, "epoch %d of partition %d is outdated; the current one is %d", ev.Epoch, ev.Partition, c.epochs[ev.Partition])
 		return false
 	}
 	if ev.Epoch > c.epochs[ev.Partition] {
@@ -384,14 +389,15 @@ func (c *Core) admit(ev *Event) bool {
 	return true
 }
 
-// has refuses a partition that the job does not have, or not as far as is known here.
+// has reports whether the event's partition is in the newest assignment that this server has received. If not, it
+// refuses the event.
 func (c *Core) has(ev *Event) bool {
 	if ev.Partition >= len(c.ledger) && ev.Epoch > c.seq {
-		c.refuse(ev.ID, tidemill.ErrNotReady, "partition %d has joined the job at %d, the newest assignment here is %d", ev.Partition, ev.Epoch, c.seq)
+		c.refuse(ev.ID, tidemill.ErrNotReady, "partition %d was added in assignment %d, but this server has only received assignment %d", ev.Partition, ev.Epoch, c.seq)
 		return false
 	}
 	if ev.Partition < 0 || ev.Partition >= len(c.ledger) {
-		c.refuse(ev.ID, tidemill.ErrInvalid, "partition %d of %d", ev.Partition, len(c.ledger))
+		c.refuse(ev.ID, tidemill.ErrInvalid, "partition %d is out of range; the job has %d partitions", ev.Partition, len(c.ledger))
 		return false
 	}
 	return true
@@ -404,15 +410,15 @@ func (c *Core) pull(ev *Event) {
 		return
 	}
 	if c.staleness == 0 && ev.Round <= c.round {
-		// Only a partition that took no part in the round may be behind, and none is: every
-		// partition's push completes the round it pulled for.
-		c.refuse(ev.ID, tidemill.ErrConflict, "round %d is applied already, parameters stand after %d", ev.Round, c.round)
+		// Only a partition that took no part in the round could be behind. That cannot happen, because a round is not
+		// complete until every partition that pulled for it has pushed.
+		c.refuse(ev.ID, tidemill.ErrConflict, "round %d is already applied; the parameters are at round %d", ev.Round, c.round)
 		return
 	}
 	c.waiting = append(c.waiting, w)
 }
 
-// due reports whether the parameters are those that a pull asks for.
+// due reports whether the current parameters satisfy a pull.
 func (c *Core) due(w waiter) bool {
 	if c.staleness == 0 {
 		return w.round == c.round+1
@@ -420,7 +426,7 @@ func (c *Core) due(w waiter) bool {
 	return c.ledger[w.partition].next >= w.after
 }
 
-// applied answers the snapshot, the delta and the pulls that have waited for the pushes that were just applied.
+// applied answers the snapshot request, the delta request and the pulls that were waiting for the pushes just applied.
 func (c *Core) applied() {
 	c.finishSnapshot()
 	c.finishDelta()
@@ -441,7 +447,7 @@ func (c *Core) push(ev *Event) {
 		c.emit(Effect{Kind: Accept, ID: ev.ID})
 		return
 	} else if bad {
-		c.refuse(ev.ID, tidemill.ErrInvalid, "range %v of partition %d overlaps what is applied below %d", ev.Range, ev.Partition, m.next)
+		c.refuse(ev.ID, tidemill.ErrInvalid, "range %v of partition %d overlaps the offsets below %d, which are already applied", ev.Range, ev.Partition, m.next)
 		return
 	}
 	if ev.Range.First > m.next {
@@ -456,13 +462,13 @@ func (c *Core) push(ev *Event) {
 		return
 	}
 	if ev.Round != c.round+1 {
-		c.refuse(ev.ID, tidemill.ErrNotReady, "round %d while %d is next", ev.Round, c.round+1)
+		c.refuse(ev.ID, tidemill.ErrNotReady, "push for round %d, but the next round is %d", ev.Round, c.round+1)
 		return
 	}
 	if len(c.gathered) == 0 {
 		c.members = append(c.members[:0], ev.Members...)
 	} else if !slices.Equal(c.members, ev.Members) {
-		c.refuse(ev.ID, tidemill.ErrInvalid, "round %d has partitions %v here and %v there", ev.Round, c.members, ev.Members)
+		c.refuse(ev.ID, tidemill.ErrInvalid, "round %d has partitions %v, but this push lists %v", ev.Round, c.members, ev.Members)
 		return
 	}
 	at, found := slices.BinarySearchFunc(c.gathered, ev.Partition, func(e entry, p int) int { return e.partition - p })
@@ -494,7 +500,8 @@ func (c *Core) push(ev *Event) {
 	}
 }
 
-// holds reports whether r is applied already, or overlaps what is without being equal.
+// holds reports whether r is already applied. bad is true if r overlaps applied offsets but does not equal an applied
+// range.
 func (m *mark) holds(r tidemill.Range) (applied, bad bool) {
 	if r.First >= m.next {
 		return false, false
@@ -526,7 +533,7 @@ func (c *Core) fence(ev *Event) {
 		return
 	}
 	if ev.Epoch < c.epochs[ev.Partition] {
-		c.refuse(ev.ID, tidemill.ErrFenced, "epoch %d of partition %d is over, %d is current", ev.Epoch, ev.Partition, c.epochs[ev.Partition])
+		c.refuse(ev.ID, tidemill.ErrFenced, "epoch %d of partition %d is outdated; the current one is %d", ev.Epoch, ev.Partition, c.epochs[ev.Partition])
 		return
 	}
 	c.epochs[ev.Partition] = ev.Epoch
@@ -543,42 +550,43 @@ func (c *Core) snapshot(ev *Event) {
 	if !c.current(ev) {
 		return
 	}
-	if c.marking != nil && c.marking.ID != ev.ID {
-		c.refuse(c.marking.ID, tidemill.ErrConflict, "a later snapshot took this one's place")
+	if c.pendingSnapshot != nil && c.pendingSnapshot.ID != ev.ID {
+		c.refuse(c.pendingSnapshot.ID, tidemill.ErrConflict, "the snapshot request was superseded by a later one")
 	}
 	e := *ev
-	c.marking = &e
+	c.pendingSnapshot = &e
 	c.finishSnapshot()
 }
 
-// finishSnapshot captures when the round or cut of the waiting snapshot is reached.
+// finishSnapshot emits the Capture effect for the waiting snapshot request once its round or cut is reached.
 func (c *Core) finishSnapshot() {
-	ev := c.marking
+	ev := c.pendingSnapshot
 	if ev == nil {
 		return
 	}
 	now, missed := c.reached(ev)
 	if missed != nil {
-		c.marking = nil
+		c.pendingSnapshot = nil
 		c.emit(*missed)
 	}
 	if !now {
 		return
 	}
-	c.marking = nil
+	c.pendingSnapshot = nil
 	base, attempt := c.basis.settle(ev.Number, ev.Base)
 	c.emit(Effect{Kind: Capture, ID: ev.ID, Base: base, Attempt: attempt})
 	c.snapshotTaken()
 }
 
-// reached reports whether the state is the one after ev's round and at its cut, or refuses ev because that one has passed.
+// reached reports whether the state is after ev's round and at its cut. If training has already passed the cut, missed
+// is the effect that refuses ev.
 func (c *Core) reached(ev *Event) (now bool, missed *Effect) {
 	if c.staleness == 0 && len(c.gathered) == 0 && c.round < ev.Round {
 		return false, nil
 	}
 	for p, next := range ev.Cut {
 		if p < len(c.ledger) && c.ledger[p].next > next {
-			return false, &Effect{Kind: Refuse, ID: ev.ID, Err: fmt.Errorf("ps: partition %d stands at %d, after the cut's %d: %w", p, c.ledger[p].next, next, tidemill.ErrConflict)}
+			return false, &Effect{Kind: Refuse, ID: ev.ID, Err: fmt.Errorf("ps: partition %d is at offset %d, past the requested cut at %d: %w", p, c.ledger[p].next, next, tidemill.ErrConflict)}
 		}
 		if p >= len(c.ledger) || c.ledger[p].next < next {
 			return false, nil

@@ -23,10 +23,9 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestCore plays the transcripts in testdata. A transcript is blocks apart by empty
-// lines: events, a line of dashes, and the effects that follow from them. A line is a word and
-// key=value pairs; numbers that a transcript leaves out are 0, but for gen and epoch, which
-// are 1. With -rewrite the effects are written anew.
+// TestCore runs the transcripts in testdata. A transcript consists of blocks separated by empty lines. Each block has
+// events, a line of dashes, and the expected effects. A line is a word followed by key=value pairs. Omitted numbers are
+// 0, except gen and epoch, which are 1. The flag -rewrite regenerates the expected effects.
 //
 //	core staleness=0                                  a new core
 //	assign gen=1 epochs=1,1                           restored gen=1 cut=0,0 round=0 examples=0
@@ -64,7 +63,7 @@ func TestCore(t *testing.T) {
 					core = play(t, core, line, &got)
 				}
 				if !asked {
-					continue // a remark
+					continue // the block is only a comment
 				}
 				out.WriteString("----\n" + got.String())
 				if want := strings.TrimRight(want, "\n"); !*rewrite && strings.TrimRight(got.String(), "\n") != want {

@@ -2,65 +2,67 @@ package core
 
 import "github.com/tidemill/tidemill"
 
-// This file is what a parameter server decides about deltas: what has changed since a moment before, for the versions that serve. Nothing of
-// training depends on them, so a delta that cannot be had is left out, and the next one begins at the last snapshot again.
+// This file holds a parameter server's decisions about deltas, which carry recently changed rows to the serving
+// versions. Training does not depend on deltas. A delta that cannot be produced is therefore skipped, and the next one
+// starts again from the last snapshot.
 
-// deltas is which deltas the state here has given.
+// deltas is the state of the sequence of deltas that this server produces.
 type deltas struct {
-	waits *Event // one that waits for its round or cut
-	given int64  // the number of the last one; 0: none since the state or a shard came here
-	notes bool   // changes are noted for the next one
-	idle  int    // snapshots since the last one
+	pending  *Event // delta request that waits for its round or cut; nil if none
+	last     int64  // number of the last delta; 0 if none since the last restore or shard move
+	tracking bool   // changes are being tracked for the next delta
+	idle     int    // number of snapshots since the last delta
 }
 
-// mostIdle is after how many snapshots without a delta nobody is taken to want one. They may come faster than deltas.
-const mostIdle = 10
+// maxIdleSnapshots is the number of snapshots without a delta request after which changes are no longer tracked. It is
+// above 1 because snapshots may be more frequent than deltas.
+const maxIdleSnapshots = 10
 
-// changes takes the request for a delta.
+// changes handles a delta request.
 func (c *Core) changes(ev *Event) {
 	if !c.current(ev) {
 		return
 	}
-	if w := c.deltas.waits; w != nil {
-		c.refuse(w.ID, tidemill.ErrConflict, "a later delta took this one's place")
+	if w := c.deltas.pending; w != nil {
+		c.refuse(w.ID, tidemill.ErrConflict, "the delta request was superseded by a later one")
 	}
 	e := *ev
-	c.deltas.waits = &e
+	c.deltas.pending = &e
 	c.finishDelta()
 }
 
-// finishDelta gives the delta that waits once its round or cut is reached.
+// finishDelta answers the waiting delta request once its round or cut is reached.
 func (c *Core) finishDelta() {
-	ev := c.deltas.waits
+	ev := c.deltas.pending
 	if ev == nil {
 		return
 	}
 	now, missed := c.reached(ev)
 	if missed != nil {
-		c.deltas.waits = nil
+		c.deltas.pending = nil
 		c.emit(*missed)
 		return
 	}
 	if !now {
 		return
 	}
-	c.deltas.waits = nil
+	c.deltas.pending = nil
 	switch last := c.basis.last(); {
-	case ev.Base != 0 && ev.Base != c.deltas.given:
-		c.refuse(ev.ID, tidemill.ErrConflict, "delta %d is to follow %d, and %d was the last one here", ev.Number, ev.Base, c.deltas.given)
+	case ev.Base != 0 && ev.Base != c.deltas.last:
+		c.refuse(ev.ID, tidemill.ErrConflict, "delta %d is based on delta %d, but this server's last delta was %d", ev.Number, ev.Base, c.deltas.last)
 		return
 	case ev.Base == 0 && last > ev.Since:
-		c.refuse(ev.ID, tidemill.ErrConflict, "delta %d is to begin at snapshot %d, and snapshot %d was captured since", ev.Number, ev.Since, last)
+		c.refuse(ev.ID, tidemill.ErrConflict, "delta %d is based on snapshot %d, but snapshot %d has been captured since", ev.Number, ev.Since, last)
 		return
 	}
-	c.deltas.given, c.deltas.notes, c.deltas.idle = ev.Number, true, 0
+	c.deltas.last, c.deltas.tracking, c.deltas.idle = ev.Number, true, 0
 	c.emit(Effect{Kind: GiveChanges, ID: ev.ID, Whole: ev.Base == 0})
 }
 
-// snapshotTaken ends the noting of changes for deltas that nobody asks for any more.
+// snapshotTaken counts a snapshot, and stops tracking changes if deltas are no longer being requested.
 func (c *Core) snapshotTaken() {
-	if c.deltas.idle++; c.deltas.notes && c.deltas.idle >= mostIdle {
-		c.deltas.given, c.deltas.notes = 0, false
+	if c.deltas.idle++; c.deltas.tracking && c.deltas.idle >= maxIdleSnapshots {
+		c.deltas.last, c.deltas.tracking = 0, false
 		c.emit(Effect{Kind: ForgetChanges})
 	}
 }

@@ -8,40 +8,39 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// This file is the half of Core by which a shard passes from one ps to another while the job
-// is trained. The new owner copies the shard, while the old one goes on applying to it and
-// marks what changes; at a quiet point, where every ps stands at the same cut, it fetches what
-// has changed, with the ledger. The assignment then says that it is the owner: only now does
-// it answer for the shard, and does the old owner drop it.
+// This file is the part of Core that moves a shard from one parameter server to another during training. The new owner
+// copies the shard while the old owner keeps applying gradients and tracks the changes. Training then pauses with every
+// server at the same cut, and the new owner fetches the changes and the ledger. Finally a new assignment names the new
+// owner. Only then does the new owner serve the shard and the old owner drop it.
 
-// incoming is a shard that is on its way here.
+// incoming is a shard that is being copied to this server.
 type incoming struct {
-	id     uint64       // the request that is under way; 0: none
-	copy   uint64       // the owner's number for its newest answer; 0: not copied yet
-	ledger *wire.Ledger // where the state stands; nil until it is complete
+	id     uint64       // ID of the request in progress; 0 if none
+	copy   uint64       // number of the owner's newest reply; 0 if the shard is not copied yet
+	ledger *wire.Ledger // the owner's ledger; nil until the copy is complete
 }
 
 // adopt begins to copy a shard from its owner.
 func (c *Core) adopt(ev *Event) {
-	if !c.known(ev) {
+	if !c.canAdopt(ev) {
 		return
 	}
 	if c.shards[ev.Shard] {
-		c.refuse(ev.ID, tidemill.ErrConflict, "shard %d is here already", ev.Shard)
+		c.refuse(ev.ID, tidemill.ErrConflict, "this server already owns shard %d", ev.Shard)
 		return
 	}
 	if was := c.in[ev.Shard]; was != nil && was.id != 0 {
-		c.refuse(was.id, tidemill.ErrConflict, "a later request took this one's place")
+		c.refuse(was.id, tidemill.ErrConflict, "the request was superseded by a later one")
 	}
 	c.in[ev.Shard] = &incoming{id: ev.ID}
 	c.emit(Effect{Kind: Fetch, ID: ev.ID, Shard: ev.Shard})
 }
 
-// fetched notes that a copy is here, or why not.
+// fetched handles the result of a Fetch effect and answers the Adopt request.
 func (c *Core) fetched(ev *Event) {
 	in := c.in[ev.Shard]
 	if in == nil || in.id != ev.ID {
-		return // another request has taken its place
+		return // a later request has superseded this one
 	}
 	in.id = 0
 	if ev.Err != nil {
@@ -54,10 +53,10 @@ func (c *Core) fetched(ev *Event) {
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
 }
 
-// settle fetches what the owner has applied to a shard since it was copied. Every ps stands at
-// the event's cut.
+// settle fetches the changes that the owner has applied to a shard since it was copied. Every server must be at the
+// event's cut.
 func (c *Core) settle(ev *Event) {
-	if !c.known(ev) {
+	if !c.canAdopt(ev) {
 		return
 	}
 	in := c.in[ev.Shard]
@@ -65,11 +64,11 @@ func (c *Core) settle(ev *Event) {
 	case in == nil || in.copy == 0:
 		c.refuse(ev.ID, tidemill.ErrConflict, "shard %d has not been copied", ev.Shard)
 		return
-	case in.ledger != nil && stands(in.ledger, ev):
-		c.emit(Effect{Kind: Accept, ID: ev.ID}) // asked again
+	case in.ledger != nil && ledgerIsAt(in.ledger, ev):
+		c.emit(Effect{Kind: Accept, ID: ev.ID}) // repeated request
 		return
-	case c.ready && !c.stands(ev):
-		c.refuse(ev.ID, tidemill.ErrConflict, "round %d and %v here are not round %d and %v", c.round, c.Cut(), ev.Round, ev.Cut)
+	case c.ready && !c.isAt(ev):
+		c.refuse(ev.ID, tidemill.ErrConflict, "this server is at round %d and cut %v, but the request is for round %d and cut %v", c.round, c.Cut(), ev.Round, ev.Cut)
 		return
 	}
 	if in.id != 0 {
@@ -80,7 +79,7 @@ func (c *Core) settle(ev *Event) {
 	c.emit(Effect{Kind: FetchRest, ID: ev.ID, Shard: ev.Shard, Copy: in.copy, Round: ev.Round, Cut: ev.Cut})
 }
 
-// settled notes that the shard is here whole, or why not.
+// settled handles the result of a FetchRest effect and answers the Settle request.
 func (c *Core) settled(ev *Event) {
 	in := c.in[ev.Shard]
 	if in == nil || in.id != ev.ID {
@@ -88,7 +87,7 @@ func (c *Core) settled(ev *Event) {
 	}
 	in.id = 0
 	if ev.Err != nil {
-		// Some of the rest may have arrived: the copy is of no use any more.
+		// Only some of the changes may have arrived, so the copy is no longer usable.
 		delete(c.in, ev.Shard)
 		c.emit(Effect{Kind: Discard, Shard: ev.Shard})
 		c.emit(Effect{Kind: Refuse, ID: ev.ID, Err: ev.Err})
@@ -98,8 +97,8 @@ func (c *Core) settled(ev *Event) {
 	c.emit(Effect{Kind: Accept, ID: ev.ID})
 }
 
-// give answers another ps that copies a shard: all of it (Copy 0), or what has changed since it
-// was last asked for.
+// give answers a server that copies a shard. It sends the entire shard if ev.Copy is 0, and otherwise the changes since
+// the previous reply.
 func (c *Core) give(ev *Event) {
 	if !c.current(ev) || !c.owns(ev) {
 		return
@@ -108,11 +107,11 @@ func (c *Core) give(ev *Event) {
 		return
 	}
 	c.copies++
-	c.handing[ev.Shard] = c.copies
+	c.outgoing[ev.Shard] = c.copies
 	c.emit(Effect{Kind: Give, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Whole: ev.Copy == 0})
 }
 
-// giveRest answers another ps that needs but the rest of a shard to own it.
+// giveRest answers a server that needs only the final changes and the ledger to take over a shard.
 func (c *Core) giveRest(ev *Event) {
 	if !c.current(ev) || !c.owns(ev) {
 		return
@@ -120,12 +119,12 @@ func (c *Core) giveRest(ev *Event) {
 	if !c.follows(ev) {
 		return
 	}
-	if !c.stands(ev) {
-		c.refuse(ev.ID, tidemill.ErrConflict, "round %d and %v here are not round %d and %v", c.round, c.Cut(), ev.Round, ev.Cut)
+	if !c.isAt(ev) {
+		c.refuse(ev.ID, tidemill.ErrConflict, "this server is at round %d and cut %v, but the request is for round %d and cut %v", c.round, c.Cut(), ev.Round, ev.Cut)
 		return
 	}
 	c.copies++
-	c.handing[ev.Shard] = c.copies
+	c.outgoing[ev.Shard] = c.copies
 	l := &wire.Ledger{Round: c.round, Examples: c.examples, Epochs: slices.Clone(c.epochs), Committed: c.basis.committed, Tried: c.basis.tried}
 	for _, m := range c.ledger {
 		l.Marks = append(l.Marks, wire.Mark{Floor: m.floor, Next: m.next, Applied: slices.Clone(m.last)})
@@ -133,33 +132,34 @@ func (c *Core) giveRest(ev *Event) {
 	c.emit(Effect{Kind: GiveRest, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Ledger: l})
 }
 
-// follows refuses a request that does not go on from the newest answer. Each answer has a number
-// of its own, and what it brought is not noted any more: whoever missed one, because the request
-// came twice or the answer was lost, has to begin again.
+// follows reports whether a request continues from the newest reply. If not, it refuses the request. Each reply has its
+// own number, and the changes that it carried are no longer tracked. A server that missed a reply, because the request
+// was duplicated or the reply was lost, must therefore start again.
 func (c *Core) follows(ev *Event) bool {
-	if ev.Copy != 0 && c.handing[ev.Shard] == ev.Copy {
+	if ev.Copy != 0 && c.outgoing[ev.Shard] == ev.Copy {
 		return true
 	}
 	c.refuse(ev.ID, tidemill.ErrConflict, "copy %d of shard %d is not the newest", ev.Copy, ev.Shard)
 	return false
 }
 
-// owns refuses a shard that is not here.
+// owns reports whether this server owns the event's shard. If not, it refuses the event.
 func (c *Core) owns(ev *Event) bool {
 	if ev.Shard < 0 || ev.Shard >= len(c.shards) || !c.shards[ev.Shard] {
-		c.refuse(ev.ID, tidemill.ErrInvalid, "shard %d is not here", ev.Shard)
+		c.refuse(ev.ID, tidemill.ErrInvalid, "this server does not own shard %d", ev.Shard)
 		return false
 	}
 	return true
 }
 
-// known is current without being ready: a ps that owns nothing yet has nothing to be restored.
-func (c *Core) known(ev *Event) bool {
-	if !c.dated(ev) {
+// canAdopt is like current, but also checks the shard number. It does not require a restored state if this server owns
+// no shard, since there is nothing to restore.
+func (c *Core) canAdopt(ev *Event) bool {
+	if !c.checkRouting(ev) {
 		return false
 	}
 	if ev.Shard < 0 || ev.Shard >= len(c.shards) {
-		c.refuse(ev.ID, tidemill.ErrInvalid, "shard %d of %d", ev.Shard, len(c.shards))
+		c.refuse(ev.ID, tidemill.ErrInvalid, "shard %d is out of range; the job has %d shards", ev.Shard, len(c.shards))
 		return false
 	}
 	if !c.ready && slices.Contains(c.shards, true) {
@@ -169,14 +169,13 @@ func (c *Core) known(ev *Event) bool {
 	return true
 }
 
-// stands reports whether this ps stands exactly after the event's round and at its cut, with
-// nothing buffered.
-func (c *Core) stands(ev *Event) bool {
+// isAt reports whether this server is exactly after the event's round and at its cut, with no push buffered.
+func (c *Core) isAt(ev *Event) bool {
 	return len(c.gathered) == 0 && c.round == ev.Round && slices.Equal(c.Cut(), ev.Cut)
 }
 
-// stands reports whether l is as of the event's round and cut.
-func stands(l *wire.Ledger, ev *Event) bool {
+// ledgerIsAt reports whether l is at the event's round and cut.
+func ledgerIsAt(l *wire.Ledger, ev *Event) bool {
 	if l.Round != ev.Round || len(l.Marks) != len(ev.Cut) {
 		return false
 	}
@@ -188,21 +187,21 @@ func stands(l *wire.Ledger, ev *Event) bool {
 	return true
 }
 
-// reroute takes over what an assignment of the same generation says about shards: those that
-// came are the job's from now on, those that went are dropped.
+// reroute applies the shard map of an assignment of the same generation. It installs newly assigned shards and drops
+// the shards that have moved away.
 func (c *Core) reroute(ev *Event) {
 	if ev.Routes <= c.routes {
 		return
 	}
 	c.routes = ev.Routes
 	for _, w := range c.waiting {
-		c.refuse(w.id, tidemill.ErrFenced, "shards have changed hands")
+		c.refuse(w.id, tidemill.ErrFenced, "shards have moved between servers")
 	}
 	c.waiting = c.waiting[:0]
-	if w := c.deltas.waits; w != nil {
-		c.refuse(w.ID, tidemill.ErrFenced, "shards have changed hands")
+	if w := c.deltas.pending; w != nil {
+		c.refuse(w.ID, tidemill.ErrFenced, "shards have moved between servers")
 	}
-	c.deltas.waits, c.deltas.given = nil, 0
+	c.deltas.pending, c.deltas.last = nil, 0
 	restoring := !c.ready && slices.Contains(c.shards, true)
 	for s, mine := range ev.Shards {
 		switch have := s < len(c.shards) && c.shards[s]; {
@@ -211,8 +210,8 @@ func (c *Core) reroute(ev *Event) {
 		case mine && !have:
 			in := c.in[s]
 			if restoring || in == nil || in.ledger == nil || c.ready && !c.equals(in.ledger) {
-				// It was never handed over, or training went on since: only a rewind helps, and
-				// whoever asks is told so.
+				// The shard was never handed over, or training has continued since the handover. Only a rewind can
+				// repair this, so all further requests are refused.
 				c.broken = true
 				continue
 			}
@@ -228,22 +227,22 @@ func (c *Core) reroute(ev *Event) {
 		c.emit(Effect{Kind: Discard, Shard: s})
 	}
 	clear(c.in)
-	for _, s := range slices.Sorted(maps.Keys(c.handing)) {
+	for _, s := range slices.Sorted(maps.Keys(c.outgoing)) {
 		c.emit(Effect{Kind: Forget, Shard: s})
 	}
-	clear(c.handing)
+	clear(c.outgoing)
 	if !slices.Contains(c.shards, true) {
-		c.ready = false // nobody pushes here any more, so the ledger falls behind
+		c.ready = false // no more pushes arrive, so the ledger becomes outdated
 	}
 }
 
-// equals reports whether this ps stands where l does.
+// equals reports whether this server is at the same round, example count and cut as l, with no push buffered.
 func (c *Core) equals(l *wire.Ledger) bool {
 	return len(c.gathered) == 0 && c.round == l.Round && c.examples == l.Examples &&
 		slices.EqualFunc(c.ledger, l.Marks, func(a mark, b wire.Mark) bool { return a.next == b.Next })
 }
 
-// takeOver makes the ledger that came with the first shard this ps's own.
+// takeOver adopts the ledger that arrived with this server's first shard.
 func (c *Core) takeOver(l *wire.Ledger) {
 	c.round, c.examples, c.ready = l.Round, l.Examples, true
 	c.basis.committed, c.basis.tried = l.Committed, l.Tried
@@ -258,8 +257,7 @@ func (c *Core) takeOver(l *wire.Ledger) {
 	}
 }
 
-// Admits reports whether a request made under routes in a generation finds the state that it is
-// about.
+// Admits reports whether the state is ready for a request with the given generation and shard map version.
 func (c *Core) Admits(generation, routes uint64) bool {
 	return c.ready && !c.broken && generation == c.generation && routes == c.routes
 }

@@ -5,20 +5,21 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Adagrad divides by the root of all squared gradients (Duchi, Hazan, Singer, Adaptive
-// Subgradient Methods for Online Learning and Stochastic Optimization, JMLR 2011). State n
-// per weight, Initial at first.
+// Adagrad divides each step by the square root of the sum of all squared gradients (Duchi, Hazan, Singer, Adaptive
+// Subgradient Methods for Online Learning and Stochastic Optimization, JMLR 2011). The state is one value n per weight,
+// which starts at Initial.
 //
 //	d = g + L2·w;  n ← n + d²;  w ← w - η·d/(√n + Epsilon)
 //
-// With Memory the sum fades, n ← n·(1 - 1/Memory) + d², and steps come to rest at a size with which a weight follows a
-// stream that changes. The state is then n/Memory, and the rest that of RMSProp.
+// If Memory is set, the sum decays: n ← n·(1 - 1/Memory) + d². The step size then levels off instead of shrinking to
+// zero, so that a weight can follow a changing stream. The stored state is then n/Memory, and the update is computed as
+// RMSProp.
 type Adagrad struct {
-	LR      float32 // > 0; DefaultAdagradRate
-	Initial float32 // > 0; DefaultInitial
-	Epsilon float32 // > 0; DefaultAdagradEpsilon
-	L2      float32 // ≥ 0; 0
-	Memory  float32 // updates of a row, ≥ 2; 0: all
+	LR      float32 // learning rate, > 0; a spec defaults to DefaultAdagradRate
+	Initial float32 // initial sum of squared gradients, > 0; a spec defaults to DefaultInitial
+	Epsilon float32 // added to the denominator, > 0; a spec defaults to DefaultAdagradEpsilon
+	L2      float32 // L2 penalty, ≥ 0; 0 by default
+	Memory  float32 // number of a row's recent updates that count, ≥ 2; 0 means all updates
 }
 
 var adagrad = kind{name: tidemill.Adagrad, keys: []string{"lr", "initial", "epsilon", "memory", "l2"}, scales: true, rule: func(p *params) Rule {
@@ -40,7 +41,7 @@ func (r Adagrad) Init(state, w []float32) {
 	}
 }
 
-// fading returns the rule that it is with Memory.
+// fading returns the RMSProp rule that is equivalent to r when Memory is set.
 func (r Adagrad) fading() RMSProp {
 	root := sqrt(r.Memory)
 	return RMSProp{LR: r.LR / root, Rho: 1 - 1/r.Memory, Epsilon: r.Epsilon / root, L2: r.L2}
@@ -75,15 +76,15 @@ func (r Adagrad) apply(level kernel.Level, w, state, g []float32, scale float32)
 	}
 }
 
-// RMSProp divides by the root of a running mean of squared gradients (Tieleman and Hinton,
-// Neural Networks for Machine Learning, lecture 6.5, 2012). State n per weight.
+// RMSProp divides each step by the square root of a running mean of squared gradients (Tieleman and Hinton, Neural
+// Networks for Machine Learning, lecture 6.5, 2012). The state is one value n per weight.
 //
 //	d = g + L2·w;  n ← Rho·n + (1-Rho)·d²;  w ← w - η·d/(√n + Epsilon)
 type RMSProp struct {
-	LR      float32 // > 0; DefaultRMSPropRate
-	Rho     float32 // in (0, 1); DefaultRho
-	Epsilon float32 // > 0; DefaultEpsilon
-	L2      float32 // ≥ 0; 0
+	LR      float32 // learning rate, > 0; a spec defaults to DefaultRMSPropRate
+	Rho     float32 // decay of the running mean, in (0, 1); a spec defaults to DefaultRho
+	Epsilon float32 // added to the denominator, > 0; a spec defaults to DefaultEpsilon
+	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
 var rmsprop = kind{name: tidemill.RMSProp, keys: []string{"lr", "rho", "epsilon", "l2"}, scales: true, rule: func(p *params) Rule {
@@ -115,20 +116,19 @@ func (r RMSProp) apply(level kernel.Level, w, state, g []float32, scale float32)
 	}
 }
 
-// Adam uses running means of gradients and of their squares, corrected for their start at
-// zero (Kingma and Ba, Adam: A Method for Stochastic Optimization, ICLR 2015). State m per
-// weight, v per weight, then one count t of the updates of this row: moments of a sparse row
-// rest while it is not touched ("lazy"), and its corrections follow its own count. t is exact
-// up to 2²⁴ and stays there, where the corrections have long been 1.
+// Adam uses bias-corrected running means of the gradients and of their squares (Kingma and Ba, Adam: A Method for
+// Stochastic Optimization, ICLR 2015). The state is m for each weight, then v for each weight, then the number t of
+// updates of the row. This is "lazy" Adam: the moments of a sparse row change only when the row is updated, and its
+// bias corrections use its own t. t stops counting at 2²⁴, long after the corrections have reached 1.
 //
 //	t ← t+1;  d = g + L2·w;  m ← Beta1·m + (1-Beta1)·d;  v ← Beta2·v + (1-Beta2)·d²
 //	w ← w - η·(m/(1-Beta1ᵗ)) / (√(v/(1-Beta2ᵗ)) + Epsilon)
 type Adam struct {
-	LR      float32 // > 0; DefaultAdamRate
-	Beta1   float32 // in (0, 1); DefaultBeta1
-	Beta2   float32 // in (0, 1); DefaultBeta2
-	Epsilon float32 // > 0; DefaultEpsilon
-	L2      float32 // ≥ 0; 0
+	LR      float32 // learning rate, > 0; a spec defaults to DefaultAdamRate
+	Beta1   float32 // decay of the first moment, in (0, 1); a spec defaults to DefaultBeta1
+	Beta2   float32 // decay of the second moment, in (0, 1); a spec defaults to DefaultBeta2
+	Epsilon float32 // added to the denominator, > 0; a spec defaults to DefaultEpsilon
+	L2      float32 // L2 penalty, ≥ 0; 0 by default
 }
 
 var adam = kind{name: tidemill.Adam, keys: []string{"lr", "beta1", "beta2", "epsilon", "l2"}, scales: true, rule: func(p *params) Rule {
@@ -151,8 +151,8 @@ func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	t := min(state[2*dim]+1, adamMaxCount)
 	state[2*dim] = t
 	m, v := state[:dim], state[dim:2*dim]
-	// The betas are taken as float64 from their float32, so that 1-βᵗ at t = 1 is what the
-	// moments were multiplied with.
+	// The betas are converted from their float32 values, so that at t = 1 the correction 1-βᵗ equals the factor that
+	// was used for the moments.
 	c1 := float32(1 / oneMinusPower(float64(r.Beta1), uint32(t)))
 	c2 := float32(1 / oneMinusPower(float64(r.Beta2), uint32(t)))
 	eta := clip(r.LR * scale)
@@ -168,8 +168,8 @@ func (r Adam) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	}
 }
 
-// oneMinusPower returns 1-xⁿ for 0 < x < 1, n > 0, by repeated squaring: the same bits
-// everywhere, which math.Pow does not promise. It is 1 once xⁿ cannot be seen beside it.
+// oneMinusPower returns 1-xⁿ for 0 < x < 1 and n > 0. It uses repeated squaring, which gives the same bits on every
+// platform; math.Pow does not guarantee that. It returns 1 once xⁿ is negligible.
 func oneMinusPower(x float64, n uint32) float64 {
 	y := 1.0
 	for ; n > 1; n >>= 1 {
@@ -177,7 +177,7 @@ func oneMinusPower(x float64, n uint32) float64 {
 			y *= x
 		}
 		x *= x
-		if x < 0x1p-60 { // xⁿ is smaller still
+		if x < 0x1p-60 { // xⁿ is even smaller than x, so 1-xⁿ rounds to 1
 			return 1
 		}
 	}

@@ -5,21 +5,21 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// FTRL is FTRL-Proximal with per-coordinate rates, L1 and L2 (McMahan et al., Ad Click
-// Prediction: a View from the Trenches, KDD 2013, Algorithm 1). State z per weight, then n
-// per weight; the weight is a function of them:
+// FTRL is FTRL-Proximal with per-coordinate rates, L1 and L2 (McMahan et al., Ad Click Prediction: a View from the
+// Trenches, KDD 2013, Algorithm 1). The state is z for each weight, then n for each weight. The weight is a function of
+// the two:
 //
 //	σ = (√(n+g²) - √n)/Alpha;  z ← z + scale·g - σ·w;  n ← n + g²
 //	w = 0 if |z| ≤ L1, else -(z - sign(z)·L1) / ((Beta + √n)/Alpha + L2)
 //
-// A schedule scales the gradient's share in z rather than Alpha: without penalties that is
-// exactly w ← w - scale·Alpha/(Beta+√n)·g, while another Alpha in the last line would resize
-// every weight learned so far. A value whose gradient is 0 keeps its bits.
+// A schedule scales the gradient's contribution to z, not Alpha. Without penalties this gives exactly w ← w -
+// scale·Alpha/(Beta+√n)·g, whereas changing Alpha would rescale every weight learned so far. A value whose gradient is
+// 0 is left unchanged.
 type FTRL struct {
-	Alpha float32 // > 0; DefaultAlpha
-	Beta  float32 // > 0; DefaultBeta
-	L1    float32 // ≥ 0; 0
-	L2    float32 // ≥ 0; 0
+	Alpha float32 // learning rate, > 0; a spec defaults to DefaultAlpha
+	Beta  float32 // added to √n in the per-coordinate rate, > 0; a spec defaults to DefaultBeta
+	L1    float32 // L1 penalty, ≥ 0; 0 by default
+	L2    float32 // L2 penalty, ≥ 0; 0 by default
 }
 
 var ftrl = kind{name: tidemill.FTRL, keys: []string{"alpha", "lr", "beta", "l1", "l2"}, scales: true, rule: func(p *params) Rule {

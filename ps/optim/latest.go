@@ -1,7 +1,8 @@
 package optim
 
-// Latest is no optimizer: a row becomes what was pushed last. It is for rows with one writer, who knows what they were. The state is
-// one float of the parameter server's own, 0 again with each push.
+// Latest is a Rule that replaces a row with the last pushed values instead of optimizing it. It is for rows with a
+// single writer, which knows their previous values. The state is one float that the parameter server uses as a flag;
+// each push resets it to 0.
 type Latest struct{}
 
 // StateLen implements Rule.

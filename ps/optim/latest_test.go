@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A row is what was pushed last, however large or small it is.
+// A row holds exactly the last pushed values, however large or small they are.
 func TestLatest(t *testing.T) {
 	r := Latest{}
 	w, state := []float32{1, 2, 1 << 24}, []float32{1}

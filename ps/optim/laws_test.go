@@ -66,7 +66,7 @@ func TestFiniteInFiniteOut(t *testing.T) {
 	})
 }
 
-// A row cut in two is updated to the same bits as the whole row.
+// Updating the two halves of a row separately gives the same bits as updating the whole row.
 func TestRowsSplit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := drawRule(t)
@@ -97,8 +97,8 @@ func TestRowsSplit(t *testing.T) {
 	})
 }
 
-// Init changes no weight. For FTRL the weight derived from the initial state is the row's,
-// and a gradient of 0 changes no bit.
+// Init changes no weight. For FTRL, the weight derived from the initial state equals the row's weight, and a gradient
+// of 0 changes no bit.
 func TestInit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := drawRule(t)
@@ -106,7 +106,7 @@ func TestInit(t *testing.T) {
 		before := slices.Clone(w)
 		state := make([]float32, r.StateLen(len(w)))
 		for i := range state {
-			state[i] = 99 // whatever a reused buffer holds
+			state[i] = 99 // garbage, as in a reused buffer
 		}
 		r.Init(state, w)
 		if !slices.Equal(w, before) {
@@ -141,7 +141,8 @@ func TestInit(t *testing.T) {
 			if math.Abs(z) > float64(f.L1) {
 				derived = -(z - sign(z)*float64(f.L1)) / d
 			}
-			// One rounding of w·d, and one of z, whose size L1 may dominate; denormals are coarse.
+			// The tolerance covers one rounding of w·d, one rounding of z (which L1 may dominate), and the low
+			// precision of denormals.
 			tolerance := 4e-7*math.Abs(float64(x)) + 2e-7*float64(f.L1)/d + 1e-44
 			if math.Abs(derived-float64(x)) > tolerance {
 				t.Fatalf("%+v: weight %v derives as %v", f, x, derived)
@@ -153,7 +154,7 @@ func TestInit(t *testing.T) {
 	})
 }
 
-// A feature that carries nothing but noise ends at exactly 0 under L1, and not without it.
+// The weight of a pure noise feature ends at exactly 0 with an L1 penalty, but not without one.
 func TestL1MakesZeros(t *testing.T) {
 	var noise []float32
 	for i := range 200 {
@@ -168,7 +169,7 @@ func TestL1MakesZeros(t *testing.T) {
 	}
 }
 
-// NaN is not hidden.
+// A NaN in the gradient is propagated to the weights.
 func TestNaNComesOut(t *testing.T) {
 	for _, ref := range references() {
 		w := []float32{1, 1}
@@ -181,7 +182,7 @@ func TestNaNComesOut(t *testing.T) {
 	}
 }
 
-// The count of a row's Adam updates stops where float32 can count no further.
+// The count of a row's Adam updates saturates at 2²⁴, where a float32 can no longer be incremented.
 func TestAdamCountSaturates(t *testing.T) {
 	r := Adam{LR: 0.1, Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}
 	w, state := []float32{0}, []float32{0.5, 0.25, adamMaxCount - 1}
@@ -193,7 +194,7 @@ func TestAdamCountSaturates(t *testing.T) {
 	}
 }
 
-// Moments of a weight that gets no more gradient reach 0 and do not rest at a denormal.
+// The moments of a weight whose gradients have become zero decay to 0 instead of staying denormal.
 func TestMomentsDecayToZero(t *testing.T) {
 	for _, r := range []Rule{
 		Momentum{LR: 1, Momentum: 0.9}, RMSProp{LR: 1, Rho: 0.9, Epsilon: 1e-8},

@@ -12,14 +12,14 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// leveled is what every rule is beside Rule.
+// leveled is a Rule that can run at a chosen instruction level. Every optimizer implements it.
 type leveled interface {
 	Rule
 	apply(level kernel.Level, w, state, g []float32, scale float32)
 }
 
-// Every level has the bits of plain Go, on any values and for any length of a row, and writes
-// nothing beside it. (Which NaN comes out is not said.)
+// Every instruction level gives the same bits as plain Go, for any values and any row length, and writes nothing
+// outside the row. The bit pattern of a NaN is unspecified.
 func TestLevelsHaveTheSameBits(t *testing.T) {
 	special := []float32{0, float32(math.Copysign(0, -1)), math.MaxFloat32, -math.MaxFloat32, 0x1p-126, -0x1p-127, 1e-30, 1e19, float32(math.NaN())}
 	rapid.Check(t, func(t *rapid.T) {
@@ -66,7 +66,7 @@ func TestLevelsHaveTheSameBits(t *testing.T) {
 	})
 }
 
-// Many rows updated at once end as those updated one by one do, and nothing beside them is written.
+// Updating many rows at once gives the same result as updating them one by one, and writes nothing outside the rows.
 func TestRowsTogetherAsOneByOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rule := drawRule(t).(leveled)
@@ -74,7 +74,7 @@ func TestRowsTogetherAsOneByOne(t *testing.T) {
 		n := rapid.IntRange(0, 9).Draw(t, "rows")
 		r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 		state := rule.StateLen(dim)
-		width := dim + state + r.IntN(3) // what follows belongs to somebody else
+		width := dim + state + r.IntN(3) // includes padding that must not be overwritten
 		begin := make([]float32, n*width)
 		grads := make([][]float32, n)
 		for i := range n {
@@ -125,7 +125,7 @@ func BenchmarkApplyByLevel(b *testing.B) {
 		for _, dim := range []int{1, 4, 17, 64, 1024} {
 			for _, level := range kernel.Levels() {
 				b.Run(fmt.Sprintf("%T/dim=%d/level=%v", rule, dim, level), func(b *testing.B) {
-					// Rows in turn: a row that was just written would be waited for.
+					// Cycle through several rows. Updating the same row again would stall on the previous write.
 					const rows = 64
 					n := rule.StateLen(dim)
 					table, g := make([]float32, rows*(dim+n)), make([]float32, dim)

@@ -1,9 +1,8 @@
 package optim
 
-// Moving is no optimizer: its values are moving statistics, and what comes as a gradient is what a
-// batch adds to them, so that v becomes Momentum·v + g. The result does not depend on the learning
-// rate, nor on what v was when g was computed. It takes the place of another rule and leaves that
-// one's state as it is.
+// Moving is a Rule for moving statistics. The pushed value g is a batch's contribution, not a gradient: v becomes
+// Momentum·v + g. The result depends neither on the learning rate nor on the value that v had when g was computed.
+// Moving replaces the update of the embedded Rule and leaves that rule's state unchanged.
 type Moving struct {
 	Rule
 	Momentum float32

@@ -55,7 +55,7 @@ func TestNewRefuses(t *testing.T) {
 		"over is 0":                    {Kind: tidemill.SGD, Schedule: &tidemill.Schedule{Kind: InverseSqrt}},
 		"exponential: factor is 0":     {Kind: tidemill.SGD, Schedule: &tidemill.Schedule{Kind: Exponential, Over: 5}},
 		"cosine: factor is 2":          {Kind: tidemill.SGD, Schedule: &tidemill.Schedule{Kind: Cosine, Over: 5, Factor: 2}},
-		"warmup -1 and over 0":         {Kind: tidemill.SGD, Schedule: &tidemill.Schedule{Kind: Constant, Warmup: -1}},
+		"warmup (-1) or over (0)":      {Kind: tidemill.SGD, Schedule: &tidemill.Schedule{Kind: Constant, Warmup: -1}},
 		"use one of [constant warmup ": {Kind: tidemill.SGD, Schedule: &tidemill.Schedule{}},
 	} {
 		_, err := New(c)

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// step64 is a rule in float64 for one value, from the formulas of the papers. s is the
-// value's state, t the number of the update.
+// step64 is a float64 reference implementation of a rule for one value, written from the formulas in the papers. s is
+// the value's state, and t is the number of the update.
 type step64 func(w float64, s []float64, g, scale float64, t int) float64
 
 func sign(x float64) float64 {
@@ -22,7 +22,7 @@ func sign(x float64) float64 {
 	return 0
 }
 
-// references holds every rule with its float64 twin and the twin's initial state.
+// references returns every rule with its float64 reference implementation and the initial state for it.
 func references() []struct {
 	rule Rule
 	init []float64
@@ -56,7 +56,7 @@ func references() []struct {
 			v := s[1] / (1 - math.Pow(0.999, float64(t)))
 			return w - 0.01*scale*m/(math.Sqrt(v)+1e-8)
 		}},
-		// The twin of FTRL starts from weights of 0, as in the paper.
+		// The FTRL reference starts from weights of 0, as in the paper.
 		{FTRL{Alpha: 0.1, Beta: 1, L1: 0.3, L2: 0.5}, []float64{0, 0}, func(w float64, s []float64, g, scale float64, t int) float64 {
 			sigma := (math.Sqrt(s[1]+g*g) - math.Sqrt(s[1])) / 0.1
 			s[0] += scale*g - sigma*w
@@ -104,7 +104,7 @@ func TestAgainstFloat64(t *testing.T) {
 	}
 }
 
-// sequence applies gradients to one weight, 0 at first, and returns it after each.
+// sequence applies gradients to a single weight that starts at 0, and returns the weight after each update.
 func sequence(r Rule, gradients ...float32) []float32 {
 	w := []float32{0}
 	state := make([]float32, r.StateLen(1))
@@ -117,7 +117,7 @@ func sequence(r Rule, gradients ...float32) []float32 {
 	return all
 }
 
-// Sequences worked out by hand.
+// Each rule reproduces short sequences of weights that were derived from its formulas.
 func TestKnownSequences(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -125,7 +125,7 @@ func TestKnownSequences(t *testing.T) {
 		gradients []float32
 		want      []float64
 	}{
-		// The first step of Adam is LR·sign(g) whatever g is, and equal gradients keep it.
+		// The first step of Adam is LR·sign(g) for any g, and the step stays the same while the gradient does.
 		{"adam", Adam{LR: 0.001, Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8},
 			[]float32{1e-3, 1e-3, 1e-3}, []float64{-0.001, -0.002, -0.003}},
 		{"adam, one large", Adam{LR: 0.1, Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8},

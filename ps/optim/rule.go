@@ -13,27 +13,27 @@ import (
 type Rule interface {
 	// StateLen returns the length of the state of a row of dim weights.
 	StateLen(dim int) int
-	// Init writes the state, StateLen(len(w)) long, of a row whose weights are w and which
-	// was never trained. It does not change w.
+	// Init writes the state of an untrained row whose weights are w. state has length StateLen(len(w)). Init does not
+	// change w.
 	Init(state, w []float32)
 	// Apply updates w and state by the gradient g, len(g) == len(w). scale, at least 0,
 	// multiplies the learning rate. It keeps no slice and does not change g.
 	Apply(w, state, g []float32, scale float32)
 }
 
-// alike are rules whose hyper-parameters are the same for all rows.
-type alike interface {
+// uniformRule is a rule whose hyper-parameters are the same for all rows, so that one kernel call can update many rows.
+type uniformRule interface {
 	update(scale float32) (kernel.Update, kernel.Hyper)
 }
 
-// ApplyRows is r.Apply for one row after the other. Each is a pointer to dim weights, which their state follows, and has
-// its gradient [dim] in grads.
+// ApplyRows calls r.Apply on each row in order. rows[i] points to dim weights followed by their state, and grads[i]
+// points to the dim values of the row's gradient.
 func ApplyRows(r Rule, rows, grads []*float32, dim int, scale float32) {
 	applyRows(kernel.Best(), r, rows, grads, dim, scale)
 }
 
 func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scale float32) {
-	if a, ok := r.(alike); ok {
+	if a, ok := r.(uniformRule); ok {
 		if u, h := a.update(scale); level.UpdateRows(u, rows, grads, dim, &h) {
 			return
 		}
@@ -45,39 +45,40 @@ func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scal
 	}
 }
 
-// Default hyper-parameters. Learning rates are per optimizer; the rest is from the papers.
+// Default hyper-parameters. Each optimizer has its own learning rate; the other values are from the papers.
 const (
 	DefaultSGDRate      = 0.05
 	DefaultMomentumRate = 0.01
 	DefaultAdagradRate  = 0.05
 	DefaultRMSPropRate  = 0.001
 	DefaultAdamRate     = 0.001
-	DefaultAlpha        = 0.1 // FTRL
-	DefaultBeta         = 1.0 // FTRL
+	DefaultAlpha        = 0.1 // learning rate of FTRL
+	DefaultBeta         = 1.0 // beta of FTRL
 	DefaultMomentum     = 0.9
 	DefaultRho          = 0.9
 	DefaultBeta1        = 0.9
 	DefaultBeta2        = 0.999
-	DefaultInitial      = 0.1 // Adagrad
+	DefaultInitial      = 0.1 // initial sum of squared gradients in Adagrad
 )
 
-// Default denominators' guards.
+// Default values of Epsilon, which keeps denominators above zero.
 const (
 	DefaultAdagradEpsilon = 1e-10
-	DefaultEpsilon        = 1e-8 // RMSProp and Adam
+	DefaultEpsilon        = 1e-8 // used by RMSProp and Adam
 )
 
-// kind is an optimizer as specs name it.
+// kind describes an optimizer that a spec can name.
 type kind struct {
 	name string
-	keys []string // its hyper-parameters, by their names in a spec
-	// scales: a step does not grow with the gradient, so the sum over a batch suits it, and not the mean.
+	keys []string // spec keys of the optimizer's hyper-parameters
+	// scales is true if the step size does not grow with the gradient. Such an optimizer is given the sum of a batch's
+	// gradients, not their mean.
 	scales bool
-	// rule fills in defaults; p keeps what is wrong.
+	// rule builds the Rule, with defaults filled in. It records the first invalid value in p.
 	rule func(p *params) Rule
 }
 
-// kinds are the optimizers that there are, each defined beside its rule.
+// kinds returns all optimizers. Each is defined next to its Rule type.
 func kinds() []kind { return []kind{sgd, momentum, adagrad, rmsprop, adam, ftrl} }
 
 // Kinds returns the names of all optimizers.
@@ -97,32 +98,32 @@ func kindOf(name string) (kind, bool) {
 	return kinds()[at], true
 }
 
-// Keys returns what a spec may say of the optimizer called name; false: there is none.
+// Keys returns the spec keys that the named optimizer accepts. The boolean is false if there is no such optimizer.
 func Keys(name string) ([]string, bool) {
 	k, ok := kindOf(name)
 	return append(slices.Clone(k.keys), "schedule"), ok
 }
 
-// Scales reports whether an optimizer takes the same step whatever the size of gradients, or much the same. One that is not known is
-// taken for the default, which does.
+// Scales reports whether an optimizer's step size is roughly independent of the scale of the gradients. An unknown name
+// is treated as the default optimizer, for which this is true.
 func Scales(name string) bool {
 	k, ok := kindOf(name)
 	return k.scales || !ok
 }
 
-// Parameter is one hyper-parameter of an optimizer, as a spec has it.
+// Parameter is one hyper-parameter of an optimizer, as given in a spec.
 type Parameter struct {
 	Key    string
-	Value  float64 // 0: the default
-	Lo, Hi float64 // what any other value has to lie between
-	// Default is what it is where it is left out, for people: "0" where that is no other value.
+	Value  float64 // value in the spec; 0 selects the default
+	Lo, Hi float64 // allowed range of a non-zero Value
+	// Default describes the default value for documentation. It is "0" if an omitted value really is zero.
 	Default string
 }
 
-// Parameters returns the hyper-parameters that there are, whichever of them c's kind has.
+// Parameters returns all hyper-parameters with their values in c, including those that c's kind does not use.
 func Parameters(c *tidemill.OptimizerChoice) []Parameter {
 	const tiny = 1e-12
-	const below1 = 1 - 1e-7 // the largest that is still below 1 as a float32
+	const below1 = 1 - 1e-7 // largest allowed value; it is still below 1 as a float32
 	return []Parameter{
 		{"lr", c.LR, tiny, 1e6, "the optimizer's own"},
 		{"alpha", c.Alpha, tiny, 1e6, "0.1"},
@@ -139,8 +140,8 @@ func Parameters(c *tidemill.OptimizerChoice) []Parameter {
 	}
 }
 
-// New returns the rule that c names, zero fields standing for their defaults. Values that
-// cannot work, and values that the kind has no use for, are refused with tidemill.ErrInvalid.
+// New returns the rule that c names. Zero fields select their defaults. It returns tidemill.ErrInvalid for values that
+// are out of range or that the optimizer does not use.
 func New(c tidemill.OptimizerChoice) (Rule, error) {
 	k, ok := kindOf(c.Kind)
 	if !ok {
@@ -185,7 +186,7 @@ func (p *params) value(name string) float64 {
 	return math.NaN()
 }
 
-// only refuses what is set beyond the named hyper-parameters.
+// only records an error if a hyper-parameter that is not in names is set.
 func (p *params) only(names []string) {
 	for _, f := range Parameters(&p.c) {
 		if f.Value != 0 && !slices.Contains(names, f.Key) {
@@ -194,7 +195,7 @@ func (p *params) only(names []string) {
 	}
 }
 
-// within returns v, or def where v is 0, and refuses what lies outside [lo, hi].
+// within returns v, or def if v is 0. It records an error if the result is outside [lo, hi].
 func (p *params) within(name string, v, def, lo, hi float64) float32 {
 	if v == 0 {
 		v = def
@@ -211,7 +212,7 @@ func (p *params) epsilon(def float64) float32 {
 	return p.within("epsilon", p.c.Epsilon, def, 1e-20, 1)
 }
 
-// fraction returns v, or def where v is 0, and refuses what is not in (0, 1) in float32.
+// fraction returns v, or def if v is 0. It records an error unless the result, as a float32, is in (0, 1).
 func (p *params) fraction(name string, v, def float64) float32 {
 	if v == 0 {
 		v = def
@@ -222,7 +223,7 @@ func (p *params) fraction(name string, v, def float64) float32 {
 	return float32(v)
 }
 
-// memory returns a number of updates, 0 where none are forgotten.
+// memory returns the hyper-parameter "memory": the number of recent updates that count, or 0 if all do.
 func (p *params) memory() float32 {
 	if p.c.Memory == 0 {
 		return 0
@@ -237,7 +238,7 @@ func (p *params) penalty(name string, v float64) float32 {
 	return float32(v)
 }
 
-// clip returns x, at the largest finite magnitude where it is infinite; NaN stays NaN.
+// clip returns x, with ±Inf replaced by the largest finite float32 of the same sign. NaN stays NaN.
 func clip(x float32) float32 {
 	if x > math.MaxFloat32 {
 		return math.MaxFloat32
@@ -248,8 +249,8 @@ func clip(x float32) float32 {
 	return x
 }
 
-// moment returns clip(x), and 0 where x is smaller than any normal float32: what decays step
-// by step would otherwise rest at a denormal, on which each operation is slow, for good.
+// moment returns clip(x), or 0 if x is denormal. A decaying moment would otherwise stay at a denormal value forever,
+// and arithmetic on denormals is slow.
 func moment(x float32) float32 {
 	if x < 0x1p-126 && x > -0x1p-126 {
 		return 0
@@ -259,7 +260,7 @@ func moment(x float32) float32 {
 
 func sqrt(x float32) float32 { return float32(math.Sqrt(float64(x))) }
 
-// check panics when the slices of a row do not belong together: a programming error.
+// check panics if the lengths of a row's weights, state and gradient do not match, which is a programming error.
 func check(r Rule, w, state, g []float32) {
 	if len(state) != r.StateLen(len(w)) || len(g) != len(w) {
 		panic("optim: weights, state and gradient do not have the lengths of one row")

@@ -10,24 +10,24 @@ import (
 
 // Schedule kinds.
 const (
-	Constant    = "constant"     // 1
-	Warmup      = "warmup"       // 1, after the warm-up that every kind may have
-	InverseSqrt = "inverse_sqrt" // 1/√(1 + t/Over)
-	Exponential = "exponential"  // Factor^(t/Over)
-	Cosine      = "cosine"       // from 1 to Factor over Over examples along half a cosine, then Factor
+	Constant    = "constant"     // the scale is 1
+	Warmup      = "warmup"       // the scale is 1 after the warm-up; the other kinds may have a warm-up too
+	InverseSqrt = "inverse_sqrt" // the scale is 1/√(1 + t/Over)
+	Exponential = "exponential"  // the scale is Factor^(t/Over)
+	Cosine      = "cosine"       // the scale falls from 1 to Factor along half a cosine during Over examples, then stays there
 )
 
-// Schedules returns the names of all kinds.
+// Schedules returns the names of all schedule kinds.
 func Schedules() []string { return []string{Constant, Warmup, InverseSqrt, Exponential, Cosine} }
 
-// CheckSchedule reports whether s, which may be nil, has a known kind and values that it can
-// work with. The error wraps tidemill.ErrInvalid.
+// CheckSchedule returns an error that wraps tidemill.ErrInvalid if s has an unknown kind or invalid values. s may be
+// nil.
 func CheckSchedule(s *tidemill.Schedule) error {
 	if s == nil {
 		return nil
 	}
 	if s.Warmup < 0 || s.Over < 0 {
-		return tidemill.Invalid("schedule %s: warmup %d and over %d", "give numbers of examples, 0 or more", s.Kind, s.Warmup, s.Over)
+		return tidemill.Invalid("schedule %s: warmup (%d) or over (%d) is negative", "give numbers of examples, 0 or more", s.Kind, s.Warmup, s.Over)
 	}
 	needsOver := false
 	switch s.Kind {
@@ -62,10 +62,10 @@ func CheckSchedule(s *tidemill.Schedule) error {
 	return nil
 }
 
-// Scale returns what the learning rate is multiplied with when the job has trained the given
-// number of examples: in [0, 1], and 1 for a nil schedule. A warm-up rises linearly, (examples
-// + 1)/Warmup, and reaches 1 with its last example; t in the kinds' formulas counts from
-// there. The bits depend on nothing but the arguments. s has passed CheckSchedule.
+// Scale returns the factor for the learning rate after the job has trained the given number of examples. The factor is
+// in [0, 1], and is 1 for a nil schedule. During the warm-up it is (examples+1)/Warmup, so it reaches 1 with the last
+// warm-up example. In the formulas of the schedule kinds, t counts the examples after the warm-up. The bits of the
+// result depend only on the arguments. s must have passed CheckSchedule.
 func Scale(s *tidemill.Schedule, examples int64) float32 {
 	if s == nil {
 		return 1

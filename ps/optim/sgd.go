@@ -7,14 +7,13 @@ import (
 
 // In all formulas η = LR·scale, and every result is clipped to finite values.
 
-// SGD is stochastic gradient descent (Robbins and Monro, A Stochastic Approximation Method,
-// Ann. Math. Statist. 1951) with an L2 penalty ½·L2·w², which a sparse row pays when it is
-// touched. No state.
+// SGD is stochastic gradient descent (Robbins and Monro, A Stochastic Approximation Method, Ann. Math. Statist. 1951)
+// with an L2 penalty ½·L2·w². A sparse row is penalized only when it is updated. SGD has no state.
 //
 //	w ← w - η·(g + L2·w)
 type SGD struct {
-	LR float32 // > 0; DefaultSGDRate
-	L2 float32 // ≥ 0; 0
+	LR float32 // learning rate, > 0; a spec defaults to DefaultSGDRate
+	L2 float32 // L2 penalty, ≥ 0; 0 by default
 }
 
 var sgd = kind{name: tidemill.SGD, keys: []string{"lr", "l2"}, rule: func(p *params) Rule {
@@ -41,14 +40,14 @@ func (r SGD) apply(level kernel.Level, w, state, g []float32, scale float32) {
 	}
 }
 
-// Momentum is SGD with the heavy ball (Polyak, Some methods of speeding up the convergence
-// of iteration methods, 1964). State v per weight.
+// Momentum is SGD with heavy-ball momentum (Polyak, Some methods of speeding up the convergence of iteration methods,
+// 1964). The state is one velocity v per weight.
 //
 //	v ← Momentum·v + (g + L2·w);  w ← w - η·v
 type Momentum struct {
-	LR       float32 // > 0; DefaultMomentumRate
-	Momentum float32 // in (0, 1); DefaultMomentum
-	L2       float32 // ≥ 0; 0
+	LR       float32 // learning rate, > 0; a spec defaults to DefaultMomentumRate
+	Momentum float32 // decay of the velocity, in (0, 1); a spec defaults to DefaultMomentum
+	L2       float32 // L2 penalty, ≥ 0; 0 by default
 }
 
 var momentum = kind{name: tidemill.Momentum, keys: []string{"lr", "momentum", "l2"}, rule: func(p *params) Rule {

@@ -1,19 +1,21 @@
 package optim
 
-// Tally is no optimizer: its rows are sums, to which a batch adds. Weights come in groups of Size, of which the first
-// is how much was counted and the second a sum over it; others are free. No state, no learning rate.
+// Tally is a Rule for rows of running sums: each batch adds its values to the row. The values come in groups of Size.
+// In a group, w₀ is a count and w₁ is a sum over the counted examples; any further values are plain sums. Tally has no
+// state and no learning rate.
 //
-//	w ← w + g;  where w₀ > most:  w₀, w₁ ← both times most/w₀
+//	w ← w + g;  if w₀ > limit:  w₀ and w₁ are multiplied by limit/w₀
 //
-// so that a row forgets what is long ago. most is Memory or, with Shares, where w₁ counts a share m = (w₁+½)/(w₀+1) of w₀,
-// Memory/(m·(1-m)): as many rows as say as much of a rare event. Beyond 10⁶ a float32 would begin to lose rows.
+// The rescaling makes old examples fade. The limit is Memory. With Shares, w₁ counts events with the frequency m =
+// (w₁+½)/(w₀+1), and the limit is Memory/(m·(1-m)), because a rare event needs more examples for an equally good
+// estimate. That limit is capped at 10⁶, beyond which a float32 would begin to lose increments.
 type Tally struct {
-	Size   int // at least 2; the length of a row is a multiple of it
+	Size   int // number of values in a group, at least 2; a row's length is a multiple of it
 	Memory float32
 	Shares bool
 }
 
-const mostTally = 1e6
+const maxTally = 1e6
 
 func (r Tally) StateLen(int) int        { return 0 }
 func (r Tally) Init(state, w []float32) {}
@@ -30,7 +32,7 @@ func (r Tally) Apply(w, state, g []float32, _ float32) {
 		}
 		if r.Shares {
 			m := (float64(w[i+1]) + 0.5) / (n + 1)
-			if most = mostTally; m > 0 && m < 1 {
+			if most = maxTally; m > 0 && m < 1 {
 				most = min(most, float64(r.Memory)/(m*(1-m)))
 			}
 		}
@@ -41,8 +43,8 @@ func (r Tally) Apply(w, state, g []float32, _ float32) {
 	}
 }
 
-// Paced is Adam with a rate that falls with the number of a row's updates, to 1/√(1+t/Soft) of LR and at least Floor of it. What
-// is all zero is no update.
+// Paced is Adam with a learning rate that falls with the number t of a row's updates. The rate is LR·max(Floor,
+// 1/√(1+t/Soft)). A gradient that is all zeros is ignored.
 type Paced struct {
 	Adam
 	Soft, Floor float32
