@@ -9,51 +9,52 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// readAhead keeps what was read of the partition and not yet used.
+// readAhead buffers the rows of a partition that were read but not yet used.
 type readAhead struct {
 	reader source.Reader
 	cancel context.CancelFunc
 	pieces chan piece
-	most   int64       // rows, or offsets, to have at a time
-	have   []*block    // contiguous, oldest first
-	free   chan *block // whose buffers can be used again
-	at     int64       // offset of the first row that next has not returned
-	end    int64       // of the log, as last heard
+	limit  int64       // maximum number of offsets to buffer
+	have   []*block    // buffered blocks: contiguous, oldest first
+	free   chan *block // used blocks whose buffers can be reused
+	at     int64       // offset of the first row that the method next has not returned
+	end    int64       // last known end offset of the log
 	err    error
 }
 
 type piece struct {
-	*block // nil with an error
+	*block // nil if err is set
 	end    int64
 	err    error
 }
 
-// pieceRows is how many rows are asked for at a time, where a batch has no more: enough for the
-// costs of a column to be spread.
+// pieceRows is the number of rows that are read at a time, unless a batch is larger. It is large enough to amortize the
+// fixed cost per column.
 const pieceRows = 2048
 
-// aheadOfAll is how many rows all partitions of a job have here at a time, if each may have two batches.
-const aheadOfAll = 1 << 19
+// totalReadAhead is the number of rows that all of a job's partitions on this worker buffer together. Each partition
+// may buffer at least two batches regardless.
+const totalReadAhead = 1 << 19
 
-// newReadAhead starts reading ahead from offset at, a few thousand rows at most. end is the
-// log's end as the topic says it: what is in a round must not depend on how much has arrived
-// here yet. The rows come with the inputs that they have by then. partitions is how many are read
-// here for the job: where there are very many, each has less ahead.
+// newReadAhead starts to read ahead from offset at, by at most a few thousand rows. end is the end offset that the
+// topic reports, because the contents of a round must not depend on how many rows this worker has received so far.
+// inputs precomputes model inputs for the rows. partitions is the number of the job's partitions on this worker; with
+// very many, each reads less far ahead.
 func newReadAhead(ctx context.Context, reader source.Reader, inputs early, partitions int, step, at, end int64) *readAhead {
 	ctx, cancel := context.WithCancel(ctx)
 	if _, heard := reader.Buffered(); heard > end {
 		end = heard
 	}
 	ahead, queued := max(4*step, 4096), 1
-	if share := int64(aheadOfAll / max(1, partitions)); share < ahead {
+	if share := int64(totalReadAhead / max(1, partitions)); share < ahead {
 		ahead, queued = max(2*step, share), 0
 	}
 	r := &readAhead{
-		reader: reader, cancel: cancel, pieces: make(chan piece, queued), most: ahead, free: make(chan *block, 8), at: at, end: end,
+		reader: reader, cancel: cancel, pieces: make(chan piece, queued), limit: ahead, free: make(chan *block, 8), at: at, end: end,
 	}
 	most := int(max(step, min(pieceRows, ahead/2)))
 	if queued == 0 && int64(most) == step {
-		inputs.plan = nil // a block would serve one batch, which has buffers of its own
+		inputs.plan = nil // a block would serve only one batch, which has its own input buffers
 	}
 	go func() {
 		defer close(r.pieces)
@@ -93,7 +94,7 @@ func newReadAhead(ctx context.Context, reader source.Reader, inputs early, parti
 
 func (r *readAhead) take(p piece) {
 	switch {
-	case p.block == nil && p.err == nil: // the reader has gone
+	case p.block == nil && p.err == nil: // the reading goroutine has ended
 		if r.err == nil {
 			r.err = context.Canceled
 		}
@@ -105,16 +106,16 @@ func (r *readAhead) take(p piece) {
 	}
 }
 
-// more is where pieces come from while there is room for them, and nil otherwise. There is
-// room for several batches: whenever it is used up, at least one is offered or granted.
+// more returns the channel of new pieces, or nil if the buffer is full. The buffer holds several batches, so a full
+// buffer always contains a batch that is offered or granted.
 func (r *readAhead) more() <-chan piece {
-	if n := len(r.have); n > 0 && r.have[n-1].Range.Next-r.have[0].Range.First >= r.most {
+	if n := len(r.have); n > 0 && r.have[n-1].Range.Next-r.have[0].Range.First >= r.limit {
 		return nil
 	}
 	return r.pieces
 }
 
-// logEnd returns the log's end as last heard.
+// logEnd returns the last known end offset of the log.
 func (r *readAhead) logEnd() (int64, error) {
 	for r.err == nil {
 		select {
@@ -128,8 +129,8 @@ func (r *readAhead) logEnd() (int64, error) {
 	return r.end, r.err
 }
 
-// next waits for the rows of exactly rng, which must follow the ones before, and appends them to
-// parts. The caller drops each.
+// next waits for the rows of rng and appends them to parts. rng must directly follow the previous range. The caller
+// must call drop for the block of each part.
 func (r *readAhead) next(ctx context.Context, parts []part, rng tidemill.Range) ([]part, error) {
 	for {
 		have := int64(-1)
@@ -170,7 +171,7 @@ func (r *readAhead) next(ctx context.Context, parts []part, rng tidemill.Range) 
 	return parts, nil
 }
 
-// drop takes one reference to b away; with the last its rows go, and its buffers are used again.
+// drop releases one reference to b. After the last reference, the rows are released and the block is recycled.
 func (r *readAhead) drop(b *block) {
 	if b.refs--; b.refs > 0 {
 		return

@@ -20,72 +20,73 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// batcher computes one batch at a time: rows to inputs, parameters to gradient, gradient to
-// pushes; while a batch is pushed the next one is prepared and pulled. Its buffers are reused. A ps
-// keeps what a push refers to until the round is applied: gradients are not touched before the
-// next batch's parameters have been pulled, and ids, which are needed for that pull,
-// alternate between two sets of buffers.
+// batcher computes one batch at a time. It converts rows to inputs, computes the gradient from the parameters, and
+// builds the pushes. While one batch is being pushed, the next one is prepared and pulled.
+//
+// The batcher reuses its buffers, but a parameter server references a push's buffers until the round is applied. The
+// gradient buffers are therefore not overwritten until the next batch's parameters have been pulled. The ids are needed
+// for that pull, so they alternate between two sets of buffers.
 type batcher struct {
 	o      *loop
 	m      *model.Model
-	shards []int // ps number by shard
-	home   int   // ps number of the home shard's owner
+	shards []int // index of the owning parameter server, by shard
+	home   int   // index of the parameter server that owns the home shard
 
 	cur       core.Batch
-	*prepared           // of the current batch
+	*prepared           // the current batch
 	spare     *prepared // the previous batch, whose ids a push may still use
 	state     *feature.State
 	hasState  bool          // a learned state has been pulled
-	guessed   [][]uint64    // by table: memory for checkGuess
-	slots     chan struct{} // compute holds one of these
+	guessed   [][]uint64    // scratch buffers for checkGuess, indexed by table
+	slots     chan struct{} // semaphore of which compute holds one slot
 	ws        *feature.Workspace
-	others    []*feature.Workspace // of the processors that help to make numbers
+	others    []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
 	params    engine.Params
 	step      engine.Stepper
-	onGPU     bool           // where step computes
-	deriver   engine.Deriver // step, where ids follow from what was learned; or nil
+	onGPU     bool           // step computes on a GPU
+	deriver   engine.Deriver // step as a Deriver if the ids depend on learned state; otherwise nil
 	result    *engine.Result
 	outs      []progress.Outcome
 	tag       wire.Tag
 	peers     []peer
-	times     []int64  // scratch: event times
-	hot       *hotRows // nil: no row is kept from batch to batch
-	tables    int      // of the engine; those of pages follow
+	times     []int64  // scratch buffer for event times
+	hot       *hotRows // cache of frequently used rows; nil if the job has none
+	tables    int      // number of the engine's tables; the page tables follow them
 	pages     [][]float32
 	early     early
-	wholeSums bool // windowed sums are rounded, as jobrecord.WholeSums says
+	wholeSums bool // windowed sums are rounded; see jobrecord.WholeSums
 }
 
-// prepared is what is known of a batch before its parameters are.
+// prepared holds the parts of a batch that can be computed before its parameters are pulled.
 type prepared struct {
 	rng   tidemill.Range
 	from  *readAhead
-	parts []part // of from
-	// made: in is of the parts' blocks, with all that a step needs. Otherwise it is made of rec:
-	// ids first (identify), and numbers and labels in compute.
-	made    bool
-	rec     arrow.RecordBatch // the batch's rows without those put aside; with made, nil until asked for, unless columns remember
-	newest  int64             // with made, event time
-	arrived time.Time         // the newest row
-	rowOf   []int64           // offset of each row; nil while dense from rng.First
-	bad     []snapshot.BadRow
-	in      *engine.Inputs // own or shared
-	derived *engine.Inputs // what the engine computes on: in, unless there is a deriver
-	own     engine.Inputs  // of which all is the batcher's
-	shared  engine.Inputs  // of which all but keys and offsets is a block's
-	offsets []int32        // of shared
-	look    []engine.Lookup
-	sparse  bool  // ids, look and asks are filled in
-	guess   bool  // they follow from the learned state of an earlier round
-	asks    []ask // by ps
+	parts []part // the batch's rows, as ranges of blocks that were read ahead
+	// made is true if in comes from the precomputed inputs of the blocks, and is complete. Otherwise in is computed
+	// from rec: first the ids (in identify), then the numbers and labels (in compute).
+	made      bool
+	rec       arrow.RecordBatch // the batch's rows without the bad ones; if made is set, built on demand unless the job has windowed aggregates
+	newest    int64             // event time that the batch has reached; set only if made is true
+	arrived   time.Time         // time at which the newest row was appended to the stream
+	rowOf     []int64           // offset of each row; nil while the offsets are consecutive from rng.First
+	bad       []snapshot.BadRow
+	in        *engine.Inputs // points to either own or shared
+	derived   *engine.Inputs // the engine's inputs: equal to in unless there is a deriver
+	own       engine.Inputs  // inputs whose buffers all belong to the batcher
+	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
+	offsets   []int32        // buffer for shared.Offsets
+	lookups   []engine.Lookup
+	sparse    bool        // the ids, lookups and requested are filled in
+	guess     bool        // the ids were computed from the learned state of an earlier round
+	requested []serverIDs // ids to pull, indexed by parameter server
 	paged
 }
 
 func newPrepared(ps, tables, pages int) *prepared {
-	p := &prepared{asks: make([]ask, ps), paged: newPaged(ps, tables, pages)}
+	p := &prepared{requested: make([]serverIDs, ps), paged: newPaged(ps, tables, pages)}
 	p.in = &p.own
-	for i := range p.asks {
-		p.asks[i] = ask{make([][]uint64, tables), make([][]int32, tables)}
+	for i := range p.requested {
+		p.requested[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
 	}
 	return p
 }
@@ -126,7 +127,7 @@ func newBatcher(o *loop, a *tidemill.Assignment) *batcher {
 // kept returns the number of examples of the current batch.
 func (b *batcher) kept() int { return b.in.N }
 
-// begin makes cur the current batch and prepares it. The batch before may still be pushed.
+// begin makes cur the current batch and prepares it. The push of the previous batch may still be in progress.
 func (b *batcher) begin(ctx context.Context, cur core.Batch) error {
 	b.cur = cur
 	b.prepared.release()
@@ -137,11 +138,12 @@ func (b *batcher) begin(ctx context.Context, cur core.Batch) error {
 	return b.prepare(ctx, cur.Range)
 }
 
-// inherit takes over those buffers of the batch before that no push refers to, so that a partition has only one set of them.
+// inherit takes over the buffers of the previous batch that no push references, so that the partition needs only one
+// set of them.
 func (p *prepared) inherit(before *prepared) {
 	p.own, before.own = before.own, p.own
-	for t := range min(len(p.look), len(before.look)) {
-		p.look[t].Index, before.look[t].Index = before.look[t].Index, nil
+	for t := range min(len(p.lookups), len(before.lookups)) {
+		p.lookups[t].Index, before.lookups[t].Index = before.lookups[t].Index, nil
 	}
 }
 
@@ -157,7 +159,7 @@ func (p *prepared) release() {
 	p.parts, p.made = p.parts[:0], false
 }
 
-// prepare reads a batch's rows, and makes of them what can be made before the pull.
+// prepare reads the rows of a batch and computes the inputs that do not depend on the pull.
 func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.prepared.release()
 	b.from = b.o.in.rows
@@ -168,7 +170,7 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p part) bool { return p.plan != b.m.Plan })
 	if b.m.Memory != nil && (b.hot != nil || rng.First < b.o.first) {
-		b.made = false // pages and weights are pulled apart, or rows are remembered alone
+		b.made = false // pages and weights need separate pulls, or some rows only update the windowed aggregates
 	}
 	if b.made {
 		err = b.share()
@@ -181,27 +183,28 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	return b.build(false)
 }
 
-// build makes the ids of the batch's rows, which say what rows of parameters it needs. Every batch goes through it, whatever its rows
-// came as: in prepare, as far as that takes nothing that its round has learned, and in compute (pulled) if ids are still missing or
-// have to be made again.
+// build computes the ids of the parameter rows that the batch needs. It is called for every batch by prepare, where it
+// does only the work that does not need the round's learned state. compute calls it again, with pulled set, if ids are
+// still missing or must be recomputed.
 func (b *batcher) build(pulled bool) error {
-	if b.lacks() {
+	if b.needsWindows() {
 		if !pulled {
-			if err := b.askPages(); err != nil || !b.made || b.deriver != nil {
+			if err := b.listPages(); err != nil || !b.made || b.deriver != nil {
 				return err
 			}
-			if err := b.identify(); err != nil { // which takes nothing of the pages
+			if err := b.identify(); err != nil { // the ids do not depend on the pages in this case
 				return err
 			}
-			b.askTogether()
+			b.addPagesToPull()
 			return nil
 		}
-		if err := b.columns(); err != nil {
+		if err := b.computeWindows(); err != nil {
 			return err
 		}
 	}
-	if !pulled && !b.settled() {
-		// The state seldom changes a batch's ids from one round to the next, so a guess usually saves a round trip.
+	if !pulled && !b.idsAreFixed() {
+		// The learned state seldom changes a batch's ids from one round to the next, so a guess usually saves a round
+		// trip.
 		if b.guess = b.o.remote && b.hasState; !b.guess {
 			return nil
 		}
@@ -209,29 +212,30 @@ func (b *batcher) build(pulled bool) error {
 	return b.identify()
 }
 
-// checkGuess makes the ids again with the state of the batch's round, and pulls again if they are not the guessed ones.
+// checkGuess recomputes the ids with the learned state of the batch's round, and pulls again if they differ from the
+// guessed ids.
 func (b *batcher) checkGuess(ctx context.Context) error {
-	b.guessed = resized(b.guessed, len(b.look))
-	for t := range b.look {
-		b.guessed[t] = append(b.guessed[t][:0], b.look[t].Unique...)
+	b.guessed = resized(b.guessed, len(b.lookups))
+	for t := range b.lookups {
+		b.guessed[t] = append(b.guessed[t][:0], b.lookups[t].Unique...)
 	}
 	if err := b.identify(); err != nil {
 		return err
 	}
-	if slices.EqualFunc(b.guessed, b.look, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
+	if slices.EqualFunc(b.guessed, b.lookups, func(ids []uint64, l engine.Lookup) bool { return slices.Equal(ids, l.Unique) }) {
 		return nil
 	}
 	return b.pullAgain(ctx)
 }
 
-// settled reports whether the ids of rows are known before the state of their round.
-func (b *batcher) settled() bool {
+// idsAreFixed reports whether a batch's ids can be computed without the learned state of its round.
+func (b *batcher) idsAreFixed() bool {
 	return b.deriver == nil && (!b.m.Plan.Learns() || b.m.Plan.SparseFrozen(b.state))
 }
 
-// compute makes predictions, outcomes and the gradient from what was pulled.
+// compute computes the predictions, outcomes and gradient from the pulled parameters.
 func (b *batcher) compute(ctx context.Context) error {
-	if err := b.learned(); err != nil {
+	if err := b.loadLearned(); err != nil {
 		return err
 	}
 	if b.guess {
@@ -240,11 +244,11 @@ func (b *batcher) compute(ctx context.Context) error {
 		}
 	}
 	known := b.sparse
-	if known && b.lacks() { // pages came with the parameters
-		if err := b.columns(); err != nil {
+	if known && b.needsWindows() { // the pages were pulled together with the parameters
+		if err := b.computeWindows(); err != nil {
 			return err
 		}
-		known = b.sparse // false if repeats were dropped
+		known = b.sparse // false if duplicate rows were dropped
 	}
 	for {
 		if !known {
@@ -270,9 +274,9 @@ func (b *batcher) compute(ctx context.Context) error {
 			b.derived.Partition = max(0, b.o.source)
 			b.deriver.Final(b.o.rank(b.rng.Next-1)+1 == b.o.final)
 		}
-		b.result = b.step.Step(b.derived, b.look, &b.params)
+		b.result = b.step.Step(b.derived, b.lookups, &b.params)
 		if err := b.step.Err(); err != nil {
-			if b.elsewhere(err) {
+			if b.fallBackToCPU(err) {
 				continue
 			}
 			return err
@@ -285,19 +289,19 @@ func (b *batcher) compute(ctx context.Context) error {
 			break
 		}
 		b.drop(bad)
-		known = false // fewer rows need fewer parameters
+		known = false // the remaining rows need fewer parameters, so recompute the ids
 	}
 	if b.m.Spec.Train.Reduction == tidemill.ReduceSum {
 		engine.Scale(b.result, float32(b.in.N))
 	}
 	engine.ClipNorm(b.result, b.m.Spec.Optimizer.ClipNorm)
 	b.scatter()
-	return b.tell()
+	return b.fillTag()
 }
 
-// elsewhere has the processor go on where the device has failed and the job's bits need not stay the same. It reports whether the
-// batch can be computed again.
-func (b *batcher) elsewhere(err error) bool {
+// fallBackToCPU switches to the CPU if err is a device failure and the job does not require identical bits. It reports
+// whether the batch can be computed again.
+func (b *batcher) fallBackToCPU(err error) bool {
 	if !errors.Is(err, engine.ErrDevice) {
 		return false
 	}

@@ -15,30 +15,31 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// block is rows as they were read, and where that takes no more than the rows, what the features
-// make of them: then a batch is a range of the block, and however small costs no more than that.
-// It is made by the goroutine that reads and belongs to the loop from then on, until it comes back
-// through readAhead.free.
+// block holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
+// then just a range of the block, so even a tiny batch has little overhead.
+//
+// The reading goroutine fills a block. It then belongs to the loop until it is returned through readAhead.free.
 type block struct {
 	tidemill.Batch
-	// plan made in and times of all rows; nil: the rows have to be looked at batch by batch, since
-	// some are bad, or not at every offset, or the transforms depend on what was learned.
-	// Numbers of columns that remember are filled in by the batch.
+	// plan is the plan that computed in and times for all rows. It is nil if the inputs must be computed batch by
+	// batch, because some rows are bad, the offsets have gaps, or the transforms depend on learned state. The values of
+	// windowed aggregates are always filled in per batch.
 	plan  *feature.Plan
 	in    engine.Inputs
 	times []int64 // event times in Unix milliseconds, feature.NoTime where there is none
-	plain bool    // each field of each row has one id, so that a range of the rows is one of the ids
-	refs  int     // by readAhead.have, and by parts
+	plain bool    // every field of every row has exactly one id, so a range of rows maps directly to a range of ids
+	refs  int     // number of references from readAhead.have and from parts
 }
 
-// early makes the inputs that rows have before their batch is computed.
+// early describes the inputs that can be precomputed for a block, before its batches are formed.
 type early struct {
-	plan   *feature.Plan  // nil: none
-	memory *windowed.Plan // nil: no column remembers
-	late   []int          // numbers that come later; see feature.Plan.LateNumbers
+	plan   *feature.Plan  // feature plan; nil if no inputs can be precomputed
+	memory *windowed.Plan // plan of the windowed aggregates; nil if the job has none
+	late   []int          // numeric inputs that are filled in later; see feature.Plan.LateNumbers
 }
 
-// newEarly returns one for a model. Where more than numbers is made of columns that remember it makes nothing.
+// newEarly determines which inputs of a model can be precomputed. None can if windowed aggregates feed anything other
+// than numeric inputs.
 func newEarly(m *model.Model) early {
 	e := early{plan: m.Plan, memory: m.Memory}
 	if m.Memory != nil {
@@ -50,13 +51,13 @@ func newEarly(m *model.Model) early {
 	return e
 }
 
-// fill makes the inputs of rows. ws belongs to the plan of e.
+// fill precomputes the inputs of the block's rows, if possible. ws must be a workspace of e.plan.
 func (k *block) fill(e early, ws *feature.Workspace) {
 	plan := e.plan
 	if k.plan = nil; plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
 		return
 	}
-	// What is wrong is found again, and said, when a batch is made of the rows.
+	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
 	if len(plan.Check(k.Rows, true)) > 0 ||
 		plan.Sparse(ws, &k.in, k.Rows, nil) != nil || plan.NumericBut(ws, &k.in, k.Rows, nil, e.late) != nil || plan.Labels(&k.in, k.Rows) != nil {
 		return
@@ -64,17 +65,17 @@ func (k *block) fill(e early, ws *feature.Workspace) {
 	if e.memory != nil && len(e.memory.Check(k.Rows)) > 0 {
 		return
 	}
-	k.times = arrived(plan.Times(k.times, k.Rows), k.Appended)
+	k.times = clearFutureTimes(plan.Times(k.times, k.Rows), k.Appended)
 	k.plain = !slices.Contains(plan.Shape().IsMulti, true)
 	k.plan = plan
 }
 
-// clockSlack is how much later than the stream's clock an event's may be.
+// clockSlack is the amount by which an event time may be ahead of the stream's clock.
 const clockSlack = time.Minute
 
-// arrived takes the times of events that lie after their arrival away: one clock in the future says
-// nothing about how far the events have come.
-func arrived(times []int64, at time.Time) []int64 {
+// clearFutureTimes replaces event times that are later than the arrival time at with feature.NoTime. A single wrong
+// clock must not advance the job's event time.
+func clearFutureTimes(times []int64, at time.Time) []int64 {
 	if at.IsZero() {
 		return times
 	}
@@ -87,11 +88,11 @@ func arrived(times []int64, at time.Time) []int64 {
 	return times
 }
 
-// part is rows [lo, hi) of a block, those of rng.
+// part is the rows [lo, hi) of a block, which have the offsets rng.
 type part struct {
 	*block
 	rng    tidemill.Range
-	lo, hi int // where the block has a plan
+	lo, hi int // row indexes; valid only if the block has a plan
 }
 
 // batch returns the part's rows; the caller releases them.
@@ -112,8 +113,8 @@ func newest(s *tidemill.Spec, times []int64) int64 {
 	return most
 }
 
-// view makes in the part's inputs. Its slices are the block's, but for Keys, and for Offsets of
-// rows with any number of ids, which are in's own.
+// view sets in to the inputs of the part. Its slices alias the block's, except for Keys and, if rows have varying
+// numbers of ids, Offsets, which uses the buffer offsets.
 func (p *part) view(in *engine.Inputs, offsets *[]int32) {
 	b, n := &p.in, p.hi-p.lo
 	in.N, in.Fields, in.Width, in.Values = n, b.Fields, b.Width, nil
@@ -145,7 +146,7 @@ func (p *part) add(in *engine.Inputs) {
 	from, at := b.Offsets[first], int32(len(in.IDs))
 	in.IDs = append(in.IDs, b.IDs[from:b.Offsets[last]]...)
 	if n := len(in.Offsets); p.plain && n+last-first <= len(b.Offsets) {
-		in.Offsets = append(in.Offsets, b.Offsets[n:n+last-first]...) // both count from 0, one by one
+		in.Offsets = append(in.Offsets, b.Offsets[n:n+last-first]...) // both offset lists are 0, 1, 2, …
 	} else {
 		for _, off := range b.Offsets[first+1 : last+1] {
 			in.Offsets = append(in.Offsets, off-from+at)
@@ -171,7 +172,7 @@ func record(parts []part) (arrow.RecordBatch, error) {
 	return joined(pieces)
 }
 
-// joined returns the rows of pieces as one batch, and releases those of the pieces.
+// joined returns the rows of pieces as one batch, and takes over the pieces' references.
 func joined(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 	if len(pieces) == 1 {
 		return pieces[0].Rows, nil
@@ -179,9 +180,9 @@ func joined(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
 	return concat(pieces)
 }
 
-// concat joins the pieces of a batch that was read in several.
+// concat joins the pieces in which a batch was read, and releases them.
 func concat(pieces []tidemill.Batch) (arrow.RecordBatch, error) {
-	// Pieces read before a column was added lack it; the newest has all.
+	// Pieces that were read before a column was added lack that column. The newest piece has all columns.
 	fit := rows.NewFitter(pieces[len(pieces)-1].Rows.Schema(), nil)
 	parts := make([]arrow.RecordBatch, 0, len(pieces))
 	defer func() {

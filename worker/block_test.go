@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// pieces is a source.Reader of rows that are there.
+// pieces is a source.Reader that returns prepared batches.
 type pieces struct {
 	rows []tidemill.Batch
 	end  int64
@@ -38,8 +38,8 @@ func (p *pieces) Buffered() (int, int64) { return 0, p.end }
 func (p *pieces) Position() int64        { return 0 }
 func (p *pieces) Close() error           { return nil }
 
-// However rows come in pieces and are cut into batches, with usable and unusable ones among them, a
-// batch's inputs are those of its rows.
+// A batch's inputs are those of its rows, however the rows were split into pieces and batches, and even if some rows
+// are unusable.
 func TestBatchesOfBlocks(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "y", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true},
@@ -73,7 +73,7 @@ architecture: {kind: logistic}
 		}
 		state := m.Plan.NewState()
 		n := rapid.IntRange(1, 60).Draw(t, "rows")
-		bad := map[int]bool{} // in half of the streams
+		bad := map[int]bool{} // half of the generated streams have a bad row
 		if rapid.Bool().Draw(t, "bad") {
 			bad[rapid.IntRange(0, n-1).Draw(t, "bad row")] = true
 		}
@@ -102,7 +102,7 @@ architecture: {kind: logistic}
 			at += k
 		}
 		o := &loop{w: New(Config{}), m: m}
-		partitions := rapid.SampledFrom([]int{1, 1, aheadOfAll}).Draw(t, "partitions")
+		partitions := rapid.SampledFrom([]int{1, 1, totalReadAhead}).Draw(t, "partitions")
 		o.in = &reading{rows: newReadAhead(context.Background(), in, newEarly(m), partitions, 4, 0, int64(n))}
 		b := newBatcher(o, &tidemill.Assignment{Shards: []tidemill.Owner{{Member: "a"}}})
 		for at := 0; at < n; {
@@ -159,7 +159,7 @@ architecture: {kind: logistic}
 	})
 }
 
-// fatal makes a rapid.T what the allocator reports to.
+// fatal adapts a rapid.T to the interface that the checked allocator reports to.
 type fatal struct{ *rapid.T }
 
 func (f fatal) Helper() {}

@@ -15,17 +15,17 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-// graphPatience is how long one try to read a graph file may take. The worker's other jobs wait meanwhile.
-const graphPatience = 5 * time.Second
+// graphTimeout limits one attempt to read a graph file. The worker's other jobs get no assignments during that time.
+const graphTimeout = 5 * time.Second
 
-// errLater says that a job cannot be compiled now, and may be later.
+// errLater means that a job cannot be compiled now, but a later attempt may succeed.
 var errLater = errors.New("a file that the job needs cannot be read now")
 
-// compile compiles the job of an assignment. errLater: the store that has its files is out of reach.
+// compile compiles the job of an assignment. It returns errLater if the store with the job's files is unreachable.
 func (w *Worker) compile(ctx context.Context, a *tidemill.Assignment, schema *arrow.Schema) (*model.Model, error) {
 	o := engine.Options{Profile: a.Profile, Threads: w.threads(&a.Spec), Cores: w.cores, Gradients: true}
 	if w.cfg.Graph != nil && len(a.Spec.Stored()) > 0 {
-		tctx, cancel := context.WithTimeout(ctx, graphPatience)
+		tctx, cancel := context.WithTimeout(ctx, graphTimeout)
 		defer cancel()
 		var err error
 		if sum := a.Spec.Architecture.Graph; sum != "" {
@@ -45,8 +45,8 @@ func (w *Worker) compile(ctx context.Context, a *tidemill.Assignment, schema *ar
 	return model.CompileFor(&a.Spec, schema, o)
 }
 
-// threads is how many threads one slot may compute with, for engines that have their own: its
-// share of the machine, and one alone where sums must not depend on it.
+// threads returns the number of threads per slot for engines that run their own threads. It is the slot's share of the
+// processors, or 1 at staleness 0, where sums must not depend on the machine.
 func (w *Worker) threads(s *tidemill.Spec) int {
 	if s.Train.Staleness == 0 {
 		return 1

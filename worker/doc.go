@@ -1,10 +1,11 @@
-// Package worker turns rows of a stream into gradients: it reads a batch, transforms it, pulls
-// the parameters that the batch touches, predicts (before the label is used), computes the
-// gradient and pushes it.
+// Package worker turns the rows of a stream into gradients. It reads a batch, transforms it, and pulls the parameters
+// that the batch needs. It then predicts (before the label is used), computes the gradient and pushes it.
 //
-// A Worker runs one loop for each partition that assignments give to it. What a loop may do
-// and when is decided by a Core (package core), a step function that the simulator runs too; effects.go carries
-// out its effects. A batch is read ahead (ahead.go), turned into inputs (batch.go, inputs.go) without the rows that cannot be used
-// (putaside.go, notfinite.go), and goes to and from the parameter servers (exchange.go, sharedpull.go). A worker keeps nothing that would be missed: whoever
-// takes over a partition finds everything at the parameter servers and the trainer.
+// A Worker runs one loop for each partition that is assigned to it. A Core (package core) decides what the loop does
+// and when. The Core is a step function that the simulator runs too, and effects.go carries out its effects. A batch is
+// read ahead (ahead.go), converted to inputs (batch.go, inputs.go), and cleared of unusable rows (badrows.go,
+// notfinite.go). exchange.go and sharedpull.go communicate with the parameter servers.
+//
+// A worker holds no state that must survive it. The next owner of a partition gets everything that it needs from the
+// parameter servers and the trainer.
 package worker

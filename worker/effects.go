@@ -14,32 +14,32 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// This file carries out the effects of a loop's core. Requests to parameter servers run in goroutines of their own where the loop
-// has other work meanwhile; all else runs in the loop's goroutine.
+// This file carries out the effects of a loop's core. A request to a parameter server gets its own goroutine if the
+// loop has other work to do in the meantime. Everything else runs in the loop's goroutine.
 
 // calls holds the effects that are not finished.
 type calls struct {
-	todo    []core.Effect   // not yet looked at
-	unsent  []core.Effect   // requests, oldest first
-	running int             // requests whose answers have not been taken from answers
-	answers chan core.Event // has room for a push and a pull of each ps
+	todo    []core.Effect   // effects that are not yet processed
+	unsent  []core.Effect   // requests that are not yet sent, oldest first
+	running int             // number of sent requests whose replies have not been received from answers
+	answers chan core.Event // replies; buffered for one push and one pull per parameter server
 }
 
-// wait waits for the running requests, whose context has ended.
+// wait waits for the running requests to return. Their context must have ended.
 func (c *calls) wait() {
 	for ; c.running > 0; c.running-- {
 		<-c.answers
 	}
 }
 
-// pop removes the first of some effects and returns it.
+// pop removes and returns the first effect of es.
 func pop(es *[]core.Effect) core.Effect {
 	e := (*es)[0]
 	*es = slices.Delete(*es, 0, 1)
 	return e
 }
 
-// feed steps the core. The effects are left to drive.
+// feed steps the core and queues the effects for drive.
 func (o *loop) feed(ev *core.Event) {
 	effects := o.core.Step(ev)
 	if f := o.w.cfg.Record; f != nil {
@@ -48,7 +48,7 @@ func (o *loop) feed(ev *core.Event) {
 	o.calls.todo = append(o.calls.todo, effects...)
 }
 
-// drive carries out effects until the core has nothing to do. If the core ends, drive returns only when ctx does.
+// drive carries out effects until the core has nothing to do. If the core has ended, drive blocks until ctx ends.
 func (o *loop) drive(ctx context.Context) error {
 	c := &o.calls
 	for ctx.Err() == nil {
@@ -88,7 +88,7 @@ func (o *loop) do(ctx context.Context, e core.Effect) error {
 			return ctx.Err()
 		}
 		if _, only := engine.GPUs(o.m.Spec); errors.Is(err, engine.ErrDevice) && (!only || !errors.Is(err, engine.ErrRoom)) {
-			return o.last(ctx, &wire.Report{}) // the trainer gives the partition to a worker whose device works
+			return o.finalReport(ctx, &wire.Report{}) // the trainer gives the partition to a worker whose device works
 		}
 		o.computed, o.trained = time.Since(t), o.batch.kept()
 		o.takeGrants() // so that the next pull can go out with this push
@@ -97,18 +97,18 @@ func (o *loop) do(ctx context.Context, e core.Effect) error {
 		o.acked(e)
 	case core.Torn:
 		o.torn = true
-		return o.last(ctx, nil)
+		return o.finalReport(ctx, nil)
 	case core.Fault:
 		return o.fault(ctx, e.Err)
 	case core.Over:
 		o.w.cfg.Logger.Debug("partition taken over", "job", o.job, "partition", o.partition, "err", e.Err)
-		return o.last(ctx, &wire.Report{})
+		return o.finalReport(ctx, &wire.Report{})
 	}
 	return nil
 }
 
-// worthOverlap is the number of rows from which preparing the next batch during a push pays for a goroutine, if the parameter server
-// is in this process.
+// worthOverlap is the smallest batch, in rows, for which a push to an in-process parameter server gets its own
+// goroutine, so that the next batch can be prepared in the meantime.
 const worthOverlap = 64
 
 // dispatch sends the oldest unsent request. Before the first pull of a batch it prepares the batch.
@@ -159,7 +159,7 @@ func (o *loop) await() {
 	}
 }
 
-// call makes a request and returns the answer. Any goroutine may call it.
+// call sends a request and returns the reply as an event. Any goroutine may call it.
 func (o *loop) call(ctx context.Context, e *core.Effect) core.Event {
 	ev := core.Event{Kind: core.Pushed, PS: e.PS}
 	switch e.Kind {
@@ -180,7 +180,7 @@ func (o *loop) call(ctx context.Context, e *core.Effect) core.Event {
 	default:
 		ev.Err = o.batch.push(ctx, e.PS)
 	}
-	if errors.Is(ev.Err, tidemill.ErrFull) { // the request is repeated, and no other message names this cause
+	if errors.Is(ev.Err, tidemill.ErrFull) { // the request is retried, and no other message would report this cause
 		o.w.cfg.Logger.Warn("will try again", "what", "call a parameter server", "job", o.job, "err", ev.Err)
 	}
 	return ev
@@ -202,7 +202,8 @@ func (o *loop) compute(ctx context.Context) error {
 	return o.batch.compute(ctx)
 }
 
-// acked notes that every ps has a batch. It reports to the trainer in time for further grants.
+// acked records that every parameter server has accepted a batch. It reports to the trainer early enough that further
+// grants arrive in time.
 func (o *loop) acked(e core.Effect) {
 	now := time.Now()
 	if f := o.w.cfg.Events.Batch; f != nil {
@@ -212,13 +213,13 @@ func (o *loop) acked(e core.Effect) {
 	o.unreported++
 	staleness := o.core.Config().Staleness // above 0, at most staleness+1 batches are granted
 	if e.Next-o.reported >= wire.Window(int(o.step))/4 || staleness > 0 && o.unreported >= staleness/2 {
-		_, _ = o.offer() // a failing reader is noticed by run
+		_, _ = o.offer() // the method run detects a failing reader
 		o.report(false)
 	}
 }
 
-// manyPartitions is the number of partitions from which each keeps only one set of input buffers.
+// manyPartitions is the number of partitions from which each partition keeps only one set of input buffers.
 const manyPartitions = 64
 
-// crowded reports whether the worker has so many partitions of the job that their buffers matter.
+// crowded reports whether this worker has so many of the job's partitions that their buffers take significant memory.
 func (o *loop) crowded() bool { return o.partitions >= max(manyPartitions, 4*cap(o.w.slots)) }

@@ -17,13 +17,13 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// ask is which rows of which tables one ps is asked for.
-type ask struct {
+// serverIDs lists the rows of each table that are pulled from or pushed to one parameter server.
+type serverIDs struct {
 	ids [][]uint64
-	at  [][]int32 // by table: position of each id in Lookup.Unique; unused with one ps
+	at  [][]int32 // for each table, the position of each id in Lookup.Unique; unused if there is one server
 }
 
-// peer is what goes to and comes from one parameter server.
+// peer holds the requests and the reply for one parameter server.
 type peer struct {
 	grads [][]float32
 	pull  wire.PullRequest
@@ -35,8 +35,8 @@ func (b *batcher) header() wire.Header {
 	return wire.Header{Job: b.o.job, Generation: b.o.generation, Partition: b.o.partition, Epoch: b.o.epoch, Round: b.cur.Round, Routes: b.o.routes}
 }
 
-// deal says who is asked for which of a table's ids.
-func (b *batcher) deal(asks []ask, t int, ids []uint64) {
+// splitByServer distributes the ids of table t among asks, according to the server that owns each id.
+func (b *batcher) splitByServer(asks []serverIDs, t int, ids []uint64) {
 	if len(asks) == 1 {
 		asks[0].ids[t] = ids
 		return
@@ -52,11 +52,11 @@ func (b *batcher) deal(asks []ask, t int, ids []uint64) {
 	}
 }
 
-// pull asks one ps for its rows. Different ps may be asked at the same time.
+// pull pulls the batch's rows from server i. It may be called concurrently for different servers.
 func (b *batcher) pull(ctx context.Context, i int) error {
 	p := &b.peers[i]
-	p.pull = wire.PullRequest{Header: b.header(), IDs: b.asks[i].ids, Bare: !b.sparse}
-	if b.lacks() && !b.sparse {
+	p.pull = wire.PullRequest{Header: b.header(), IDs: b.requested[i].ids, Bare: !b.sparse}
+	if b.needsWindows() && !b.sparse {
 		p.pull = b.pagePull(i)
 	}
 	p.pull.After = b.cur.Range.First
@@ -80,11 +80,11 @@ func (b *batcher) pull(ctx context.Context, i int) error {
 	return err
 }
 
-// pullAgain asks for rows within the round whose parameters were just served: at staleness 0 they cannot
-// have changed, since this partition's push is still missing. At others the learned state may have: who
-// derives ids from it keeps the one that they were derived from.
+// pullAgain pulls more rows in the round whose parameters were just served. At staleness 0 the parameters cannot have
+// changed, because this partition has not pushed yet. At another staleness the learned state may have changed, so a
+// deriver keeps the state from which it derived the ids.
 func (b *batcher) pullAgain(ctx context.Context) error {
-	if b.o.remote { // other partitions compute meanwhile
+	if b.o.remote { // release the slot so that other partitions can compute during the pull
 		<-b.slots
 		defer func() { b.slots <- struct{}{} }()
 	}
@@ -95,7 +95,7 @@ func (b *batcher) pullAgain(ctx context.Context) error {
 	if err := cmp.Or(b.pullRetrying(ctx, 0), others.Wait()); err != nil || b.deriver != nil {
 		return err
 	}
-	return b.learned()
+	return b.loadLearned()
 }
 
 // pullRetrying repeats a pull after transient errors.
@@ -107,8 +107,8 @@ func (b *batcher) pullRetrying(ctx context.Context, i int) error {
 	}
 }
 
-// learned takes over the learned state that came with the home shard's answer.
-func (b *batcher) learned() error {
+// loadLearned loads the learned state from the reply of the home shard's server.
+func (b *batcher) loadLearned() error {
 	if !b.m.Learns() {
 		return nil
 	}
@@ -123,14 +123,14 @@ func (b *batcher) learned() error {
 	return b.m.Plan.ReadState(b.state, home)
 }
 
-// gather lays the pulled rows and blocks out as the engine wants them.
+// gather arranges the pulled rows and blocks in the layout that the engine expects.
 func (b *batcher) gather() error {
-	for t := range b.look {
+	for t := range b.lookups {
 		if len(b.peers) == 1 {
-			b.params.Rows[t] = nil // the answer's own memory will do
+			b.params.Rows[t] = nil // use the reply's buffer instead of copying
 		}
 		var err error
-		if b.params.Rows[t], err = b.collect(b.params.Rows[t], b.asks, t, len(b.look[t].Unique)); err != nil {
+		if b.params.Rows[t], err = b.collect(b.params.Rows[t], b.requested, t, len(b.lookups[t].Unique)); err != nil {
 			return err
 		}
 	}
@@ -146,9 +146,9 @@ func (b *batcher) gather() error {
 	return nil
 }
 
-// collect returns n rows of a table that were pulled as asks says, in the memory of dst. Where there is none and one ps has them all,
-// they stay where they came.
-func (b *batcher) collect(dst []float32, asks []ask, t, n int) ([]float32, error) {
+// collect assembles the n pulled rows of table t in dst, at the positions given by asks. If dst is nil and there is
+// only one server, it returns the reply's buffer without copying.
+func (b *batcher) collect(dst []float32, asks []serverIDs, t, n int) ([]float32, error) {
 	dim := b.m.Layout.Tables[t].Dim
 	wrong := func(got []float32, rows int) error {
 		return fmt.Errorf("pull: %d values for %d rows of %d: %w", len(got), rows, dim, tidemill.ErrCorrupt)
@@ -176,25 +176,25 @@ func (b *batcher) collect(dst []float32, asks []ask, t, n int) ([]float32, error
 	return dst, nil
 }
 
-// scatter splits the gradient by ps.
+// scatter splits the gradient into one push per parameter server.
 func (b *batcher) scatter() {
 	for i := range b.peers {
 		p := &b.peers[i]
-		for t := range b.look {
+		for t := range b.lookups {
 			if len(b.peers) == 1 {
 				p.grads[t] = b.result.RowGrads[t]
 				continue
 			}
 			dim := b.m.Layout.Tables[t].Dim
-			at := b.asks[i].at[t]
+			at := b.requested[i].at[t]
 			p.grads[t] = engine.Sized(p.grads[t], len(at)*dim)
 			pick(p.grads[t], b.result.RowGrads[t], at, dim)
 		}
 		p.push = wire.PushRequest{
 			Header: b.header(), Range: b.cur.Range, Floor: b.cur.Range.First, Members: b.cur.Members,
-			Examples: int64(b.in.N), IDs: b.asks[i].ids, Grads: p.grads, Blocks: p.push.Blocks[:0],
+			Examples: int64(b.in.N), IDs: b.requested[i].ids, Grads: p.grads, Blocks: p.push.Blocks[:0],
 		}
-		b.give(i, &p.push)
+		b.addPagesToPush(i, &p.push)
 		for _, blk := range p.reply.Blocks {
 			from := blk.Index * tidemill.BlockSize
 			p.push.Blocks = append(p.push.Blocks, wire.Block{
@@ -204,8 +204,9 @@ func (b *batcher) scatter() {
 	}
 }
 
-// tell fills in what the batch changes beside parameters.
-func (b *batcher) tell() error {
+// fillTag builds the tag of the push to the home shard. It carries the batch's outcomes, updates of learned state,
+// event time and bad rows.
+func (b *batcher) fillTag() error {
 	outputs := b.m.Engine.Outputs()
 	b.outs = b.outs[:0]
 	for i := range b.in.N {
@@ -224,7 +225,7 @@ func (b *batcher) tell() error {
 	if b.made {
 		b.tag.EventMax = b.newest
 	} else if b.in.N > 0 {
-		b.times = arrived(b.m.Plan.Times(b.times, b.rec), b.arrived)
+		b.times = clearFutureTimes(b.m.Plan.Times(b.times, b.rec), b.arrived)
 		b.tag.EventMax = newest(b.m.Spec, b.times)
 	}
 	b.tag.Bad = append([]snapshot.BadRow(nil), b.bad...)
@@ -236,7 +237,7 @@ func (b *batcher) tell() error {
 	return nil
 }
 
-// push sends one ps its share. Different ps may be sent to at the same time.
+// push sends server i its part of the gradient. It may be called concurrently for different servers.
 func (b *batcher) push(ctx context.Context, i int) error {
 	return b.o.ps[i].Push(ctx, &b.peers[i].push)
 }

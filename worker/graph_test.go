@@ -15,7 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// A store that is away for long keeps no job from beginning once it is back, nor the worker's other jobs from news.
+// A job starts once its store is reachable again after a long outage. In the meantime the worker still processes the
+// assignments of other jobs.
 func TestGraphFileComesLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		schema, err := model.EncodeSchema(arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Float64}}, nil))
@@ -29,7 +30,7 @@ func TestGraphFileComesLate(t *testing.T) {
 				return nil, fmt.Errorf("the store: %w", tidemill.ErrUnavailable)
 			}
 			read = time.Now()
-			return nil, fmt.Errorf("the store: %w", tidemill.ErrNotFound) // which ends it
+			return nil, fmt.Errorf("the store: %w", tidemill.ErrNotFound) // a permanent error, which ends the retries
 		}})
 		news := make(chan tidemill.Assignment)
 		done := make(chan error, 1)
@@ -38,13 +39,13 @@ func TestGraphFileComesLate(t *testing.T) {
 		a.Spec.Architecture = tidemill.Architecture{Kind: tidemill.Graph, Graph: "sum"}
 		news <- a
 		retry.Sleep(t.Context(), time.Minute)
-		news <- tidemill.Assignment{Job: "other", State: tidemill.JobFinished} // is taken while the first one waits
+		news <- tidemill.Assignment{Job: "other", State: tidemill.JobFinished} // must be received while the first job is waiting
 		retry.Sleep(t.Context(), 2*away)
 		close(news)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		if late := read.Sub(begin) - away; read.IsZero() || late > 2*retryMost {
+		if late := read.Sub(begin) - away; read.IsZero() || late > 2*retryMax {
 			t.Errorf("the file was read %v after the store was back", late)
 		}
 	})

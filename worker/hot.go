@@ -11,61 +11,61 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// hotRows keeps copies of the rows that a partition asks for most often, so that not every batch
-// pulls them from the one shard that owns them. Which batch may use which copy is its Core's to
-// say (Batch.Oldest); what is kept is only ever read, gradients still go to the owner.
+// hotRows caches the rows that a partition uses most often, so that not every batch pulls them from the one shard that
+// owns them. The Core decides which cached copies are recent enough for a batch (Batch.Oldest). The cache is read-only:
+// gradients still go to the owner.
 //
-// Rows are kept by how often batches asked for them lately, as a small sketch estimates: one that
-// is asked for more often takes the place of one that is less. The choice depends on the batches
-// alone. Memory: about 8·(dim+8) bytes a row.
+// A small sketch estimates how often recent batches have used each row, and a more frequent row replaces a less
+// frequent one. The cache's contents depend only on the batches. A row takes about 8·(dim+8) bytes.
 type hotRows struct {
-	most int   // rows kept, over all tables
-	dims []int // by table
+	maxRows int   // maximum number of cached rows, over all tables
+	dims    []int // number of weights per row, indexed by table
 
-	mu     sync.Mutex // guards the rest: the pulls of a batch go to all ps at once
+	mu     sync.Mutex // guards the fields below, because a batch pulls from all servers concurrently
 	index  []map[uint64]int32
 	rows   []hotRow
-	hand   int // where the next row to be replaced is looked for
+	hand   int // position in rows at which the next search for a row to evict starts
 	counts sketch
-	seen   int64 // the newest batch that was counted
-	asked  []hotAsk
+	seen   int64 // number of the newest batch that was counted
+	pulls  []hotPull
 }
 
 type hotRow struct {
 	table  int
 	id     uint64
-	pulled int64 // number of the batch that it was pulled for
+	pulled int64 // number of the batch for which the row was pulled
 	values []float32
 }
 
-// hotAsk is one ps's share of the batch in hand.
-type hotAsk struct {
-	ids  [][]uint64  // by table: what has to be pulled
-	full [][]float32 // by table: all rows that are needed
-	at   [][]int32   // by table and needed row: index of its copy, or -1
+// hotPull is the part of the current batch's pull that concerns one parameter server.
+type hotPull struct {
+	ids  [][]uint64  // ids that must be pulled, indexed by table
+	full [][]float32 // values of all needed rows, indexed by table
+	at   [][]int32   // for each table and needed row, the index of its cached copy, or -1
 }
 
-// newHotRows returns an empty store of at most most rows, at least one, of tables that peers hold.
+// newHotRows returns an empty cache for at most most rows, which must be at least 1. peers is the number of parameter
+// servers.
 func newHotRows(most, peers int, tables []snapshot.TableLayout) *hotRows {
 	dims := make([]int, len(tables))
 	for t := range tables {
 		dims[t] = tables[t].Dim
 	}
-	h := &hotRows{most: most, dims: dims, index: make([]map[uint64]int32, len(dims)), counts: newSketch(most), asked: make([]hotAsk, peers)}
+	h := &hotRows{maxRows: most, dims: dims, index: make([]map[uint64]int32, len(dims)), counts: newSketch(most), pulls: make([]hotPull, peers)}
 	for t := range h.index {
 		h.index[t] = map[uint64]int32{}
 	}
-	for i := range h.asked {
-		h.asked[i] = hotAsk{make([][]uint64, len(dims)), make([][]float32, len(dims)), make([][]int32, len(dims))}
+	for i := range h.pulls {
+		h.pulls[i] = hotPull{make([][]uint64, len(dims)), make([][]float32, len(dims)), make([][]int32, len(dims))}
 	}
 	return h
 }
 
-// pull asks ps number peer for those of ids that b may not use a copy of, and fills reply as if
-// all had been pulled. Different ps may be asked at the same time. It returns how many rows came
-// from copies.
+// pull pulls from server number peer the ids that have no cached copy recent enough for b. It fills in reply as if all
+// ids had been pulled, and returns the number of rows that came from the cache. It may be called concurrently for
+// different servers.
 func (h *hotRows) pull(ctx context.Context, ps wire.PS, peer int, b *core.Batch, req *wire.PullRequest, reply *wire.PullReply) (kept int, err error) {
-	a, ids := &h.asked[peer], req.IDs
+	a, ids := &h.pulls[peer], req.IDs
 	h.mu.Lock()
 	for t, ids := range ids {
 		a.ids[t], a.at[t] = a.ids[t][:0], a.at[t][:0]
@@ -74,7 +74,7 @@ func (h *hotRows) pull(ctx context.Context, ps wire.PS, peer int, b *core.Batch,
 		for k, id := range ids {
 			at, ok := h.index[t][id]
 			if ok && h.rows[at].pulled >= b.Oldest {
-				// Copied now: another ps's answer may give its place to another row.
+				// Copy the row now, because the reply of another server may evict it.
 				copy(a.full[t][k*dim:(k+1)*dim], h.rows[at].values)
 				a.at[t] = append(a.at[t], at)
 				kept++
@@ -111,26 +111,26 @@ func (h *hotRows) pull(ctx context.Context, ps wire.PS, peer int, b *core.Batch,
 			copy(a.full[t][k*dim:(k+1)*dim], values)
 			h.keep(t, id, values, b.Number, times)
 		}
-		// The reply owns what it is filled with, and this ps's share is filled anew next time.
+		// Swap the buffers. The reply owns the assembled rows, and its old buffer is reused for the next pull.
 		reply.Rows[t], a.full[t] = a.full[t], got
 	}
 	return kept, nil
 }
 
-// keep stores a row that was pulled for a batch, asked for times lately, if it is or becomes one
-// of those that are kept. mu is held.
+// keep caches a row that was pulled for a batch, if the row is already cached or is frequent enough. times is the
+// estimated number of its recent uses. The caller holds mu.
 func (h *hotRows) keep(table int, id uint64, values []float32, batch int64, times uint8) {
 	at, ok := h.index[table][id]
 	switch {
 	case ok:
 	case times < 2:
 		return // most ids are never seen again
-	case len(h.rows) < h.most:
+	case len(h.rows) < h.maxRows:
 		at = int32(len(h.rows))
 		h.rows = append(h.rows, hotRow{table: table, id: id})
 		h.index[table][id] = at
 	default:
-		if at = h.coldest(); h.counts.of(uint64(h.rows[at].table), h.rows[at].id) >= times {
+		if at = h.coldest(); h.counts.estimate(uint64(h.rows[at].table), h.rows[at].id) >= times {
 			return
 		}
 		delete(h.index[h.rows[at].table], h.rows[at].id)
@@ -142,13 +142,13 @@ func (h *hotRows) keep(table int, id uint64, values []float32, batch int64, time
 	r.values = append(r.values[:0], values...)
 }
 
-// coldest returns the least asked for of a few rows in turn. mu is held.
+// coldest returns the least frequently used of the next few rows in round-robin order. The caller holds mu.
 func (h *hotRows) coldest() int32 {
-	const look = 8
+	const sample = 8
 	best, least := int32(0), 256
-	for range min(look, len(h.rows)) {
+	for range min(sample, len(h.rows)) {
 		r := &h.rows[h.hand]
-		if n := int(h.counts.of(uint64(r.table), r.id)); n < least {
+		if n := int(h.counts.estimate(uint64(r.table), r.id)); n < least {
 			best, least = int32(h.hand), n
 		}
 		h.hand = (h.hand + 1) % len(h.rows)
@@ -156,12 +156,12 @@ func (h *hotRows) coldest() int32 {
 	return best
 }
 
-// forget is how many batches pass until what was counted weighs half.
-const forget = 16
+// halfLife is the number of batches after which the use counts are halved.
+const halfLife = 16
 
-// age lets counts fade. mu is held.
+// age halves the use counts every halfLife batches. The caller holds mu.
 func (h *hotRows) age(batch int64) {
-	if batch > h.seen && batch/forget > h.seen/forget {
+	if batch > h.seen && batch/halfLife > h.seen/halfLife {
 		h.counts.halve()
 	}
 	h.seen = max(h.seen, batch)
@@ -174,8 +174,9 @@ func grown(s []float32, n int) []float32 {
 	return s[:n]
 }
 
-// sketch estimates how often a key was added: never less than it was since the counts were
-// halved, up to 255 (Cormode and Muthukrishnan, J. Algorithms 2005, with conservative update).
+// sketch is a count-min sketch with conservative update (Cormode and Muthukrishnan, J. Algorithms 2005). It estimates
+// how often a key was added. The estimate saturates at 255, and is never below the number of additions since the counts
+// were last halved.
 type sketch struct {
 	mask  uint64
 	lines [sketchDepth][]uint8
@@ -183,7 +184,7 @@ type sketch struct {
 
 const sketchDepth = 4
 
-// newSketch returns a sketch that tells the n most frequent of many keys from the others.
+// newSketch returns a sketch that is large enough to distinguish the n most frequent of many keys.
 func newSketch(n int) sketch {
 	width := uint64(64)
 	for width < 8*uint64(n) {
@@ -196,7 +197,7 @@ func newSketch(n int) sketch {
 	return s
 }
 
-// at returns where key has its counts: two halves of one hash make all.
+// at returns the positions of a key's counters. All are derived from the two halves of one hash.
 func (s *sketch) at(table, id uint64) (at [sketchDepth]uint64) {
 	x := tidemill.Mix(id ^ tidemill.Mix(table+1))
 	step := x>>32 | 1
@@ -207,8 +208,8 @@ func (s *sketch) at(table, id uint64) (at [sketchDepth]uint64) {
 	return at
 }
 
-// of returns the estimate for a key.
-func (s *sketch) of(table, id uint64) uint8 {
+// estimate returns the estimated count of a key.
+func (s *sketch) estimate(table, id uint64) uint8 {
 	least := uint8(255)
 	for i, at := range s.at(table, id) {
 		least = min(least, s.lines[i][at])

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// clock answers pulls with the time of the pull in every value, and refuses some.
+// clock is a fake parameter server that returns the time of the pull as every value, and can refuse pulls.
 type clock struct {
 	wire.PS
 	now    float32
@@ -41,8 +41,8 @@ func (c *clock) Pull(_ context.Context, req *wire.PullRequest, into *wire.PullRe
 
 var twoTables = []snapshot.TableLayout{{TableSpec: tidemill.TableSpec{Name: "a", Dim: 2}}, {TableSpec: tidemill.TableSpec{Name: "b", Dim: 2}}}
 
-// A batch gets each of its rows in its place, as it was at a pull that it may use, and exactly
-// those that no copy may be used of are asked for.
+// A batch gets each row at the right position, with values from a pull that is recent enough. Exactly the rows without
+// a usable cached copy are pulled.
 func TestKeptRowsFillTheirPlaces(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		most, peers := rapid.IntRange(1, 20).Draw(t, "most"), rapid.IntRange(1, 3).Draw(t, "peers")
@@ -102,7 +102,7 @@ func TestKeptRowsFillTheirPlaces(t *testing.T) {
 	})
 }
 
-// Of many rows, those that batches ask for most stay, although each batch brings others.
+// The most frequently used rows stay in the cache, although every batch also brings many rare ones.
 func TestTheHottestRowsStay(t *testing.T) {
 	const hot = 50
 	h := newHotRows(hot, 1, twoTables[:1])
@@ -132,7 +132,7 @@ func TestTheHottestRowsStay(t *testing.T) {
 			}
 		}
 	}
-	// The twenty hottest are in almost every batch, and a copy serves four of five.
+	// The twenty hottest rows are in almost every batch, and the cache serves four of every five uses.
 	if kept < asked/2 {
 		t.Errorf("%d rows came from copies; the twenty hottest alone were asked for %d times", kept, asked)
 	}

@@ -46,8 +46,9 @@ func (w *Inline) Add(rows arrow.RecordBatch) {
 // Added returns the number of rows that were added.
 func (w *Inline) Added() int64 { return w.added }
 
-// Train trains on the next n rows, which must have been added, in one round. last says that the job ends with them. It returns the
-// loss on each row before the round, valid until the next call; there are fewer if a row gave a gradient that is not finite.
+// Train trains on the next n rows in one round. They must have been added. last is true if the job ends with these
+// rows. Train returns each row's loss before the update, valid until the next call. Rows whose gradient is not finite
+// are omitted.
 func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float32, err error) {
 	o, b := w.o, w.o.batch
 	w.cur.Round++
@@ -64,6 +65,6 @@ func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float3
 	if err := b.compute(ctx); err != nil {
 		return nil, err
 	}
-	b.tag.Bad = nil // the server would list them until a snapshot
+	b.tag.Bad = nil // the server would accumulate the bad rows until a snapshot, which never comes
 	return b.result.Losses, b.push(ctx, 0)
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// share makes in of the parts' blocks. Where columns remember, rec has the rows that they are made of.
+// share builds b.in from the precomputed inputs of the batch's blocks. If the job has windowed aggregates, it also
+// builds b.rec, from which they are computed.
 func (b *batcher) share() (err error) {
 	if b.m.Memory != nil {
 		if b.rec, err = record(b.parts); err != nil {
@@ -35,7 +36,8 @@ func (b *batcher) share() (err error) {
 	return nil
 }
 
-// unpack makes rec of the parts' rows, without those that cannot be used. Where columns are still to come, that is seen once they are there.
+// unpack builds b.rec from the batch's parts and drops the unusable rows. If the job has windowed aggregates, the
+// feature checks run later, once the aggregates are computed.
 func (b *batcher) unpack() (err error) {
 	pieces := make([]tidemill.Batch, len(b.parts))
 	for i := range b.parts {
@@ -62,12 +64,12 @@ func (b *batcher) unpack() (err error) {
 	return nil
 }
 
-// separate makes rec of what came with blocks, so that rows can be left out.
+// separate detaches the batch from the precomputed inputs of its blocks and builds b.rec, so that rows can be removed.
 func (b *batcher) separate() (err error) {
 	if !b.made {
 		return nil
 	}
-	if b.rec == nil { // else it has its columns that remember
+	if b.rec == nil { // otherwise rec exists already and contains the windowed aggregates
 		if b.rec, err = record(b.parts); err != nil {
 			return err
 		}
@@ -82,16 +84,17 @@ func (b *batcher) separate() (err error) {
 	return nil
 }
 
-// scratches are shared by all partitions: only as many are in use as there are processors, and they stay in the caches.
+// scratches is a pool shared by all partitions. At most one scratch per processor is in use at a time, so they stay in
+// the processor caches.
 var scratches = sync.Pool{New: func() any { return new(engine.Scratch) }}
 
-// identify fills in the ids of the inputs, and who is asked for which rows.
+// identify computes the ids of the inputs and distributes them among the parameter servers.
 func (b *batcher) identify() error {
 	if !b.made {
 		if err := b.m.Plan.Sparse(b.ws, b.in, b.rec, b.state); err != nil {
 			return err
 		}
-		if b.deriver != nil { // ids follow from numbers too
+		if b.deriver != nil { // derived ids also depend on the numeric inputs
 			if err := b.numbers(); err != nil {
 				return err
 			}
@@ -102,19 +105,19 @@ func (b *batcher) identify() error {
 		b.derived = b.deriver.Derive(b.in)
 	}
 	scratch, _ := scratches.Get().(*engine.Scratch)
-	b.look = engine.Lookups(b.look, scratch, b.derived, b.m.Engine)
-	for t := range b.look {
-		scratch.Sort(&b.look[t], len(b.shards))
+	b.lookups = engine.Lookups(b.lookups, scratch, b.derived, b.m.Engine)
+	for t := range b.lookups {
+		scratch.Sort(&b.lookups[t], len(b.shards))
 	}
 	scratches.Put(scratch)
 	b.sparse = true
-	for t := range b.look {
-		b.deal(b.asks, t, b.look[t].Unique)
+	for t := range b.lookups {
+		b.splitByServer(b.requested, t, b.lookups[t].Unique)
 	}
 	return nil
 }
 
-// numbers fills in the rest of the inputs.
+// numbers fills in the numeric inputs and the labels.
 func (b *batcher) numbers() error {
 	if err := b.m.Plan.Numeric(b.ws, b.in, b.rec, b.state); err != nil {
 		return err
@@ -122,7 +125,7 @@ func (b *batcher) numbers() error {
 	return b.m.Plan.Labels(b.in, b.rec)
 }
 
-// keys fills in what the random numbers of each example are functions of.
+// keys fills in the key of each example, from which its random numbers are derived.
 func (b *batcher) keys() {
 	b.in.Keys = b.in.Keys[:0]
 	if !b.m.Keyed() {

@@ -16,11 +16,11 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// homeOnly is a parameter server that has learned something and keeps no rows.
+// homeOnly is a fake parameter server that has learned state but no rows.
 type homeOnly struct {
 	wire.PS
 	learned *feature.State
-	old     bool // of a release that sends all each time
+	old     bool // imitate an older release, which always sends the whole state
 }
 
 func (h *homeOnly) Pull(_ context.Context, req *wire.PullRequest, into *wire.PullReply) (err error) {
@@ -32,7 +32,7 @@ func (h *homeOnly) Pull(_ context.Context, req *wire.PullRequest, into *wire.Pul
 	return err
 }
 
-// A vocabulary that stands still comes with the first pull and not with the next ones.
+// A frozen vocabulary is sent with the first pull only.
 func TestVocabularyIsPulledOnce(t *testing.T) {
 	const values = 400
 	schema := arrow.NewSchema([]arrow.Field{{Name: "word", Type: arrow.BinaryTypes.String}, {Name: "y", Type: arrow.PrimitiveTypes.Int64}}, nil)
@@ -75,10 +75,10 @@ architecture: {kind: logistic}
 				t.Fatal(err)
 			}
 			sent = append(sent, len(w.peers[0].reply.Home))
-			if err := w.learned(); err != nil {
+			if err := w.loadLearned(); err != nil {
 				t.Fatal(err)
 			}
-			if !w.settled() {
+			if !w.idsAreFixed() {
 				t.Fatal("the worker does not have the vocabulary")
 			}
 		}

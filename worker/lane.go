@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// mergedLog is the topic of a job with lanes, as all of the job's lanes on this worker read it in one generation.
+// mergedLog provides the merged log of a job with lanes. All of the job's lanes on this worker share it within one
+// generation.
 type mergedLog struct {
 	w          *Worker
 	stream     tidemill.StreamSpec
@@ -60,7 +61,7 @@ func (g *mergedLog) open(ctx context.Context) (*merged.Fetcher, error) {
 	return g.fetcher, nil
 }
 
-// close ends the reading, after all lanes have ended. g may be nil.
+// close closes the fetcher. All lanes must have ended. g may be nil.
 func (g *mergedLog) close() {
 	if g != nil && g.fetcher != nil {
 		g.fetcher.Close()
@@ -72,11 +73,11 @@ type lane struct {
 	log     *mergedLog
 	fetcher *merged.Fetcher
 	number  int
-	wake    chan struct{} // capacity 1: a run was added
+	wake    chan struct{} // signals that a run was added; capacity 1
 
 	mu   sync.Mutex
-	runs []laneRun // guarded by mu; contiguous, from the one that is being trained on
-	end  int64     // guarded by mu; offset after the last run
+	runs []laneRun // contiguous granted runs, starting with the one in training; guarded by mu
+	end  int64     // offset after the last run; guarded by mu
 
 	// Only the reading goroutine uses these fields.
 	position int64
@@ -88,14 +89,15 @@ type laneRun struct {
 	tidemill.Range
 	span  order.Span
 	share order.Share
-	floor int64 // wire.Grant.Floor
+	floor int64 // copy of wire.Grant.Floor
 }
 
 func newLane(log *mergedLog, fetcher *merged.Fetcher, number int, from int64) *lane {
 	return &lane{log: log, fetcher: fetcher, number: number, wake: make(chan struct{}, 1), end: from, position: from}
 }
 
-// add appends the rows of a grant, unless the lane has them or an earlier grant was lost. The lane has trained the offsets below done.
+// add appends the rows of a grant, unless the lane already has them or an earlier grant was lost. done is the offset
+// below which the lane has finished training.
 func (l *lane) add(g *wire.Grant, done int64) error {
 	part, _ := g.Run.Part(l.number)
 	run := laneRun{
@@ -103,7 +105,7 @@ func (l *lane) add(g *wire.Grant, done int64) error {
 		span:  g.Order, share: order.ShareOf(&g.Run, l.number, l.log.parts.Lanes), floor: g.Floor,
 	}
 	if g.Order.Rows != g.Run.Count*run.share.Every || len(g.Order.From) > len(l.log.parts.Topic) {
-		return fmt.Errorf("the order of a grant for lane %d does not fit its rounds or the topic: %w", l.number, tidemill.ErrCorrupt)
+		return fmt.Errorf("the row order in a grant for lane %d does not match its rounds or the topic: %w", l.number, tidemill.ErrCorrupt)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,13 +131,14 @@ func (l *lane) runAt(offset int64) (laneRun, bool) {
 	return l.runs[i], true
 }
 
-// rank returns the rank of an offset of the batch that is being trained on. The ranks of a batch are consecutive.
+// rank returns the rank in the merged log of an offset in the current batch. The ranks of a batch are consecutive.
 func (l *lane) rank(offset int64) int64 {
 	run, _ := l.runAt(offset)
 	return run.span.Rank + run.share.Rank(offset-run.First)
 }
 
-// locate replaces the lane's offsets in the bad rows of one batch, which ascend, by the job's partitions and their offsets.
+// locate translates the lane offsets of one batch's bad rows to the job's partitions and offsets. bad must be sorted by
+// offset.
 func (l *lane) locate(bad []snapshot.BadRow) {
 	var (
 		ranks []int64
@@ -146,7 +149,7 @@ func (l *lane) locate(bad []snapshot.BadRow) {
 	}
 	run, _ := l.runAt(bad[0].Offset)
 	for i := range bad {
-		if b := &bad[i]; !tidemill.PassedOver(b.Cause) { // the others are only counted
+		if b := &bad[i]; !tidemill.PassedOver(b.Cause) { // rows that are passed over are only counted, so they need no position
 			ranks, kept = append(ranks, run.span.Rank+run.share.Rank(b.Offset-run.First)), append(kept, b)
 		}
 	}
@@ -180,7 +183,7 @@ func (l *lane) openRun(ctx context.Context) (err error) {
 			return ctx.Err()
 		}
 	}
-	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); ; {
+	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
 		if l.view, err = l.fetcher.Open(ctx, l.log.w.cfg.Sequenced.Of(l.log.lineage), run.span, run.share); err == nil {
 			break
 		}
@@ -190,7 +193,7 @@ func (l *lane) openRun(ctx context.Context) (err error) {
 		l.log.w.cfg.Logger.Warn("will try again", "what", "read the rows of a lane", "topic", l.log.stream.Topic, "lane", l.number, "err", err)
 	}
 	l.fetcher.Forget(run.floor)
-	if l.position > run.First { // the lane's former owner has trained on these
+	if l.position > run.First { // skip the rows that the lane's previous owner has trained on
 		skipped, err := l.view.Next(run.First, l.position-run.First, rows.Reused)
 		if err != nil {
 			return err

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// loop trains one partition in one generation, under one map of the shards: it carries out the
-// effects of its Core (effects.go). All of it belongs to one goroutine but for the fields that say otherwise.
+// loop trains one partition in one generation and under one shard map. It carries out the effects of its Core
+// (effects.go). A single goroutine owns all fields, unless their comments state otherwise.
 type loop struct {
 	w          *Worker
 	job        string
@@ -25,44 +25,44 @@ type loop struct {
 	generation uint64
 	epoch      uint64
 	routes     uint64
-	log        *mergedLog // a lane's rows; nil for a partition, which reads origin
-	source     int        // the job's partition that origin is
+	log        *mergedLog // source of a lane's rows; nil for a plain partition, which reads origin
+	source     int        // the job's partition number for origin; negative for a lane
 	origin     tidemill.Origin
-	final      int64        // offset, or of a lane rank, after the job's last row; -1: none
-	identity   string       // of the origin's topic; "": not known
-	end        atomic.Int64 // of what is to be read; -1: no end. Any goroutine may set it.
+	final      int64        // offset (for a lane, rank) after the job's last row; -1 if the job has no end
+	identity   string       // identity of the origin's topic; empty if unknown
+	end        atomic.Int64 // offset at which reading ends, or -1 if there is no end; any goroutine may set it
 	linger     time.Duration
 	first      int64 // offset at which the job begins
-	step       int64 // rows per batch at most
-	partitions int   // of the job that are read here
+	step       int64 // maximum number of rows per batch
+	partitions int   // number of the job's partitions on this worker
 
 	core   *core.Core
 	calls  calls
 	peers  []tidemill.Member
 	ps     []wire.PS
-	remote bool           // some ps is in another process
-	pulls  []*sharedPulls // by ps; nil where the partition pulls alone
+	remote bool           // at least one parameter server is in another process
+	pulls  []*sharedPulls // indexed by parameter server; nil if pulls from that server are not shared
 	m      *model.Model
 	batch  *batcher
 
-	grants   grants        // from the link's goroutine
-	relinked chan struct{} // the link was made anew; capacity 1
+	grants   grants        // grants queued by the link's goroutine
+	relinked chan struct{} // signals that the link to the trainer was re-established; capacity 1
 	link     atomic.Pointer[link]
 
 	survey     *survey
-	in         *reading // nil until opened
+	in         *reading // the partition's reader; nil until the loop has opened it
 	offers     []wire.Offer
-	upTo       int64 // offers end there
-	welcome    bool  // the trainer has said where it stands
+	upTo       int64 // offset at which the offers end
+	gotGrant   bool  // the trainer has sent this loop its first grant message
 	joined     bool
 	torn       bool
-	pending    time.Time // when the short batch at the log's end was first seen; zero if none
-	reported   int64     // acknowledged below, as last reported
-	fresh      bool      // something to report
-	unreported int       // batches acknowledged since the last report
-	started    time.Time // when the oldest unacknowledged batch began, or the one before it was acknowledged
+	pending    time.Time // time at which the incomplete batch at the log's end was first seen; zero if none
+	reported   int64     // acknowledged offset in the last report
+	fresh      bool      // there are changes to report to the trainer
+	unreported int       // number of batches acknowledged since the last report
+	started    time.Time // start of the oldest unacknowledged batch, or acknowledgement of the batch before it
 	computed   time.Duration
-	trained    int // rows of the batch that was computed last
+	trained    int // number of rows in the last computed batch
 }
 
 func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l *link, s *survey, log *mergedLog) *loop {
@@ -95,7 +95,7 @@ func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l
 	return o
 }
 
-// setPartition has the loop read one of the job's partitions.
+// setPartition configures the loop to read one of the job's partitions.
 func (o *loop) setPartition(a *tidemill.Assignment) {
 	t := &a.Spec.Train
 	o.origin = a.Origin(o.source)
@@ -111,9 +111,9 @@ func (o *loop) setPartition(a *tidemill.Assignment) {
 	}
 }
 
-// setLane has the loop read its share of the merged log.
+// setLane configures the loop to read its share of the merged log.
 func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
-	if o.log = log; len(a.Lanes) == 1 { // as in every job with windows; its offsets are the ranks
+	if o.log = log; len(a.Lanes) == 1 { // a single lane's offsets are the ranks; every job with windows has one lane
 		o.first = order.FirstRank(a)
 	}
 	if a.Spec.Train.End != nil {
@@ -121,7 +121,8 @@ func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
 	}
 }
 
-// rank returns the rank of a lane's offset in the current batch, and a partition's offset as it is.
+// rank converts an offset in the current batch of a lane to its rank. For a plain partition it returns the offset
+// unchanged.
 func (o *loop) rank(offset int64) int64 {
 	if o.log == nil {
 		return offset
@@ -144,7 +145,7 @@ func endOf(a *tidemill.Assignment, part int) int64 {
 	return -1
 }
 
-// use makes l the link for reports from now on. Any goroutine may call it.
+// use makes l the link for all further reports. Any goroutine may call it.
 func (o *loop) use(l *link) {
 	if o.link.Swap(l) != l {
 		l.add(o)
@@ -152,7 +153,8 @@ func (o *loop) use(l *link) {
 	}
 }
 
-// linked tells the loop that the trainer may have missed what it said. Any goroutine may call it.
+// linked notifies the loop that the trainer may have missed its reports, so that it reports again. Any goroutine may
+// call it.
 func (o *loop) linked() {
 	select {
 	case o.relinked <- struct{}{}:
@@ -160,17 +162,16 @@ func (o *loop) linked() {
 	}
 }
 
-// grants is a queue without a bound of its own: the trainer grants no more than its window, and
-// a loop that waits for another partition of its round must not keep the link from bringing
-// that one its grants.
+// grants is an unbounded queue of grants; the trainer's window limits its size. Adding to it must not block. Otherwise
+// a loop that waits for another partition of its round could keep the link from delivering that partition's grants.
 type grants struct {
-	wake chan struct{} // holds one: something was queued
+	wake chan struct{} // signals that a grant was queued; capacity 1
 
 	mu    sync.Mutex
 	queue []wire.Grant // guarded by mu
 }
 
-// put queues a grant. The link's goroutine calls it; it does not wait.
+// put queues a grant without blocking. The link's goroutine calls it.
 func (q *grants) put(g wire.Grant) {
 	q.mu.Lock()
 	q.queue = append(q.queue, g)
@@ -181,7 +182,7 @@ func (q *grants) put(g wire.Grant) {
 	}
 }
 
-// take empties the queue.
+// take removes and returns all queued grants.
 func (q *grants) take() []wire.Grant {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -190,9 +191,9 @@ func (q *grants) take() []wire.Grant {
 	return all
 }
 
-// open connects to the parameter servers and opens the topic, unless that is open.
+// open connects to the parameter servers, and opens the topic unless it is already open.
 func (o *loop) open(ctx context.Context) error {
-	return o.again(ctx, func() error {
+	return o.retrying(ctx, func() error {
 		o.ps = o.ps[:0]
 		for _, m := range o.peers {
 			ps, err := o.w.cfg.PS(ctx, m)
@@ -211,7 +212,7 @@ func (o *loop) open(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		info, err := o.survey.of(ctx, o.origin.Topic, topic, func(i *source.Info) bool {
+		info, err := o.survey.info(ctx, o.origin.Topic, topic, func(i *source.Info) bool {
 			return (o.identity == "" || i.Identity == o.identity) && o.origin.Partition < i.Partitions
 		})
 		if err == nil {
@@ -226,20 +227,21 @@ func (o *loop) open(ctx context.Context) error {
 	})
 }
 
-// checkTopic returns an error unless a topic has a partition, and the given identity if that is not "".
+// checkTopic returns an error if the topic lacks the given partition, or if identity is not empty and differs from the
+// topic's.
 func checkTopic(info *source.Info, identity string, partition int) error {
 	switch {
 	case identity != "" && info.Identity != identity:
-		return fmt.Errorf("topic %q was made again since the job began: %w", info.Name, tidemill.ErrInvalid)
+		return fmt.Errorf("topic %q was deleted and created again after the job began: %w", info.Name, tidemill.ErrInvalid)
 	case partition >= info.Partitions:
-		return fmt.Errorf("partition %d of topic %q is not known here yet: %w", partition, info.Name, tidemill.ErrNotReady)
+		return fmt.Errorf("partition %d of topic %q is not visible to this worker yet: %w", partition, info.Name, tidemill.ErrNotReady)
 	}
 	return nil
 }
 
-// again repeats try until it succeeds, fails with an error that is not transient, or ctx ends.
-func (o *loop) again(ctx context.Context, try func() error) error {
-	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); ; {
+// retrying repeats try until it succeeds, fails with an error that is not transient, or ctx ends.
+func (o *loop) retrying(ctx context.Context, try func() error) error {
+	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
 		err := try()
 		if !wire.Transient(err) || ctx.Err() != nil {
 			return err
@@ -268,9 +270,9 @@ func (o *loop) run(ctx context.Context) error {
 		return err
 	}
 	if !o.joined {
-		return o.last(ctx, nil)
+		return o.finalReport(ctx, nil)
 	}
-	if err := o.again(ctx, func() error { return o.begin(ctx) }); err != nil {
+	if err := o.retrying(ctx, func() error { return o.begin(ctx) }); err != nil {
 		return o.fault(ctx, err)
 	}
 	timer := time.NewTimer(0)
@@ -280,7 +282,7 @@ func (o *loop) run(ctx context.Context) error {
 		if err != nil {
 			return o.fault(ctx, err)
 		}
-		o.tell()
+		o.reportChanges()
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
@@ -309,13 +311,13 @@ func (o *loop) takeGrants() {
 	}
 }
 
-// granted takes note of a grant. It returns the event that it is for the core, if it grants anything.
+// granted records a grant message. If the message grants any batches, it returns the event for the core and true.
 func (o *loop) granted(g wire.Grant) (core.Event, bool) {
-	o.welcome = true
+	o.gotGrant = true
 	if g.Next > o.upTo {
 		o.offers, o.upTo = o.offers[:0], g.Next
 	}
-	// Offers that are granted are no longer offered.
+	// Remove the granted batches from the offers.
 	for len(o.offers) > 0 {
 		f := &o.offers[0]
 		n := min(f.Count, max(0, g.Next-f.First)/f.Step)
@@ -331,22 +333,21 @@ func (o *loop) granted(g wire.Grant) (core.Event, bool) {
 	}
 	if o.log != nil {
 		if err := o.in.lane.add(&g, o.core.Next()); err != nil {
-			o.in.rows.err = err // offer reports it
+			o.in.rows.err = err // the method offer returns this error
 			return core.Event{}, false
 		}
 	}
 	return core.Event{Kind: core.Granted, Run: g.Run}, true
 }
 
-// offer extends the offers by what can be read now. It returns how long to wait before
-// looking again.
+// offer extends the offers with the batches that can be read now. It returns the time to wait before the next call.
 func (o *loop) offer() (time.Duration, error) {
-	const idle = 15 * time.Second // whatever there is to do wakes the loop
-	if !o.welcome {
+	const idle = 15 * time.Second // can be long, because any new work wakes the loop
+	if !o.gotGrant {
 		return idle, nil
 	}
 	end, err := o.in.rows.logEnd()
-	if err != nil || o.log != nil { // the trainer knows a lane's rows without offers
+	if err != nil || o.log != nil { // a lane makes no offers, because the trainer already knows its rows
 		return idle, err
 	}
 	last := o.end.Load()
@@ -374,7 +375,7 @@ func (o *loop) offer() (time.Duration, error) {
 	}
 	if o.pending.IsZero() {
 		o.pending = time.Now()
-		o.fresh = true // at the log's end for now
+		o.fresh = true // report that the loop has reached the current end of the log
 	}
 	left := o.linger - time.Since(o.pending)
 	if left > 0 {
@@ -405,8 +406,8 @@ func (o *loop) extend(f wire.Offer) {
 	o.offers = append(o.offers, f)
 }
 
-// tell reports if there is something new to say.
-func (o *loop) tell() {
+// reportChanges sends a report to the trainer if anything has changed since the last one.
+func (o *loop) reportChanges() {
 	if o.fresh || o.core.Next() > o.reported {
 		o.report(false)
 	}
@@ -416,7 +417,7 @@ func (o *loop) report(joined bool) {
 	o.fresh, o.unreported = false, 0
 	o.reported = o.core.Next()
 	r := &wire.Report{Joined: joined, Next: o.core.Next(), Acked: o.core.Next(), Offers: append([]wire.Offer(nil), o.offers...)}
-	r.AtEnd, r.End = o.welcome, o.upTo
+	r.AtEnd, r.End = o.gotGrant, o.upTo
 	o.send(r)
 }
 
@@ -432,14 +433,15 @@ func (o *loop) fault(ctx context.Context, err error) error {
 	}
 	if wire.Transient(err) {
 		o.w.cfg.Logger.Warn("the job has to rewind", "job", o.job, "partition", o.partition, "err", err)
-		retry.Sleep(ctx, retryMost) // limits the rate of rewinds while the cause lasts
-		return o.last(ctx, &wire.Report{Torn: true})
+		retry.Sleep(ctx, retryMax) // limits the rate of rewinds while the cause lasts
+		return o.finalReport(ctx, &wire.Report{Torn: true})
 	}
-	return o.last(ctx, &wire.Report{Fault: err.Error()})
+	return o.finalReport(ctx, &wire.Report{Fault: err.Error()})
 }
 
-// last says a last word, again over every new link, until an assignment ends the loop.
-func (o *loop) last(ctx context.Context, r *wire.Report) error {
+// finalReport sends the loop's final report, and repeats it on every new link until an assignment ends the loop. A
+// report without Torn or Fault is not sent.
+func (o *loop) finalReport(ctx context.Context, r *wire.Report) error {
 	if r == nil {
 		r = &wire.Report{Torn: o.torn}
 	}

@@ -12,16 +12,15 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// This file finds the rows of a batch because of which its loss or gradient is not finite. What
-// is found depends on the rows and the parameters alone, so whoever computes the batch again on
-// the same parameters puts the same rows aside.
+// This file finds the rows that make a batch's loss or gradient non-finite. The result depends only on the rows and the
+// parameters, so recomputing the batch on the same parameters skips the same rows.
 
 const notFiniteReason = "loss or gradient is not finite on the parameters of its round"
 
-// notFinite returns the rows to put aside so that loss and gradient of the others together are
-// finite, in increasing order; nil when those of the whole batch are.
+// notFinite returns, in ascending order, the rows that must be skipped so that the loss and gradient of the remaining
+// rows are finite. It returns nil if they are finite for the whole batch.
 func (b *batcher) notFinite() ([]feature.BadRow, error) {
-	var at []int // of rows to leave out
+	var at []int // indexes of the rows to skip
 	for i, l := range b.result.Losses {
 		if !finite(l) {
 			at = append(at, i)
@@ -34,10 +33,10 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 		if err := b.separate(); err != nil {
 			return nil, err
 		}
-		params := make([]map[uint64]int, len(b.look)) // position of each id among those pulled
-		for t := range b.look {
-			params[t] = make(map[uint64]int, len(b.look[t].Unique))
-			for k, id := range b.look[t].Unique {
+		params := make([]map[uint64]int, len(b.lookups)) // for each table, the position of each id among the pulled rows
+		for t := range b.lookups {
+			params[t] = make(map[uint64]int, len(b.lookups[t].Unique))
+			for k, id := range b.lookups[t].Unique {
 				params[t][id] = k
 			}
 		}
@@ -61,22 +60,22 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 	return bad, nil
 }
 
-// poisoned returns which of n rows to leave out so that ok says yes to the others; ok says no
-// to all of them and yes to none. It takes the rows in order and leaves out each with which
-// those kept before it are no longer fine: where a row is bad by itself that is this row, and
-// where only a sum overflows it is the row that tips it over. A row costs about log n calls.
+// poisoned returns the rows, out of n, to omit so that ok accepts the rest. ok must reject the set of all rows and
+// accept the empty set. Going through the rows in order, poisoned omits each row that makes ok reject the rows kept so
+// far. That is either a row that is bad by itself, or the row that makes a sum overflow. Each omitted row costs about
+// log n calls of ok.
 func poisoned(n int, ok func(idx []int) bool) []int {
 	kept := make([]int, n)
 	for i := range kept {
 		kept[i] = i
 	}
 	var out []int
-	fine := 0 // kept[:fine] is known to be
+	fine := 0 // kept[:fine] is known to be acceptable
 	for fine < len(kept) {
 		if ok(kept) {
 			return out
 		}
-		lo, hi := fine, len(kept) // kept[:lo] is fine and kept[:hi] is not
+		lo, hi := fine, len(kept) // ok accepts kept[:lo] and rejects kept[:hi]
 		for hi-lo > 1 {
 			if mid := lo + (hi-lo)/2; ok(kept[:mid]) {
 				lo = mid
@@ -91,8 +90,8 @@ func poisoned(n int, ok func(idx []int) bool) []int {
 	return out
 }
 
-// finiteWith reports whether loss and gradient of some of the batch's rows are finite. pulled is
-// the position of each id of the batch among the parameters, by table.
+// finiteWith reports whether the loss and gradient of the batch's rows idx are finite. For each table, pulled maps an
+// id to its position among the pulled rows.
 func (b *batcher) finiteWith(idx []int, pulled []map[uint64]int) (bool, error) {
 	rec, err := rows.Take(b.rec, idx, nil)
 	if err != nil {
@@ -132,12 +131,13 @@ func (b *batcher) finiteWith(idx []int, pulled []map[uint64]int) (bool, error) {
 	return b.finite(), nil
 }
 
-// finite reports whether every gradient of the result is.
+// finite reports whether all gradients in the result are finite.
 func (b *batcher) finite() bool {
 	level := kernel.Best()
 	for _, gs := range [][][]float32{b.result.RowGrads, b.result.DenseGrads} {
 		for _, g := range gs {
-			// One that is not makes the sum of squares not finite. Large ones may too: then each is looked at.
+			// A non-finite value makes the sum of squares non-finite. Large finite values can do that too, so check
+			// each value in that case.
 			if !finite(level.Dot(g, g)) && slices.ContainsFunc(g, func(x float32) bool { return !finite(x) }) {
 				return false
 			}

@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Rows that are bad by themselves are found, each once; where only a sum is too large, what is
-// left is fine and nothing more than needed is left out. The same rows give the same answer.
+// Each row that is bad by itself is found once. If only a sum is too large, the remaining rows are acceptable and no
+// row is omitted needlessly. The result is deterministic.
 func TestPoisoned(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 80).Draw(t, "rows")
@@ -46,7 +46,7 @@ func TestPoisoned(t *testing.T) {
 		if len(kept) > 0 && !fine(kept) {
 			t.Fatalf("%v is not fine without %v", kept, out)
 		}
-		sum := 0 // of what is kept so far: a row is out only where it does not fit any more
+		sum := 0 // sum of the rows kept so far; a row may be omitted only if it no longer fits
 		for i := range n {
 			switch {
 			case !slices.Contains(out, i):

@@ -9,63 +9,68 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// This file makes a batch's columns that remember. Their pages are rows of tables behind the engine's, and pushed with the gradient.
-// Where features make more than numbers of the columns, that decides which other rows are needed, and pages are pulled before those;
-// else together with them. Only a partition's owner writes its pages, and a ps answers its pull only after applying its earlier pushes, so
-// it finds what its own log says, at any staleness.
+// This file computes the windowed aggregates of a batch. Their state is stored in pages, which are rows of extra tables
+// after the engine's tables. Updated pages are pushed with the gradient.
+//
+// If the aggregates feed only numeric inputs, the pages are pulled together with the parameter rows. Otherwise the ids
+// of the parameter rows depend on the aggregates, and the pages are pulled first.
+//
+// Only a partition's owner writes its pages, and a parameter server answers the owner's pull only after applying its
+// earlier pushes. The pages therefore reflect exactly the preceding rows of the partition, at any staleness.
 
-// paged is what prepared has for that.
+// paged is the part of a prepared batch that concerns the pages of windowed aggregates.
 type paged struct {
 	asked  windowed.Asked
-	asks   []ask // by ps: pages that are read
-	gives  []ask // by ps: those that are written
+	reads  []serverIDs // pages to pull, indexed by parameter server
+	writes []serverIDs // pages to push, indexed by parameter server
 	ids    [][]uint64
-	filled bool // the rows have their columns
+	filled bool // the windowed aggregates have been added to the rows
 }
 
 func newPaged(ps, tables, pages int) paged {
-	g := paged{asks: make([]ask, ps), gives: make([]ask, ps), ids: make([][]uint64, pages)}
+	g := paged{reads: make([]serverIDs, ps), writes: make([]serverIDs, ps), ids: make([][]uint64, pages)}
 	for i := range ps {
-		g.asks[i] = ask{make([][]uint64, tables), make([][]int32, tables)}
-		g.gives[i] = ask{make([][]uint64, tables), make([][]int32, tables)}
+		g.reads[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
+		g.writes[i] = serverIDs{make([][]uint64, tables), make([][]int32, tables)}
 	}
 	return g
 }
 
-// lacks reports whether the rows still have to get columns that remember.
-func (b *batcher) lacks() bool { return b.m.Memory != nil && !b.paged.filled }
+// needsWindows reports whether the batch's windowed aggregates have yet to be computed.
+func (b *batcher) needsWindows() bool { return b.m.Memory != nil && !b.paged.filled }
 
-// askPages finds out which pages the rows look at, which all have a time.
-func (b *batcher) askPages() error {
+// listPages determines the pages that the batch's rows need. Every row must have an event time.
+func (b *batcher) listPages() error {
 	b.asked.WholeSums = b.wholeSums
 	if err := b.m.Memory.Ask(&b.asked, b.o.partition, b.rec, len(b.shards)); err != nil {
 		return err
 	}
 	for k, ids := range b.asked.IDs {
-		b.deal(b.paged.asks, b.tables+k, ids)
+		b.splitByServer(b.paged.reads, b.tables+k, ids)
 	}
-	for i := range b.prepared.asks {
-		clear(b.prepared.asks[i].ids[b.tables:])
+	for i := range b.prepared.requested {
+		clear(b.prepared.requested[i].ids[b.tables:])
 	}
 	return nil
 }
 
-// askTogether has pages pulled with the rows of ids, which do not depend on them.
-func (b *batcher) askTogether() {
-	for i := range b.prepared.asks {
-		copy(b.prepared.asks[i].ids[b.tables:], b.paged.asks[i].ids[b.tables:])
+// addPagesToPull adds the pages to the pull of the parameter rows, whose ids must not depend on the pages.
+func (b *batcher) addPagesToPull() {
+	for i := range b.prepared.requested {
+		copy(b.prepared.requested[i].ids[b.tables:], b.paged.reads[i].ids[b.tables:])
 	}
 }
 
-// columns makes the columns of the pages that were pulled, and fills in what the push writes. Rows that cannot be used are put aside
-// only now: others remember them.
-func (b *batcher) columns() error {
+// computeWindows computes the windowed aggregates from the pulled pages, and prepares the updated pages for the push.
+// Rows that fail the feature checks are dropped only afterwards, because they still count in the aggregates of other
+// rows.
+func (b *batcher) computeWindows() error {
 	for k, ids := range b.asked.IDs {
 		t, into := b.tables+k, b.pages[k]
 		if len(b.peers) == 1 {
-			into = nil // they are written to where they came, and the next answer comes elsewhere
+			into = nil // update the pages in the reply's buffer, and give the reply another buffer below
 		}
-		pages, err := b.collect(into, b.paged.asks, t, len(ids))
+		pages, err := b.collect(into, b.paged.reads, t, len(ids))
 		if err != nil {
 			return err
 		}
@@ -84,8 +89,8 @@ func (b *batcher) columns() error {
 	for k, written := range b.asked.Written {
 		t := b.tables + k
 		dim, n := b.m.Layout.Tables[t].Dim, len(written)
-		if len(b.peers) == 1 && (n == 0 || int(written[n-1]) == n-1) { // as nearly always: the first n pages
-			b.deal(b.gives, t, b.asked.IDs[k][:n])
+		if len(b.peers) == 1 && (n == 0 || int(written[n-1]) == n-1) { // the usual case: the written pages are the first n
+			b.splitByServer(b.writes, t, b.asked.IDs[k][:n])
 			b.peers[0].grads[t] = b.pages[k][:n*dim]
 			continue
 		}
@@ -93,7 +98,7 @@ func (b *batcher) columns() error {
 		for _, at := range written {
 			b.ids[k] = append(b.ids[k], b.asked.IDs[k][at])
 		}
-		b.deal(b.gives, t, b.ids[k])
+		b.splitByServer(b.writes, t, b.ids[k])
 		for i := range b.peers {
 			var g []float32
 			if len(b.peers) == 1 {
@@ -102,7 +107,7 @@ func (b *batcher) columns() error {
 				}
 			} else {
 				g = b.peers[i].grads[t][:0]
-				for _, n := range b.gives[i].at[t] {
+				for _, n := range b.writes[i].at[t] {
 					g = append(g, b.pages[k][int(written[n])*dim:][:dim]...)
 				}
 			}
@@ -110,26 +115,27 @@ func (b *batcher) columns() error {
 		}
 	}
 	if b.made {
-		for i := range b.prepared.asks { // who pulls again needs no pages
-			clear(b.prepared.asks[i].ids[b.tables:])
+		for i := range b.prepared.requested { // a repeated pull needs no pages
+			clear(b.prepared.requested[i].ids[b.tables:])
 		}
 		if len(feature.Repeats(b.rec)) == 0 {
-			return b.late()
+			return b.fillLateNumbers()
 		}
 		if err := b.separate(); err != nil {
 			return err
 		}
 	}
-	b.passBy()
+	b.dropWarmUpRows()
 	b.drop(b.m.Plan.Check(b.rec, true))
 	return nil
 }
 
-// shareNumbers is how many numbers of rows are worth another processor.
+// shareNumbers is the number of numeric values that justifies one more goroutine.
 const shareNumbers = 8192
 
-// late fills in the numbers of the columns, which the batch's other inputs did not wait for.
-func (b *batcher) late() error {
+// fillLateNumbers fills in the numeric inputs that depend on windowed aggregates. The batch's other inputs were
+// precomputed.
+func (b *batcher) fillLateNumbers() error {
 	all := b.early.late
 	parts := max(1, min(len(all), b.o.w.cores.N(), len(all)*b.in.N/shareNumbers))
 	for len(b.others) < parts-1 {
@@ -149,12 +155,12 @@ func (b *batcher) late() error {
 	return errors.Join(errs...)
 }
 
-// passBy takes away the rows that come before the job's first one: they are there to be remembered.
-func (b *batcher) passBy() {
+// dropWarmUpRows removes the rows before the job's first offset. They are read only to fill the windowed aggregates.
+func (b *batcher) dropWarmUpRows() {
 	if b.rng.First >= b.o.first {
 		return
 	}
-	b.number()
+	b.fillOffsets()
 	var before []feature.BadRow
 	for i, off := range b.rowOf {
 		if off < b.o.first {
@@ -166,16 +172,16 @@ func (b *batcher) passBy() {
 	}
 }
 
-// pagePull asks ps i for its pages.
+// pagePull returns the request for the pages that server i owns.
 func (b *batcher) pagePull(i int) wire.PullRequest {
-	return wire.PullRequest{Header: b.header(), IDs: b.paged.asks[i].ids, Apart: true}
+	return wire.PullRequest{Header: b.header(), IDs: b.paged.reads[i].ids, Apart: true}
 }
 
-// give adds the pages to a push.
-func (b *batcher) give(i int, push *wire.PushRequest) {
+// addPagesToPush adds the updated pages to the push for server i.
+func (b *batcher) addPagesToPush(i int, push *wire.PushRequest) {
 	if b.m.Memory == nil {
 		return
 	}
-	copy(push.IDs[b.tables:], b.gives[i].ids[b.tables:])
+	copy(push.IDs[b.tables:], b.writes[i].ids[b.tables:])
 	push.Clock = b.asked.Clock
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// reading is a partition's log as a loop reads it. It outlives the loop when only the owners of
-// shards change, so that training stands still for no longer than they need.
+// reading is a loop's reader of a partition's log. If only the shard map changes, the next loop takes it over, so that
+// training pauses no longer than the handover requires.
 type reading struct {
-	topic  source.Topic       // nil for a lane
-	lane   *lane              // nil for a partition
-	cancel context.CancelFunc // of the reader's own context
+	topic  source.Topic       // the partition's topic; nil for a lane
+	lane   *lane              // the lane's reader; nil for a plain partition
+	cancel context.CancelFunc // cancels the reader's context
 	rows   *readAhead
 }
 
-// close ends the reading; nil reads nothing.
+// close stops reading. r may be nil.
 func (r *reading) close() {
 	if r == nil {
 		return
@@ -36,12 +36,12 @@ func (r *reading) close() {
 	}
 }
 
-// begin makes o.in read from what the core has joined at.
+// begin positions o.in at the offset from which the core resumes training.
 func (o *loop) begin(ctx context.Context) error {
 	in, from := o.in, o.core.Next()
 	if in.rows != nil {
 		if in.rows.at == from {
-			return nil // nothing was read beyond what every ps has
+			return nil // the reader is already at that offset
 		}
 		in.rows.close()
 		in.cancel()
@@ -56,21 +56,21 @@ func (o *loop) begin(ctx context.Context) error {
 		in.rows = newReadAhead(context.WithoutCancel(ctx), in.lane, o.batch.early, o.partitions, o.step, from, from)
 		return nil
 	}
-	info, err := o.survey.of(ctx, o.origin.Topic, in.topic, func(i *source.Info) bool {
+	info, err := o.survey.info(ctx, o.origin.Topic, in.topic, func(i *source.Info) bool {
 		return o.origin.Partition < len(i.Next) && from <= i.Next[o.origin.Partition]
 	})
 	if err != nil {
 		return err
 	}
 	if o.origin.Partition >= len(info.Next) {
-		return fmt.Errorf("partition %d of topic %q is not known here yet: %w", o.origin.Partition, o.origin.Topic, tidemill.ErrNotReady)
+		return fmt.Errorf("partition %d of topic %q is not visible to this worker yet: %w", o.origin.Partition, o.origin.Topic, tidemill.ErrNotReady)
 	}
 	end := info.Next[o.origin.Partition]
 	if from > end {
-		return fmt.Errorf("the log of topic %q partition %d ends at %d, before the cut's %d: rows were lost: %w",
+		return fmt.Errorf("the log of topic %q partition %d ends at %d, before the job's offset %d: rows were lost: %w",
 			o.origin.Topic, o.origin.Partition, end, from, tidemill.ErrCorrupt)
 	}
-	// The reader goes on when this loop makes way for another; until it is there ctx ends it.
+	// The reader must outlive this loop, so it gets its own context. ctx can cancel it only while it is being opened.
 	rctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
 	reader, err := in.topic.Reader(rctx, o.origin.Partition, from)
@@ -100,7 +100,7 @@ type reopening struct {
 func (r *reopening) Next(ctx context.Context, most int) (tidemill.Batch, error) {
 	at := r.Position()
 	b, err := r.Reader.Next(ctx, most)
-	for wait := (retry.Backoff{First: retryFirst, Most: retryMost}); err != nil && wire.Transient(err) && wait.Wait(ctx); {
+	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); err != nil && wire.Transient(err) && wait.Wait(ctx); {
 		r.log.Warn("will try again", "what", "read a partition", "partition", r.partition, "err", err)
 		var next source.Reader
 		if next, err = r.topic.Reader(ctx, r.partition, at); err == nil {

@@ -19,27 +19,27 @@ type sharedPulls struct {
 	shards int
 
 	mu     sync.Mutex
-	newest map[int]int64        // by lane: the round of its newest pull
-	open   map[int64]*pullGroup // by round: the groups that wait for lanes
+	newest map[int]int64        // round of each lane's newest pull
+	open   map[int64]*pullGroup // groups that are still waiting for lanes, by round
 	free   []*pullGroup
 }
 
-// pullGroup is the pulls that go out as one request.
+// pullGroup is a set of pulls that are sent as one request.
 type pullGroup struct {
-	awaited []int         // lanes
-	users   int           // members that have not yet copied their rows
+	awaited []int         // lanes that have yet to join
+	users   int           // number of members that have not yet copied their rows
 	full    chan struct{} // closed when no more lanes can join
-	done    chan struct{} // closed when served is set, and with it look and reply
-	served  bool          // false: each member pulls for itself
+	done    chan struct{} // closed once served, lookups and reply are set
+	served  bool          // the combined pull succeeded; if false, each member pulls separately
 
-	ids     [][]uint64      // by table: the ids of all members, one after another
-	look    []engine.Lookup // by table: the distinct ids, and the position of each of ids among them
+	ids     [][]uint64      // concatenated ids of all members, indexed by table
+	lookups []engine.Lookup // for each table, the distinct ids and the position of each element of ids among them
 	request wire.PullRequest
 	reply   wire.PullReply
 }
 
-// newSharedPulls returns the shared pulls of a job by ps. They are nil for a server in this process, where combining ids costs as much
-// as it saves.
+// newSharedPulls returns a job's shared pulls, indexed by parameter server. An element is nil if the staleness is not
+// 0, or if the server is in this process, where combining ids costs as much as it saves.
 func newSharedPulls(a *tidemill.Assignment, member string) []*sharedPulls {
 	servers := a.PSes()
 	pulls := make([]*sharedPulls, len(servers))
@@ -111,13 +111,13 @@ func (s *sharedPulls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, st
 	return g, starts, leads
 }
 
-// newGroup opens an empty group for the round of req. mu is held.
+// newGroup opens an empty group for the round of req. The caller holds mu.
 func (s *sharedPulls) newGroup(req *wire.PullRequest, awaited []int) (g *pullGroup) {
 	if n := len(s.free); n > 0 {
 		g, s.free = s.free[n-1], s.free[:n-1]
 	} else {
 		tables := len(req.IDs)
-		g = &pullGroup{ids: make([][]uint64, tables), look: make([]engine.Lookup, tables), request: wire.PullRequest{IDs: make([][]uint64, tables)}}
+		g = &pullGroup{ids: make([][]uint64, tables), lookups: make([]engine.Lookup, tables), request: wire.PullRequest{IDs: make([][]uint64, tables)}}
 	}
 	for t := range g.ids {
 		g.ids[t] = g.ids[t][:0]
@@ -128,7 +128,7 @@ func (s *sharedPulls) newGroup(req *wire.PullRequest, awaited []int) (g *pullGro
 	return g
 }
 
-// stopAwaiting closes an open group if it waits for no other lane. mu is held.
+// stopAwaiting removes lane from the lanes that g waits for, and closes g if none are left. The caller holds mu.
 func (s *sharedPulls) stopAwaiting(g *pullGroup, lane int) {
 	if i := slices.Index(g.awaited, lane); i >= 0 {
 		g.awaited = slices.Delete(g.awaited, i, i+1)
@@ -158,13 +158,13 @@ func (s *sharedPulls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
 	select {
 	case <-g.full:
 	case <-ctx.Done():
-		return // lanes that still join find the group done
+		return // lanes that join later find the group done and pull separately
 	}
 	scratch, _ := scratches.Get().(*engine.Scratch)
 	for t, ids := range g.ids {
-		engine.BuildLookup(&g.look[t], scratch, &engine.Inputs{Fields: 1, IDs: ids}, func(int) bool { return true })
-		scratch.Sort(&g.look[t], s.shards)
-		g.request.IDs[t] = g.look[t].Unique
+		engine.BuildLookup(&g.lookups[t], scratch, &engine.Inputs{Fields: 1, IDs: ids}, func(int) bool { return true })
+		scratch.Sort(&g.lookups[t], s.shards)
+		g.request.IDs[t] = g.lookups[t].Unique
 	}
 	scratches.Put(scratch)
 	g.served = ps.Pull(ctx, &g.request, &g.reply) == nil && (g.request.Bare || len(g.reply.Rows) == len(g.ids))
@@ -172,15 +172,15 @@ func (s *sharedPulls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
 
 // copyTo fills in the reply to a member's request.
 func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts []int) {
-	if into.Home = g.reply.Home; req.Bare { // each reply has a Home of its own, which is only read
+	if into.Home = g.reply.Home; req.Bare { // Home can be shared: each pull returns a new slice, which is only read
 		return
 	}
 	into.Rows = resized(into.Rows, len(req.IDs))
 	for t, ids := range req.IDs {
 		rows := g.reply.Rows[t]
-		dim := len(rows) / max(1, len(g.look[t].Unique))
+		dim := len(rows) / max(1, len(g.lookups[t].Unique))
 		into.Rows[t] = engine.Sized(into.Rows[t], len(ids)*dim)
-		pick(into.Rows[t], rows, g.look[t].Index[starts[t]:][:len(ids)], dim)
+		pick(into.Rows[t], rows, g.lookups[t].Index[starts[t]:][:len(ids)], dim)
 	}
 	blocks := g.reply.Blocks
 	if req.Apart {
@@ -206,5 +206,5 @@ func pick(dst, src []float32, at []int32, dim int) {
 	}
 }
 
-// resized returns s with length n, keeping the elements that its memory holds.
+// resized returns s with length n, keeping the existing elements of its backing array.
 func resized[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }

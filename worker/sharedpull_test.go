@@ -18,7 +18,7 @@ import (
 // roundPS answers pulls with values that depend on the round and the id. Table t has rows of t+1 values.
 type roundPS struct {
 	wire.PS
-	fenced int // the partition whose pulls are refused; -1: none
+	fenced int // partition whose pulls are refused; -1 if none
 
 	mu    sync.Mutex
 	pulls []wire.PullRequest
@@ -55,7 +55,8 @@ func newTestPulls() *sharedPulls {
 	return newSharedPulls(&tidemill.Assignment{Shards: slices.Repeat([]tidemill.Owner{{Member: "ps"}}, 4)}, "worker")[0]
 }
 
-// Each lane gets what it would have pulled alone, and the server sees one pull per round with each id once.
+// Each lane gets the rows that it would have pulled alone, and the server sees one pull per round, without duplicate
+// ids.
 func TestSharedPulls(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, server := newTestPulls(), &roundPS{fenced: -1}
@@ -102,13 +103,13 @@ func TestSharedPulls(t *testing.T) {
 	})
 }
 
-// No lane's pull depends on another lane's fate.
+// A lane's pull succeeds even if another lane leaves, stops or is fenced.
 func TestSharedPullsOutliveALane(t *testing.T) {
 	lanes := []int{0, 1, 2}
 	for name, c := range map[string]struct {
 		fenced int
 		then   func(s *sharedPulls, pull func(int), cancelFirst func())
-		want   error // of lane 0, which leads
+		want   error // expected error of lane 0, the leader
 	}{
 		"an awaited lane leaves": {-1, func(s *sharedPulls, _ func(int), _ func()) { s.leave(2) }, nil},
 		"the leader stops":       {-1, func(_ *sharedPulls, _ func(int), cancel func()) { cancel() }, context.Canceled},

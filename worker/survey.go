@@ -6,11 +6,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// survey is what the topics of a job are like, asked once for all the partitions that begin under one assignment: a topic asks
-// its stream about each partition, so that with each loop asking for itself the requests would grow with the square of their
-// number.
+// survey caches topic metadata for all partitions that start under one assignment. Fetching the metadata takes a
+// request per partition. Without the cache, the number of requests would be quadratic in the number of partitions.
 type survey struct {
-	turn  chan struct{} // holds one token: whose turn it is to look
+	turn  chan struct{} // lock that can be abandoned on cancellation; holds a token while it is free
 	known map[string]source.Info
 }
 
@@ -20,15 +19,16 @@ func newSurvey() *survey {
 	return s
 }
 
-// of returns what a topic said to whoever asked first. Where that does not do, the topic is asked again.
-func (s *survey) of(ctx context.Context, name string, topic source.Topic, does func(*source.Info) bool) (source.Info, error) {
+// info returns the metadata of a topic. It uses the cached metadata if suffices accepts it, and otherwise queries the
+// topic.
+func (s *survey) info(ctx context.Context, name string, topic source.Topic, suffices func(*source.Info) bool) (source.Info, error) {
 	select {
 	case <-s.turn:
 		defer func() { s.turn <- struct{}{} }()
 	case <-ctx.Done():
 		return source.Info{}, ctx.Err()
 	}
-	if info, ok := s.known[name]; ok && does(&info) {
+	if info, ok := s.known[name]; ok && suffices(&info) {
 		return info, nil
 	}
 	info, err := topic.Info(ctx)

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// surveyedTopic counts how often it is asked what it is like. Each time it has a row more.
+// surveyedTopic counts the requests for its metadata. Each reply reports one more row.
 type surveyedTopic struct {
 	source.Topic
 	asked atomic.Int64
@@ -26,7 +26,7 @@ func (t *surveyedTopic) Info(context.Context) (source.Info, error) {
 	return source.Info{Partitions: 1, Next: tidemill.Cut{n}}, nil
 }
 
-// However many partitions begin, their topic is asked once, and again by whoever needs to know more.
+// A topic is queried once however many partitions start, and again only if a partition needs newer metadata.
 func TestSurvey(t *testing.T) {
 	s, topic := newSurvey(), new(surveyedTopic)
 	holds := func(next int64) func(*source.Info) bool {
@@ -35,7 +35,7 @@ func TestSurvey(t *testing.T) {
 	var all sync.WaitGroup
 	for range 100 {
 		all.Go(func() {
-			if _, err := s.of(t.Context(), "t", topic, holds(1)); err != nil {
+			if _, err := s.info(t.Context(), "t", topic, holds(1)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -44,12 +44,12 @@ func TestSurvey(t *testing.T) {
 	if n := topic.asked.Load(); n != 1 {
 		t.Errorf("100 partitions asked %d times", n)
 	}
-	if info, err := s.of(t.Context(), "t", topic, holds(2)); err != nil || info.Next[0] != 2 {
+	if info, err := s.info(t.Context(), "t", topic, holds(2)); err != nil || info.Next[0] != 2 {
 		t.Errorf("who needs a newer answer got %+v, %v", info, err)
 	}
 	failing := &surveyedTopic{fails: true}
 	for range 2 {
-		if _, err := s.of(t.Context(), "other", failing, holds(1)); !errors.Is(err, tidemill.ErrUnavailable) {
+		if _, err := s.info(t.Context(), "other", failing, holds(1)); !errors.Is(err, tidemill.ErrUnavailable) {
 			t.Errorf("error %v", err)
 		}
 	}

@@ -21,42 +21,42 @@ import (
 	"github.com/tidemill/tidemill/worker/core"
 )
 
-// Config of a Worker.
+// Config configures a Worker.
 type Config struct {
 	Member string        // this process's id in assignments
-	Slots  int           // batches computed at the same time; at least 1
-	GPUs   int           // the machine's GPUs; each takes several batches at a time, beside Slots. 0 counts as 1
-	Source source.Stream // the caller closes it
-	// PS and Trainer connect to others; the caller owns the connections and closes them.
+	Slots  int           // number of batches computed concurrently; at least 1
+	GPUs   int           // number of GPUs, where 0 counts as 1; each runs several batches in addition to Slots
+	Source source.Stream // stream that holds the topics; the caller closes it
+	// PS and Trainer connect to a parameter server and to the trainer. The caller owns the connections and closes them.
 	PS      func(ctx context.Context, m tidemill.Member) (wire.PS, error)
 	Trainer func(ctx context.Context, m tidemill.Member) (wire.Coordinator, error)
-	// Graph returns the graph file with a SHA-256; nil: there are none.
+	// Graph returns the graph file with the given SHA-256 sum. It is nil if no graph files are available.
 	Graph func(ctx context.Context, sum string) ([]byte, error)
-	// Sequenced has the rows that a trainer in this process has read for its jobs; nil: there is none.
+	// Sequenced caches the rows that a trainer in this process has read for its jobs. It is nil if the process has no
+	// trainer.
 	Sequenced *merged.Caches
-	// Alive reports whether this process still holds its session lease by its own clock.
+	// Alive reports whether this process still holds its session lease, according to its own clock.
 	Alive  func() bool
 	Logger *slog.Logger
 	Events Events
-	// Record, when given, is called with every event of a partition's Core and what followed
-	// from it; a recording replays on a new Core to the same effects. Partitions record at the
-	// same time, each in order; of names one Core: job, partition, generation, epoch and
-	// map of the shards.
+	// Record, if set, is called with every event of a partition's Core and the resulting effects. Replaying the events
+	// on a new Core gives the same effects. Calls for different partitions are concurrent, and calls for one partition
+	// are in order. The first argument identifies the Core by job, partition, generation, epoch and shard map.
 	Record func(of string, cfg core.Config, ev *core.Event, effects []core.Effect)
 }
 
-// Events are called when something notable happens; nil ones are not. They must not block.
+// Events holds optional callbacks for notable events. They must not block.
 type Events struct {
-	// Batch was accepted by every ps: rows trained in took, of which compute was spent
-	// computing.
+	// Batch is called when every parameter server has accepted a batch. took is the batch's total time, and compute is
+	// the part spent computing.
 	Batch func(job string, partition, rows int, took, compute time.Duration)
-	// Bad rows were put aside for a cause (tidemill.BadValue and so on). A batch that is
-	// computed again puts its rows aside again.
+	// Bad is called when rows are skipped for a cause such as tidemill.BadValue. If a batch is computed again, its rows
+	// are reported again.
 	Bad func(job, cause string, rows int)
-	// Device: what a job's gradients were computed on has failed. They are computed on the processor from then on, or by
-	// whoever the trainer finds.
+	// Device is called when the device that computes a job's gradients fails. The job then continues on the CPU, or on
+	// another worker that the trainer chooses.
 	Device func(job string, err error)
-	// Kept: a batch took so many rows from copies that the worker keeps (train.hot_rows).
+	// Kept is called with the number of rows that a batch took from the worker's cache (train.hot_rows).
 	Kept func(job string, rows int)
 }
 
@@ -64,12 +64,12 @@ type Events struct {
 type Worker struct {
 	cfg   Config
 	slots chan struct{}
-	gpus  chan struct{} // the same of batches that GPUs compute
-	cores *engine.Cores // of all slots together
+	gpus  chan struct{} // semaphore for batches on GPUs, as slots is for the CPU
+	cores *engine.Cores // processor cores shared by all slots
 }
 
-// gpuSlots is how many batches are under way to, on and from each GPU at the same time: while one is computed the next one is
-// copied there, and the gradients of the one before are copied back.
+// gpuSlots is the number of batches in flight on each GPU. While one batch is computed, the next is copied to the GPU
+// and the gradients of the previous one are copied back.
 const gpuSlots = 4
 
 // New returns a worker without partitions.
@@ -81,8 +81,8 @@ func New(cfg Config) *Worker {
 	return &Worker{cfg: cfg, slots: make(chan struct{}, cfg.Slots), gpus: make(chan struct{}, gpuSlots*max(1, cfg.GPUs)), cores: engine.NewCores(runtime.GOMAXPROCS(0))}
 }
 
-// Run follows assignments until ctx ends or the channel is closed. When it returns no loop
-// runs any more; whatever they had not pushed is another worker's.
+// Run follows assignments until ctx ends or the channel is closed. When it returns, all loops have stopped. Another
+// worker trains the batches that they had not pushed.
 func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment) error {
 	jobs := map[string]*job{}
 	defer func() {
@@ -90,11 +90,11 @@ func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 			j.stop()
 		}
 	}()
-	later := map[string]tidemill.Assignment{} // cannot be taken up yet
+	later := map[string]tidemill.Assignment{} // assignments to retry, by job
 	for {
 		var again <-chan time.Time
 		if len(later) > 0 {
-			again = time.After(retryMost)
+			again = time.After(retryMax)
 		}
 		select {
 		case <-ctx.Done():
@@ -129,20 +129,20 @@ func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 	}
 }
 
-// job is what this worker runs of one job.
+// job is this worker's state for one job.
 type job struct {
-	w     *Worker
-	seq   uint64
-	model *model.Model
-	spec  string // hash of the spec that model was compiled from
-	link  *link
-	log   *mergedLog     // nil without lanes
-	pulls []*sharedPulls // by ps; shared by the loops, which all have the same generation and map of the shards
-	loops map[int]*running
-	said  time.Time // that it waits for a graph file
+	w        *Worker
+	seq      uint64
+	model    *model.Model
+	spec     string // hash of the spec that model was compiled from
+	link     *link
+	log      *mergedLog     // merged log that the lanes read; nil if the job has no lanes
+	pulls    []*sharedPulls // indexed by parameter server; shared by the loops, which all have the same generation and shard map
+	loops    map[int]*running
+	warnedAt time.Time // time of the last warning that the job waits for a graph file
 }
 
-// running is a loop and how to end it.
+// running is a started loop and the means to stop it.
 type running struct {
 	owner      tidemill.Owner
 	generation uint64
@@ -152,7 +152,7 @@ type running struct {
 	done       chan struct{}
 }
 
-// stop ends the loop and returns what it was reading, or nil.
+// stop ends the loop and returns its reader, or nil if it had none.
 func (r *running) stop() *reading {
 	r.cancel()
 	<-r.done
@@ -170,7 +170,8 @@ func (j *job) stop() {
 	}
 }
 
-// end ends loops and what they read, all at the same time: to take leave of a log takes a request.
+// end stops loops and closes their readers. It does so concurrently, because closing a reader takes a request to the
+// stream.
 func end(loops []*running) {
 	var all sync.WaitGroup
 	for _, r := range loops {
@@ -179,7 +180,8 @@ func end(loops []*running) {
 	all.Wait()
 }
 
-// assign takes up an assignment, unless a newer one was. It reports false where that has to be tried again later.
+// assign applies an assignment, unless a newer one was already applied. It returns false if the assignment must be
+// retried later.
 func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	if a.Seq <= j.seq {
 		return true
@@ -199,7 +201,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		case p >= len(a.Partitions) || a.Partitions[p] != r.owner || a.Generation != r.generation:
 			over = append(over, r)
 		case routes != r.routes:
-			// Shards have changed hands: what is read goes on to a loop that knows where they are.
+			// Only the shard map has changed, so a new loop takes over the reader.
 			kept[p] = r.stop()
 		default:
 			continue
@@ -212,7 +214,8 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		g.close()
 		j.log = nil
 	}
-	// A worker without a partition needs neither the model nor a link: there would be workers × jobs of each.
+	// A worker without a partition of the job needs neither the model nor a link. Keeping them would cost one of each
+	// per worker and job.
 	if !slices.ContainsFunc(a.Partitions, func(o tidemill.Owner) bool { return o.Member == j.w.cfg.Member }) {
 		j.stop()
 		return true
@@ -223,15 +226,15 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 			j.model, err = j.w.compile(ctx, &a, schema)
 		}
 		if errors.Is(err, errLater) || wire.Transient(err) {
-			if time.Since(j.said) > time.Minute {
-				j.said = time.Now()
+			if time.Since(j.warnedAt) > time.Minute {
+				j.warnedAt = time.Now()
 				log.Warn("the job waits for its graph file", "err", err)
 			}
-			j.seq = 0 // the same assignment is taken up again
+			j.seq = 0 // allows the same assignment to be retried
 			return false
 		}
 		if err != nil {
-			// The trainer compiled the same spec before it wrote the assignment.
+			// This is unexpected, because the trainer compiled the same spec before it wrote the assignment.
 			log.Error("cannot compile the job", "err", err)
 			return true
 		}
@@ -270,7 +273,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 			}
 		}()
 	}
-	// Loops that go on may have a new link to the trainer, and more to read.
+	// Loops that keep running may have a new link to the trainer, or a new end offset.
 	for p, r := range j.loops {
 		r.loop.use(j.link)
 		if end := endOf(&a, p); r.loop.end.Swap(end) != end {
@@ -280,7 +283,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 	return true
 }
 
-// link is the connection to the leading trainer, made anew whenever it breaks.
+// link is the connection to the leading trainer. It reconnects whenever the connection breaks.
 type link struct {
 	w      *Worker
 	job    string
@@ -289,7 +292,7 @@ type link struct {
 	done   chan struct{}
 
 	mu    sync.Mutex
-	conn  wire.Link // nil while broken
+	conn  wire.Link // current connection; nil while disconnected
 	loops map[int]*loop
 }
 
@@ -324,11 +327,11 @@ func (l *link) remove(o *loop) {
 
 const (
 	retryFirst = 20 * time.Millisecond
-	retryMost  = time.Second
+	retryMax   = time.Second
 )
 
 func (l *link) run(ctx context.Context) {
-	wait := retry.Backoff{First: retryFirst, Most: retryMost}
+	wait := retry.Backoff{First: retryFirst, Most: retryMax}
 	for ctx.Err() == nil {
 		conn, err := l.connect(ctx)
 		if err != nil {
@@ -375,8 +378,8 @@ func (l *link) connect(ctx context.Context) (wire.Link, error) {
 	return c.Connect(ctx, l.w.cfg.Member)
 }
 
-// send delivers a report, or drops it while the link is broken: the loop says everything
-// again once there is a new one.
+// send delivers a report, or drops it while the link is disconnected. The loop reports its full state again after a
+// reconnect.
 func (l *link) send(r *wire.Report) {
 	l.mu.Lock()
 	conn := l.conn

@@ -9,42 +9,43 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Core is the protocol of one partition at its worker: fence the predecessor, learn where it
-// stopped, then take granted batches one after the other: pull, compute, push, until every ps
-// has it. The pull of a batch may overlap the push of the one before (PROTOCOL 41). It is a step
-// function without I/O, clock or goroutine; the simulator and the runner use the same one.
-// A new assignment makes a new Core.
+// Core is a worker's protocol for one partition. It fences the previous owner and finds out where that owner stopped.
+// It then takes the granted batches in order: it pulls, computes, and pushes until every parameter server has accepted
+// the batch. The pull of a batch may overlap the push of the previous one (PROTOCOL 41).
+//
+// Core is a step function without I/O, clock or goroutine; the simulator and the worker run the same one. A new
+// assignment creates a new Core.
 type Core struct {
 	cfg    Config
 	phase  phase
 	held   []wire.Held
 	asked  requests // the fences, and later the pulls of cur
-	pushes requests // the pushes of the batch that was computed last
+	pushes requests // the pushes of the last computed batch
 	queue  []tidemill.Run
 	keep   keeping
-	cur    Batch // the newest batch that was begun
-	next   int64 // every ps holds everything below
+	cur    Batch // the most recently started batch
+	next   int64 // every parameter server has all offsets below this one
 	out    []Effect
 }
 
-// requests is one request to every ps.
+// requests tracks one request to each parameter server.
 type requests struct {
 	kind    EffectKind
 	batch   Batch
-	pending []bool // by ps: it has not yet answered with success
+	pending []bool // whether a server has yet to reply with success, indexed by server
 	wait    int    // the number of pending requests
 }
 
-// Config says what the core works on.
+// Config configures a Core.
 type Config struct {
 	Partition int
 	Staleness int
 	PS        int // number of parameter servers
-	// Keep is for how many batches after the one that it was pulled for a row may be used again
-	// without being pulled; 0: none are kept. At Staleness above 0 grants bound it further.
+	// Keep is the number of later batches that may reuse a pulled row without pulling it again. 0 disables reuse. At a
+	// staleness above 0, the grants limit reuse further.
 	Keep int
-	// Pages: what a pull answers tells what was pushed before (columns that remember), so that a batch which some ps have cannot
-	// be computed for others alone, at any staleness.
+	// Pages is true if the job has windowed aggregates, whose pulled state depends on earlier pushes. At any staleness,
+	// a batch that only some parameter servers have applied then cannot be recomputed for the others.
 	Pages bool
 	// Overlap sends the pulls of the next batch together with the pushes of the current one, so that a batch takes one round trip.
 	// The runner must then not wait for a pull while a push is unanswered. It has no effect with Pages at a staleness other than 0.
@@ -56,8 +57,8 @@ type Batch struct {
 	Round   int64
 	Range   tidemill.Range
 	Members []int
-	// Number counts the batches that the core has begun, from 1. A row that was pulled for one
-	// with number Oldest or above may be used as it was then; Oldest above Number: none may.
+	// Number counts the batches that the core has started, from 1. A cached row may be used if it was pulled for a
+	// batch with number Oldest or higher. If Oldest is above Number, no cached row may be used.
 	Number, Oldest int64
 }
 
@@ -66,30 +67,32 @@ type phase uint8
 const (
 	phaseNew phase = iota
 	phaseFencing
-	phaseIdle    // cur is computed, and may still be pushed
-	phasePulling // cur waits for its pulls, or for the pushes of the batch before
+	phaseIdle    // cur is computed; its push may still be in progress
+	phasePulling // cur waits for its pulls, or for the pushes of the previous batch
 	phaseComputing
 	phaseOver
 )
 
-// EventKind says what happened.
+// EventKind is the type of an Event.
 type EventKind uint8
 
-// Events.
+// Kinds of events.
 const (
-	// Begin starts: fence at every ps.
+	// Begin starts the core, which sends a fence to every parameter server.
 	Begin EventKind = iota + 1
-	// Fenced, Pulled, Pushed: ps number PS answered with Err, or Held.
+	// Fenced, Pulled and Pushed report the reply of parameter server number PS. Err is its error, if any. Fenced also
+	// sets Held.
 	Fenced
 	Pulled
 	Pushed
-	// Granted: the trainer grants Run.
+	// Granted reports that the trainer has granted Run.
 	Granted
-	// Computed: the gradient of the current batch is there, or computing it failed with Err, which may come from a further pull.
+	// Computed reports that the gradient of the current batch is ready, or that computing it failed with Err. The error
+	// may come from an additional pull.
 	Computed
 )
 
-// Event is one input of the core. Fields that a kind does not name are ignored.
+// Event is one input of the core. Fields that are not documented for its kind are ignored.
 type Event struct {
 	Kind EventKind
 	PS   int
@@ -98,37 +101,38 @@ type Event struct {
 	Run  tidemill.Run
 }
 
-// EffectKind says what the runner has to do.
+// EffectKind is the type of an Effect, an action that the runner must carry out.
 type EffectKind uint8
 
-// Effects.
+// Kinds of effects.
 const (
-	// SendFence, SendPull, SendPush: ask ps number PS; Again: not before a pause, since the
-	// last attempt failed in a way that may pass.
+	// SendFence, SendPull and SendPush send a request to parameter server number PS. If Again is set, the last attempt
+	// failed with a transient error, and the runner must pause first.
 	SendFence EffectKind = iota + 1
 	SendPull
 	SendPush
-	// Joined: everything below Next is held by every ps; tell the trainer.
+	// Joined tells the runner to report to the trainer that every parameter server has all offsets below Next.
 	Joined
-	// Compute the current batch from what was pulled.
+	// Compute computes the current batch from the pulled parameters.
 	Compute
-	// Acked: every ps has the batch that was pushed, and everything below Next.
+	// Acked means that every parameter server has accepted the pushed batch, and so has all offsets below Next.
 	Acked
-	// Torn: the job has to rewind, as when the parameter servers disagree on what was applied; tell the trainer.
+	// Torn means that the job must rewind, for example because the parameter servers have applied different batches.
+	// The runner reports this to the trainer.
 	Torn
-	// Fault: Err is not transient; tell the trainer, which fails the job.
+	// Fault means that Err is a permanent error. The runner reports it to the trainer, which fails the job.
 	Fault
-	// Over: another owner or generation has taken over; stop.
+	// Over means that another owner or generation has taken over. The runner stops.
 	Over
 )
 
-// Effect is one output of the core, to be carried out in order.
+// Effect is one output of the core. The runner must carry out effects in order.
 type Effect struct {
 	Kind  EffectKind
 	PS    int
 	Again bool
 	Next  int64
-	Batch Batch // SendPull, Compute, SendPush; Members must not be changed
+	Batch Batch // for SendPull, Compute and SendPush; Batch.Members is read-only
 	Err   error
 }
 
@@ -139,7 +143,7 @@ func New(cfg Config) *Core {
 	return c
 }
 
-// Config returns what the core was made of.
+// Config returns the core's configuration.
 func (c *Core) Config() Config { return c.cfg }
 
 // Step applies an event. The returned effects are valid until the next Step.
@@ -152,7 +156,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Begin:
 		if c.phase == phaseNew {
 			c.phase = phaseFencing
-			c.ask(&c.asked, SendFence)
+			c.sendAll(&c.asked, SendFence)
 		}
 	case Fenced:
 		if c.answered(&c.asked, SendFence, ev) {
@@ -172,7 +176,7 @@ func (c *Core) Step(ev *Event) []Effect {
 			c.abort(c.cur.Range, ev.Err)
 		default:
 			c.phase = phaseIdle
-			c.ask(&c.pushes, SendPush)
+			c.sendAll(&c.pushes, SendPush)
 		}
 	case Pushed:
 		if c.answered(&c.pushes, SendPush, ev) && c.pushes.wait == 0 {
@@ -184,23 +188,24 @@ func (c *Core) Step(ev *Event) []Effect {
 	case c.phase == phaseIdle && (c.pushes.wait == 0 || c.overlaps()):
 		c.start()
 	case c.phase == phasePulling && c.asked.wait == 0 && c.pushes.wait == 0:
-		// Computing overwrites the gradient that a repeated push would send.
+		// Wait for the pushes too, because computing overwrites the gradient that a retried push would send.
 		c.phase = phaseComputing
 		c.emit(Effect{Kind: Compute, Batch: c.cur})
 	}
 	return c.out
 }
 
-// overlaps reports whether a pull may be sent before the preceding push is acknowledged. The ps holds such a pull until it has
-// applied the push. A ps of an earlier release does so only at staleness 0, and pages that lack the last push would be wrong.
+// overlaps reports whether a pull may be sent before the preceding push is acknowledged. The parameter server delays
+// such a pull until it has applied the push. Servers of earlier releases do so only at staleness 0, and pages without
+// the last push would be wrong.
 func (c *Core) overlaps() bool {
 	return c.cfg.Overlap && (c.cfg.Staleness == 0 || !c.cfg.Pages)
 }
 
-// Next returns the offset below which every ps holds everything.
+// Next returns the offset below which every parameter server has all batches.
 func (c *Core) Next() int64 { return c.next }
 
-// Ahead returns the offsets of the batch that follows the newest begun one, if it is granted.
+// Ahead returns the offsets of the batch after the most recently started one, if that batch is granted.
 func (c *Core) Ahead() (tidemill.Range, bool) {
 	if len(c.queue) == 0 {
 		return tidemill.Range{}, false
@@ -211,8 +216,8 @@ func (c *Core) Ahead() (tidemill.Range, bool) {
 
 func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
 
-// ask sends one request about the current batch to every ps.
-func (c *Core) ask(r *requests, kind EffectKind) {
+// sendAll sends a request for the current batch to every parameter server.
+func (c *Core) sendAll(r *requests, kind EffectKind) {
 	r.kind, r.batch, r.wait = kind, c.cur, c.cfg.PS
 	for i := range r.pending {
 		r.pending[i] = true
@@ -220,8 +225,8 @@ func (c *Core) ask(r *requests, kind EffectKind) {
 	}
 }
 
-// answered takes the answer to a request of a kind, and reports whether it is that server's first success. After an error it repeats
-// the request or aborts.
+// answered handles the reply to a request of the given kind, and reports whether it is that server's first success.
+// After an error it retries the request or aborts.
 func (c *Core) answered(r *requests, kind EffectKind, ev *Event) bool {
 	if r.kind != kind || !r.pending[ev.PS] {
 		return false
@@ -239,29 +244,29 @@ func (c *Core) answered(r *requests, kind EffectKind, ev *Event) bool {
 	return false
 }
 
-// Repeats reports whether a request to a ps that failed with err is sent again unchanged.
+// Repeats reports whether a request to a parameter server that failed with err should be retried unchanged.
 func Repeats(err error) bool {
 	return wire.Transient(err) && !errors.Is(err, tidemill.ErrFenced) && !errors.Is(err, tidemill.ErrConflict)
 }
 
-// abort ends the core after an error that repeating a request cannot cure. Only an error that is not transient fails the job.
+// abort ends the core after an error that a retry cannot fix. Only a permanent error fails the job.
 func (c *Core) abort(rng tidemill.Range, err error) {
 	c.phase = phaseOver
 	switch {
 	case errors.Is(err, tidemill.ErrFenced):
 		c.emit(Effect{Kind: Over, Err: err})
 	case wire.Transient(err):
-		// After ErrConflict a ps has applied a round that others lack. After any other, the batch is half computed and cannot be read again.
+		// After ErrConflict, one server has applied a round that others lack. After any other transient error, the
+		// batch is half computed and cannot be read again.
 		c.emit(Effect{Kind: Torn})
 	default:
 		c.emit(Effect{Kind: Fault, Err: fmt.Errorf("partition %d, offsets %v: %w", c.cfg.Partition, rng, err)})
 	}
 }
 
-// join finds out where the predecessor stopped. A ps that has applied a batch which another
-// one neither applied nor buffers has gone on to parameters from which that batch can no
-// longer be computed as it was (PROTOCOL 9); at other staleness it is computed anew for those
-// that lack it.
+// join determines where the previous owner stopped. One server may have applied a batch that another has neither
+// applied nor buffered. At staleness 0, or with pages, the state from which that batch was computed is then gone, and
+// the job must rewind (PROTOCOL 9). Otherwise the batch is computed again for the servers that lack it.
 func (c *Core) join() {
 	below := func(h wire.Held) int64 {
 		if !h.Buffered.Empty() {
@@ -287,7 +292,7 @@ func (c *Core) join() {
 	c.emit(Effect{Kind: Joined, Next: least})
 }
 
-// granted queues what of a run is not done or queued yet; a trainer may repeat itself.
+// granted queues the batches of a run that are neither done nor already queued. The trainer may repeat grants.
 func (c *Core) granted(run tidemill.Run) {
 	if c.phase == phaseNew || c.phase == phaseFencing {
 		return
@@ -309,7 +314,7 @@ func (c *Core) granted(run tidemill.Run) {
 		return
 	}
 	if p.First+skip*p.Step != known {
-		// A grant before this one was lost: ask for all of them again.
+		// An earlier grant was lost, so request all grants again.
 		c.emit(Effect{Kind: Joined, Next: c.next})
 		return
 	}
@@ -329,7 +334,7 @@ func (c *Core) start() {
 	run := &c.queue[0]
 	p, _ := run.Part(c.cfg.Partition)
 	if !sameMembers(c.cur.Members, run.Parts) {
-		// A new slice: the old one may still be on its way to a ps.
+		// Allocate a new slice, because a push in progress may still reference the old one.
 		c.cur.Members = make([]int, len(run.Parts))
 		for i, q := range run.Parts {
 			c.cur.Members[i] = q.Partition
@@ -347,14 +352,14 @@ func (c *Core) start() {
 		c.unqueued()
 	}
 	c.phase = phasePulling
-	c.ask(&c.asked, SendPull)
+	c.sendAll(&c.asked, SendPull)
 }
 
 func sameMembers(m []int, parts []tidemill.PartRun) bool {
 	return slices.EqualFunc(m, parts, func(a int, p tidemill.PartRun) bool { return a == p.Partition })
 }
 
-// String tells a person where the core stands.
+// String describes the core's state for debugging.
 func (c *Core) String() string {
 	name := [...]string{"new", "fencing", "idle", "pulling", "computing", "over"}[c.phase]
 	if c.pushes.wait > 0 && c.phase != phaseOver {

@@ -17,8 +17,8 @@ var kinds = map[EffectKind]string{
 	Acked: "acked", Torn: "torn", Fault: "fault", Over: "over",
 }
 
-// say renders effects as a line.
-func say(es []Effect) string {
+// render formats effects as one line.
+func render(es []Effect) string {
 	var out []string
 	for _, e := range es {
 		s := kinds[e.Kind]
@@ -53,7 +53,7 @@ type step struct {
 func play(t *testing.T, c *Core, steps []step) {
 	t.Helper()
 	for i, s := range steps {
-		if got := say(c.Step(&s.ev)); got != s.want {
+		if got := render(c.Step(&s.ev)); got != s.want {
 			t.Fatalf("step %d: got %q, want %q", i, got, s.want)
 		}
 	}
@@ -66,7 +66,7 @@ func TestTwoBatchesOverTwoServers(t *testing.T) {
 	play(t, c, []step{
 		{Event{Kind: Begin}, "fence ps0; fence ps1"},
 		{Event{Kind: Fenced, PS: 1, Held: at}, ""},
-		{Event{Kind: Fenced, PS: 1, Held: at}, ""}, // doubled
+		{Event{Kind: Fenced, PS: 1, Held: at}, ""}, // duplicate reply
 		{Event{Kind: Fenced, PS: 0, Held: at}, "joined 40"},
 		{Event{Kind: Granted, Run: run(5, 2, other, tidemill.PartRun{Partition: 1, First: 40, Step: 10})}, "pull ps0 r5[40,50); pull ps1 r5[40,50)"},
 		{Event{Kind: Pulled, PS: 0}, ""},
@@ -106,12 +106,12 @@ func TestTakeover(t *testing.T) {
 			if !strings.HasPrefix(c.want, "joined") {
 				return
 			}
-			// The trainer repeats its grants from the start; what is held is skipped.
+			// The trainer repeats its grants from the start. Batches that the servers already have are skipped.
 			var next int64
 			fmt.Sscanf(c.want, "joined %d", &next)
 			es := core.Step(&Event{Kind: Granted, Run: run(1, 6, part)})
 			if len(es) != 2 || es[0].Batch.Range.First != next || es[0].Batch.Round != 1+next/10 {
-				t.Fatalf("goes on with %q", say(es))
+				t.Fatalf("goes on with %q", render(es))
 			}
 		})
 	}
@@ -125,13 +125,14 @@ func TestALostGrantIsAskedForAgain(t *testing.T) {
 		{Event{Kind: Fenced}, "joined 0"},
 		{Event{Kind: Granted, Run: run(6, 5, part(5))}, "joined 0"},
 		{Event{Kind: Granted, Run: run(1, 5, part(0))}, "pull ps0 r1[0,1)"},
-		{Event{Kind: Granted, Run: run(1, 5, part(0))}, ""}, // repeated
-		{Event{Kind: Granted, Run: run(4, 7, part(3))}, ""}, // overlaps what is known
+		{Event{Kind: Granted, Run: run(1, 5, part(0))}, ""}, // repeated grant
+		{Event{Kind: Granted, Run: run(4, 7, part(3))}, ""}, // overlaps the earlier grant
 		{Event{Kind: Pulled, Err: tidemill.ErrConflict}, "torn"},
 	})
 }
 
-// What columns remember is part of what a ps answers, so that a batch which one of them has is not computed for the others.
+// The state of windowed aggregates is part of a pull's reply, so a batch that one server has applied is not recomputed
+// for the others.
 func TestTakeoverOfPages(t *testing.T) {
 	for staleness := -1; staleness <= 1; staleness++ {
 		play(t, New(Config{PS: 2, Staleness: staleness, Pages: true}), []step{
@@ -142,7 +143,7 @@ func TestTakeoverOfPages(t *testing.T) {
 	}
 }
 
-// Only an error that is not transient is a fault, at whichever step of a batch it occurs.
+// Only a permanent error is a fault, at whichever step of a batch it occurs.
 func TestErrorsAtEveryStep(t *testing.T) {
 	steps := []step{
 		{Event{Kind: Begin}, "fence ps0"},
@@ -175,7 +176,8 @@ func TestErrorsAtEveryStep(t *testing.T) {
 	}
 }
 
-// The pulls of a batch go out with the pushes of the one before. The batch is computed when both are answered, in either order.
+// The pulls of a batch are sent with the pushes of the previous one. The batch is computed when both are answered, in
+// either order.
 func TestOverlap(t *testing.T) {
 	part := func(first int64) tidemill.PartRun { return tidemill.PartRun{First: first, Step: 10} }
 	play(t, New(Config{PS: 2, Overlap: true}), []step{
@@ -201,7 +203,7 @@ func TestOverlap(t *testing.T) {
 	})
 }
 
-// Without rounds, pages are pulled only after the last push is acknowledged.
+// At a staleness other than 0, pages are pulled only after the last push is acknowledged.
 func TestOverlapWithPages(t *testing.T) {
 	for staleness, want := range map[int]string{0: "push ps0 r1[0,1); pull ps0 r2[1,2)", 2: "push ps0 r1[0,1)", -1: "push ps0 r1[0,1)"} {
 		play(t, New(Config{PS: 1, Staleness: staleness, Pages: true, Overlap: true}), []step{

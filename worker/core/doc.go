@@ -1,6 +1,7 @@
-// Package core is the protocol of one partition at its worker: fence the predecessor, learn where it stopped, then take granted
-// batches one after the other.
+// Package core is a worker's protocol for one partition. It fences the previous owner, finds out where that owner
+// stopped, and then trains the granted batches in order.
 //
-// A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine. Package worker carries out its
-// effects with real services, and the simulator (internal/sim) with made-up ones and faults. keep.go says which rows may be used again.
+// A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine. Package worker carries
+// out its effects with real services, and the simulator (internal/sim) with simulated services and faults. keep.go
+// decides which cached rows a batch may reuse.
 package core

@@ -6,26 +6,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is the part of Core that says which pulled rows may be used again.
+// This file is the part of Core that decides which pulled rows may be reused.
 //
-// At staleness n a batch is granted once every partition has pushed all its batches but for the
-// last n before it. A row that is pulled after that holds all of those, so a batch may use what
-// was pulled after it was granted, and is never further behind than if it had pulled itself. No
-// clock and no message is needed for it: the grant is the proof.
+// At staleness n, a batch is granted once every partition has pushed all earlier batches except the last n. A row that
+// is pulled after the grant includes all those pushes. A batch may therefore use any row that was pulled after the
+// batch was granted, and still meets the staleness bound. This needs no clock and no extra message, because the grant
+// itself is the guarantee.
 
-// keeping is what Core remembers for that.
+// keeping is the state from which Core decides how old a reused row may be.
 type keeping struct {
-	begun int64   // batches so far
-	since []int64 // by run of the queue: the first batch that will have pulled after the run was granted
+	begun int64   // number of batches started so far
+	since []int64 // for each queued run, the number of the first batch that pulls after the run was granted
 }
 
-// queued notes when the newest run of the queue was granted.
+// queued records when the newest run in the queue was granted.
 func (c *Core) queued() { c.keep.since = append(c.keep.since, c.keep.begun+1) }
 
-// unqueued forgets the first run of the queue.
+// unqueued drops the record of the first run in the queue.
 func (c *Core) unqueued() { c.keep.since = slices.Delete(c.keep.since, 0, 1) }
 
-// number numbers the current batch, which is of the first run of the queue.
+// number sets Number and Oldest of the current batch, which belongs to the first run in the queue.
 func (c *Core) number() {
 	k := &c.keep
 	k.begun++
@@ -39,8 +39,8 @@ func (c *Core) number() {
 	}
 }
 
-// Keeps returns what Config.Keep is for a job: the spec's bound, or its staleness where that
-// says nothing else.
+// Keeps returns Config.Keep for a job: the spec's HotBatches, or its staleness if HotBatches is not set. It returns 0
+// if the job caches no rows or is synchronous.
 func Keeps(t *tidemill.TrainSpec) int {
 	switch {
 	case t.HotRows == 0 || t.Staleness == 0:

@@ -24,7 +24,7 @@ func TestKeeps(t *testing.T) {
 	}
 }
 
-// At staleness 0, or without Keep, no batch may use what another one pulled.
+// At staleness 0, or without Keep, no batch may reuse rows that another batch pulled.
 func TestNothingIsKeptInRounds(t *testing.T) {
 	for _, cfg := range []Config{{PS: 1, Keep: 3}, {PS: 1, Staleness: 3}} {
 		c := New(cfg)

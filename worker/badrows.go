@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// undecodable puts aside what the stream holds in the batch's range and could not read as rows.
+// undecodable records the records in the batch's range that the stream could not decode as bad rows.
 func (b *batcher) undecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {
@@ -16,25 +16,25 @@ func (b *batcher) undecodable(pieces []tidemill.Batch) {
 			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: cmp.Or(r.Cause, tidemill.BadDecode), Reason: r.Reason})
 		}
 	}
-	b.tellBad(b.bad[from:])
+	b.reportBad(b.bad[from:])
 }
 
-// drop puts rows aside.
+// drop removes rows from the batch and records them as bad rows.
 func (b *batcher) drop(bad []feature.BadRow) {
 	if len(bad) == 0 {
 		return
 	}
-	b.number()
+	b.fillOffsets()
 	from := len(b.bad)
 	for _, r := range bad {
 		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
 	}
 	b.remove(bad)
-	b.tellBad(b.bad[from:])
+	b.reportBad(b.bad[from:])
 }
 
-// number fills in rowOf.
-func (b *batcher) number() {
+// fillOffsets fills in b.rowOf, the offset of each row, if it is not set yet.
+func (b *batcher) fillOffsets() {
 	if b.rowOf == nil {
 		for i := range b.rec.NumRows() {
 			b.rowOf = append(b.rowOf, b.rng.First+i)
@@ -42,7 +42,7 @@ func (b *batcher) number() {
 	}
 }
 
-// remove takes rows away, which are numbered.
+// remove removes rows from the batch. fillOffsets must have been called.
 func (b *batcher) remove(rows []feature.BadRow) {
 	rec := feature.Drop(b.rec, rows)
 	b.rec.Release()
@@ -61,8 +61,8 @@ func (b *batcher) remove(rows []feature.BadRow) {
 	b.sparse = false
 }
 
-// tellBad tells that rows were put aside.
-func (b *batcher) tellBad(bad []snapshot.BadRow) {
+// reportBad passes the number of skipped rows for each cause to Events.Bad.
+func (b *batcher) reportBad(bad []snapshot.BadRow) {
 	f := b.o.w.cfg.Events.Bad
 	if f == nil || len(bad) == 0 {
 		return
