@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/judge/judgepb"
 )
 
-// NewClient returns the judge at the other end of conn, which stays the caller's. It is safe for concurrent use. After
-// tidemill.ErrUnavailable an order may or may not have been carried out.
+// NewClient returns a client of the judge at the other end of conn. The caller still owns conn. The client is safe for
+// concurrent use. After tidemill.ErrUnavailable, an order may or may not have been carried out.
 func NewClient(conn grpc.ClientConnInterface) Service { return &remote{judgepb.NewJudgeClient(conn)} }
 
 type remote struct{ judge judgepb.JudgeClient }
@@ -52,12 +52,12 @@ func (c *remote) Explain(ctx context.Context, model string, version int64) (Expl
 	}
 	if len(m.GetChoice()) > 0 {
 		if err := json.Unmarshal(m.GetChoice(), &e.Choice); err != nil {
-			return e, fmt.Errorf("explain: what columns were taken for: %w: %w", tidemill.ErrCorrupt, err)
+			return e, fmt.Errorf("explain: cannot decode the inferred column types: %w: %w", tidemill.ErrCorrupt, err)
 		}
 	}
 	if len(m.GetSpec()) > 0 {
 		if err := json.Unmarshal(m.GetSpec(), &e.Spec); err != nil {
-			return e, fmt.Errorf("explain: the version's job: %w: %w", tidemill.ErrCorrupt, err)
+			return e, fmt.Errorf("explain: cannot decode the version's job spec: %w: %w", tidemill.ErrCorrupt, err)
 		}
 	}
 	return e, nil
@@ -72,7 +72,7 @@ func (c *remote) ByHand(ctx context.Context, o Order) (tidemill.Champion, error)
 	case gate.KindRollback:
 		call = c.judge.Rollback
 	default:
-		return tidemill.Champion{}, tidemill.Invalid("an order of kind %q", "promote or rollback", o.Kind)
+		return tidemill.Champion{}, tidemill.Invalid("unknown kind of order %q", "use promote or rollback", o.Kind)
 	}
 	rec, err := call(ctx, m)
 	if err != nil {
@@ -101,7 +101,7 @@ func (c *remote) Watch(ctx context.Context, model string, f func(*State) error) 
 	for {
 		m, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("watch: the node has ended it: %w", tidemill.ErrUnavailable)
+			return fmt.Errorf("watch: the node closed the stream: %w", tidemill.ErrUnavailable)
 		}
 		if err != nil {
 			return rpc.Failed("watch", err)

@@ -25,20 +25,20 @@ import (
 // The tests of this file use a stream of one row per second, and a version after every stepRows rows.
 const (
 	stepRows  = 300
-	lateSteps = 4 // the label delay
+	lateSteps = 4 // the label delay, in steps
 )
 
 var lateDelays = map[string]tidemill.Delay{"time": {Time: lateSteps * stepRows * time.Second}, "rows": {Rows: lateSteps * stepRows}}
 
-// lateStream writes that stream, and its versions.
+// lateStream writes the test stream and its versions.
 type lateStream struct {
 	*world
 	delay tidemill.Delay
 	cut   tidemill.Cut
 }
 
-// turned returns a model whose weights are turned by a number of steps of 30 degrees. It beats the baseline on the labels of a model that
-// is one step away, and is far worse on those of a model that is one delay away.
+// turned returns a model whose weights are rotated by 30 degrees per step. It beats the baseline on the labels of a
+// model that is one step away, and is far worse on those of a model that is one delay away.
 func turned(t *testing.T, steps int64) *snapshot.VersionFiles {
 	f, other := opinion(t, 1), predicttest.Files(t, "m", 2)
 	sin, cos := math.Sincos(float64(steps) * math.Pi / 6)
@@ -51,18 +51,18 @@ func turned(t *testing.T, steps int64) *snapshot.VersionFiles {
 	return f
 }
 
-// version stores version n, which is turned by view steps.
+// version stores version n, whose weights are rotated by view steps.
 func (s *lateStream) version(n, view int64, ready tidemill.Cut) {
 	f := turned(s.t, view)
 	v := &f.Version
 	v.Number, v.Cut, v.Ready, v.Examples, v.Created, v.Baseline = n, s.cut.Clone(), ready, s.cut.Rows(), time.Now().UTC(), []float32{0.5}
-	v.Watermark = math.MaxInt64 / 2 // as after a row with a wrong time
+	v.Watermark = math.MaxInt64 / 2 // simulates a watermark that a row with a wrong time has advanced
 	f.Spec.Gate.Prove, f.Spec.Label.Delay, f.Spec.Time.Column = tidemill.ProveLine, s.delay, "count"
 	must(s.t, snapshot.WriteVersion(s.t.Context(), s.b, f))
 }
 
-// step appends stepRows rows that a turned model labels, and returns that model's mean loss on them. The last row of each partition has a
-// time that is a century ahead.
+// step appends stepRows rows that are labelled by a rotated model, and returns that model's mean loss on them. The last
+// row of each partition has a time that is a century ahead.
 func (s *lateStream) step(view int64) (loss float64) {
 	first, parts := s.cut.Rows(), int64(len(s.cut))
 	truth := turned(s.t, view)
@@ -96,7 +96,7 @@ func (s *lateStream) step(view int64) (loss float64) {
 	return loss
 }
 
-// figure returns the headline figure as the list of versions has it.
+// figure returns the served loss from the list of versions.
 func (s *lateStream) figure(j *Judge) *tidemill.ServedLoss {
 	s.t.Helper()
 	all, err := j.Versions(s.t.Context(), "m", false)
@@ -108,12 +108,12 @@ func (s *lateStream) figure(j *Judge) *tidemill.ServedLoss {
 	return all[0].Served
 }
 
-// steady and turning return the turn of the model that labels a step's rows.
+// steady and turning return the rotation of the model that labels a step's rows.
 func steady(int64) int64       { return 0 }
 func turning(step int64) int64 { return step }
 
-// Each version beats the baseline on the rows that follow it. While it is worse one delay later, the constant serves. The judge is restarted at
-// random, and all versions that may be retired are.
+// Each version beats the baseline on the rows that directly follow it. While the versions are worse one label delay
+// later, the baseline serves. The test restarts the judge at random, and deletes every version that retention allows.
 func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 	for name, delay := range lateDelays {
 		t.Run(name, func(t *testing.T) {
@@ -156,7 +156,7 @@ func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 				if f := s.figure(j); !f.AtDelay || f.Version != n || math.Abs(f.Loss-want) > 0.03 || math.Abs(f.Baseline-math.Ln2) > 1e-3 || f.Rows < stepRows {
 					t.Errorf("on steady rows with a loss of %.3f: %+v", want, f)
 				}
-				run(13, turning) // a full turn
+				run(13, turning) // a full rotation
 				if f := s.figure(j); !f.AtDelay || f.Of != tidemill.OfConstant || f.Loss != f.Baseline || f.VersionsLoss < 1.5*f.Baseline {
 					t.Errorf("on rows that change within the delay: %+v", f)
 				}
@@ -177,7 +177,8 @@ func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 	}
 }
 
-// Rows that existed before the job are scored at the delay too, and the figure outlives the judge.
+// The initial backlog is scored at the label delay too, and the served loss is still available after the judge has
+// stopped.
 func TestBacklogAtTheLabelDelay(t *testing.T) {
 	for name, c := range map[string]struct {
 		delay           tidemill.Delay

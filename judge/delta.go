@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/relay"
 )
 
-// relay returns the relay of a model.
+// relay returns a model's relay of live updates, and creates it if necessary.
 func (j *Judge) relay(model string) *relay.Relay {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -30,21 +30,23 @@ func (j *Judge) relay(model string) *relay.Relay {
 // Followed waits until the deltas of a model have a receiver, or ctx ends.
 func (j *Judge) Followed(ctx context.Context, model string) error { return j.relay(model).Wanted(ctx) }
 
-// Delta takes a delta from the trainer that leads the model's job, checks it, and passes it on.
+// Delta receives a delta from the trainer that leads the model's job, checks it, and forwards it to the replicas.
 func (j *Judge) Delta(ctx context.Context, model string, d *delta.Delta) { j.relay(model).Add(ctx, d) }
 
-// Gap returns why the replicas of a model get no live updates although they may, or "".
+// Gap returns the reason why a model's replicas get no live updates although the gate allows them, or "" if they get
+// them.
 func (j *Judge) Gap(model string) string { return j.relay(model).Gap() }
 
-// Follow calls f with the deltas of a model, for as long as a job trains it. The first delta starts at or before the serving version,
-// and each further one follows the last. Follow returns the error of f or of ctx, tidemill.ErrNotFound if no job trains the model, or
-// tidemill.ErrConflict once a new follower could not get the state that f has.
+// Follow calls f with the deltas of a model for as long as a job trains it. The first delta starts at or before the
+// serving version, and each further one continues the previous one. Follow returns the error of f or of ctx, or
+// tidemill.ErrNotFound if no job trains the model. It returns tidemill.ErrConflict once the deltas sent to f are
+// discarded, so that a new follower could not reach the same state.
 func (j *Judge) Follow(ctx context.Context, model string, f func(*delta.Delta) error) error {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return err
 	}
 	trained := func() error {
-		if _, more := j.coming(model); !more {
+		if _, more := j.moreVersions(model); !more {
 			return fmt.Errorf("no job trains model %s: %w", model, tidemill.ErrNotFound)
 		}
 		return nil

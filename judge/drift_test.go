@@ -18,7 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A column that stands still from some row on is told of, by who judges and in the model's lease, and rows that were always alike are not.
+// A column that becomes constant raises a drift alarm, both in the judge and in the model's lease. Rows whose
+// distribution never changes raise none.
 func TestColumnsThatChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -52,7 +53,7 @@ func TestColumnsThatChange(t *testing.T) {
 	})
 }
 
-// still returns rows whose column has one value.
+// still returns rows in which the given column is constant.
 func still(t *testing.T, rows arrow.RecordBatch, column int) arrow.RecordBatch {
 	t.Helper()
 	defer rows.Release()

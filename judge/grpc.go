@@ -17,30 +17,32 @@ import (
 	"github.com/tidemill/tidemill/judge/judgepb"
 )
 
-// Service is what a Judge does for others: here, or, by a client, elsewhere.
+// Service is the judge's API. A Judge implements it in process, and NewClient over gRPC.
 type Service interface {
 	Hand
-	// Versions lists a model's versions, oldest first; tidemill.ErrNotFound: it has none.
+	// Versions lists a model's versions, oldest first. It returns tidemill.ErrNotFound if there are none.
 	Versions(ctx context.Context, model string, evidence bool) ([]VersionStatus, error)
-	// Explain tells all that is known of a version; 0: of the one that serves.
+	// Explain returns the status and decisions of a version. Version 0 means the serving version.
 	Explain(ctx context.Context, model string, version int64) (Explanation, error)
-	// Watch calls f with how judging a model stands, now and whenever that changes, until ctx ends or f fails.
+	// Watch calls f with the state of a model's gate, immediately and after each change, until ctx ends or f fails.
 	Watch(ctx context.Context, model string, f func(*State) error) error
-	// Label gives a version a name that requests may ask for, or takes it away, and returns the versions that have names after that.
+	// Label sets or removes a label by which requests can select a version. It returns the model's resulting labels.
 	Label(ctx context.Context, l Label) (map[string]int64, error)
-	// Follow calls f with what changes of a model between its versions, until ctx ends or f fails. Only the process that leads the job can.
+	// Follow calls f with a model's deltas until ctx ends or f fails. Only the process that leads the model's job has
+	// them.
 	Follow(ctx context.Context, model string, f func(*delta.Delta) error) error
 }
 
-// maxWord bounds who says something and why, in bytes.
-const maxWord = 1 << 14
+// maxOrderText is the maximum length of an order's user name and of its reason, in bytes.
+const maxOrderText = 1 << 14
 
-// Register offers s over gRPC. r is a server of internal/rpc, which gives errors their codes and decides who may call.
+// Register serves s over gRPC. r must be a server of internal/rpc, which maps errors to status codes and authorizes
+// callers.
 func Register(r grpc.ServiceRegistrar, s Service) {
 	judgepb.RegisterJudgeServer(r, &grpcService{judge: s})
 }
 
-// grpcService converts messages to what a Judge takes, and back.
+// grpcService converts between protobuf messages and the types of Service.
 type grpcService struct {
 	judgepb.UnimplementedJudgeServer
 	judge Service
@@ -64,7 +66,7 @@ func (s *grpcService) Versions(ctx context.Context, m *judgepb.VersionsRequest) 
 
 // Explain implements judgepb.JudgeServer.
 func (s *grpcService) Explain(ctx context.Context, m *judgepb.ExplainRequest) (*judgepb.Explanation, error) {
-	if err := check(m.GetModel(), m.GetVersion()); err != nil {
+	if err := checkModelVersion(m.GetModel(), m.GetVersion()); err != nil {
 		return nil, err
 	}
 	e, err := s.judge.Explain(ctx, m.GetModel(), m.GetVersion())
@@ -100,10 +102,10 @@ func (s *grpcService) Rollback(ctx context.Context, m *judgepb.Order) (*judgepb.
 }
 
 func (s *grpcService) order(ctx context.Context, kind string, m *judgepb.Order) (*judgepb.Champion, error) {
-	if err := check(m.GetModel(), m.GetVersion()); err != nil {
+	if err := checkModelVersion(m.GetModel(), m.GetVersion()); err != nil {
 		return nil, err
 	}
-	if err := checkWords(m.GetBy(), m.GetWhy()); err != nil {
+	if err := checkOrderText(m.GetBy(), m.GetWhy()); err != nil {
 		return nil, err
 	}
 	rec, err := s.judge.ByHand(ctx, Order{Kind: kind, Model: m.GetModel(), Version: m.GetVersion(), By: m.GetBy(), Why: m.GetWhy()})
@@ -115,10 +117,10 @@ func (s *grpcService) order(ctx context.Context, kind string, m *judgepb.Order) 
 
 // Label implements judgepb.JudgeServer.
 func (s *grpcService) Label(ctx context.Context, m *judgepb.LabelOrder) (*judgepb.Labels, error) {
-	if err := check(m.GetModel(), m.GetVersion()); err != nil {
+	if err := checkModelVersion(m.GetModel(), m.GetVersion()); err != nil {
 		return nil, err
 	}
-	if err := checkWords(m.GetBy(), m.GetWhy()); err != nil {
+	if err := checkOrderText(m.GetBy(), m.GetWhy()); err != nil {
 		return nil, err
 	}
 	all, err := s.judge.Label(ctx, Label{Model: m.GetModel(), Name: m.GetName(), Version: m.GetVersion(), By: m.GetBy(), Why: m.GetWhy()})
@@ -145,19 +147,19 @@ func (s *grpcService) Watch(m *judgepb.WatchRequest, stream grpc.ServerStreaming
 	})
 }
 
-func checkWords(by, why string) error {
-	if len(by) > maxWord || len(why) > maxWord {
-		return tidemill.Invalid("an order by a name of %d bytes, with a reason of %d", "use at most 16384 for each", len(by), len(why))
+func checkOrderText(by, why string) error {
+	if len(by) > maxOrderText || len(why) > maxOrderText {
+		return tidemill.Invalid("the order's user name (%d bytes) or reason (%d bytes) is too long", "use at most 16384 bytes for each", len(by), len(why))
 	}
 	return nil
 }
 
-func check(model string, version int64) error {
+func checkModelVersion(model string, version int64) error {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return err
 	}
 	if version < 0 {
-		return tidemill.Invalid("version %d", "versions count from 1", version)
+		return tidemill.Invalid("invalid version number %d", "versions count from 1", version)
 	}
 	return nil
 }

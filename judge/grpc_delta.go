@@ -15,9 +15,9 @@ import (
 	"github.com/tidemill/tidemill/judge/judgepb"
 )
 
-// This file is the gRPC edge of Follow, both ends of it.
+// This file has the gRPC server and client of Follow.
 
-// deltaPart is how many bytes of a delta a message has at most.
+// deltaPart is the maximum number of bytes of a delta in one message.
 const deltaPart = 1 << 20
 
 // Follow implements judgepb.JudgeServer.
@@ -47,9 +47,9 @@ func (c *remote) Follow(ctx context.Context, model string, f func(*delta.Delta) 
 		return rpc.Failed("follow", err)
 	}
 	for {
-		b, err := whole(stream.Recv)
+		b, err := recvDelta(stream.Recv)
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("follow: the node has ended it: %w", tidemill.ErrUnavailable)
+			return fmt.Errorf("follow: the node closed the stream: %w", tidemill.ErrUnavailable)
 		}
 		if err != nil {
 			return rpc.Failed("follow", err)
@@ -64,15 +64,15 @@ func (c *remote) Follow(ctx context.Context, model string, f func(*delta.Delta) 
 	}
 }
 
-// whole returns the bytes of the next delta.
-func whole(recv func() (*judgepb.Delta, error)) ([]byte, error) {
+// recvDelta receives the parts of the next delta, and returns their concatenation.
+func recvDelta(recv func() (*judgepb.Delta, error)) ([]byte, error) {
 	m, err := recv()
 	if err != nil {
 		return nil, err
 	}
 	size := m.GetSize()
 	if size < 1 || size > math.MaxInt32 {
-		return nil, fmt.Errorf("a delta of %d bytes: %w", size, tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("invalid delta size of %d bytes: %w", size, tidemill.ErrCorrupt)
 	}
 	b := m.GetOf()
 	for int64(len(b)) < size {
@@ -80,12 +80,12 @@ func whole(recv func() (*judgepb.Delta, error)) ([]byte, error) {
 			return nil, err
 		}
 		if len(m.GetOf()) == 0 || m.GetSize() != 0 {
-			return nil, fmt.Errorf("%d of the %d bytes of a delta: %w", len(b), size, tidemill.ErrCorrupt)
+			return nil, fmt.Errorf("received only %d of the %d bytes of a delta: %w", len(b), size, tidemill.ErrCorrupt)
 		}
 		b = append(b, m.GetOf()...)
 	}
 	if int64(len(b)) > size {
-		return nil, fmt.Errorf("%d bytes of a delta that was to have %d: %w", len(b), size, tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("received %d bytes of a delta of %d bytes: %w", len(b), size, tidemill.ErrCorrupt)
 	}
 	return b, nil
 }

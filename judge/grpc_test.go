@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// filled gives every member of a struct another value, so that one that is not sent shows.
+// filled gives every field of a struct a distinct value, so that the test detects a field that is not transmitted.
 func filled(t *testing.T, v any) {
 	t.Helper()
 	n := 0
@@ -48,7 +48,7 @@ func filled(t *testing.T, v any) {
 			fill(value)
 			v.SetMapIndex(key, value)
 		case reflect.Pointer:
-			if v.Type() == reflect.TypeFor[*tidemill.Spec]() { // not every value is a job's
+			if v.Type() == reflect.TypeFor[*tidemill.Spec]() { // arbitrary values would not make a valid spec
 				v.Set(reflect.ValueOf(&tidemill.Spec{Model: "m", Weight: string(rune('a' + n%26))}))
 				return
 			}
@@ -69,7 +69,7 @@ func filled(t *testing.T, v any) {
 	fill(reflect.ValueOf(v).Elem())
 }
 
-// known answers with what it was given.
+// known is a Service that returns preset answers.
 type known struct {
 	deltas   []*delta.Delta
 	versions []VersionStatus
@@ -111,20 +111,20 @@ func (k *known) Watch(ctx context.Context, _ string, f func(*State) error) error
 	return k.err
 }
 
-// What a judge answers arrives whole at the other end of a connection, and so do orders and the kinds of errors.
+// A judge's answers, orders and kinds of error all cross a gRPC connection unchanged.
 func TestRemote(t *testing.T) {
 	k := &known{states: make([]State, 2)}
 	k.versions = make([]VersionStatus, 1)
 	filled(t, &k.versions[0])
 	filled(t, &k.story)
-	for i := range k.story.Decisions { // they are about the version
+	for i := range k.story.Decisions { // the client fills these in from the version
 		k.story.Decisions[i].Model, k.story.Decisions[i].Version = k.story.Model, k.story.Number
-		k.story.Decisions[i].Line, k.story.Decisions[i].Served = nil, nil // of the judge alone, as Ready and Baseline are
+		k.story.Decisions[i].Line, k.story.Decisions[i].Served = nil, nil // only the judge uses these fields, like Ready and Baseline
 	}
 	k.story.Ready, k.versions[0].Ready, k.story.Baseline, k.versions[0].Baseline = nil, nil, nil, nil
 	filled(t, &k.champion)
 	for _, c := range []*tidemill.Champion{&k.champion, k.story.Champion} {
-		c.Fence, c.Since = 0, 0 // of fences, which nobody is told
+		c.Fence, c.Since = 0, 0 // only fence records have these fields, and fences are never sent
 	}
 	filled(t, &k.states[1])
 	k.states[1].Serves = &k.champion

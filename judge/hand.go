@@ -25,19 +25,19 @@ type Order struct {
 	By, Why string
 }
 
-// Hand carries out orders. The champion record that it returns is in the store.
+// Hand carries out operators' orders. The champion record that it returns has been stored.
 type Hand interface {
 	ByHand(ctx context.Context, o Order) (tidemill.Champion, error)
 }
 
-// ByHand implements Hand. It forwards the order to the process that judges the model. If there is none, this process takes the model.
-// The model needs no job.
+// ByHand implements Hand. It forwards the order to the holder of the model's lease. If there is none, this process
+// acquires the lease. The model needs no job.
 func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return tidemill.Champion{}, err
 	}
 	switch {
-	case o.Version == 0 && o.Kind == gate.KindPromote: // Release
+	case o.Version == 0 && o.Kind == gate.KindPromote: // the order becomes a gate.Release
 	case o.Version == 0:
 		var err error
 		if o.Version, err = j.predecessor(ctx, o.Model); err != nil {
@@ -91,12 +91,12 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 			rec, err := r.byHand(ctx, o)
 			done <- answer{rec, err}
 			if errors.Is(err, tidemill.ErrFenced) {
-				return err // another judge has published, so the run restarts
+				return err // another judge has written a champion record, so the run restarts
 			}
 			return nil
 		},
 		drop: func() {
-			done <- answer{err: fmt.Errorf("model %s has another judge by now: %w", o.Model, tidemill.ErrNotReady)}
+			done <- answer{err: fmt.Errorf("another process has taken over the judging of model %s: %w", o.Model, tidemill.ErrNotReady)}
 		},
 	}}
 	if !j.deliver(a) {
@@ -138,7 +138,7 @@ func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	return tidemill.Champion{}, tidemill.Invalid("version %d was not made champion", "", o.Version)
 }
 
-// release has the newest version of the line serve, and the gate decide from then on.
+// release makes the line's newest version serve, and returns control to the gate.
 func (r *run) release(ctx context.Context, o Order) (tidemill.Champion, error) {
 	outs, err := r.policy.Step(ctx, gate.Release{By: o.By, Why: o.Why})
 	if err != nil {
@@ -147,8 +147,8 @@ func (r *run) release(ctx context.Context, o Order) (tidemill.Champion, error) {
 	return *outs[len(outs)-1].Champion, nil
 }
 
-// admit prepares a version to serve without a test. It protects the version from retention in the name of by, loads and checks it, and
-// returns its cut in the judged topic.
+// admit prepares a version to serve without a test. It protects the version from retention on behalf of the user by,
+// loads and checks it, and returns its cut in the evaluation topic.
 func (r *run) admit(ctx context.Context, version int64, by string) (tidemill.Cut, gate.Mechanics, error) {
 	b := r.j.cfg.Bucket
 	if err := registry.HoldVersion(ctx, b, r.model, version, by, time.Now()); err != nil {
@@ -169,7 +169,7 @@ func (j *Judge) readVerified(ctx context.Context, model string, version int64) (
 	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
 }
 
-// predecessor returns the newest champion before the one that serves whose files are intact.
+// predecessor returns the most recent former champion whose files are intact.
 func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 	chain, err := registry.Champions(j.cfg.Bucket, model)
 	if err != nil {
@@ -180,7 +180,7 @@ func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 		return 0, err
 	}
 	var now int64
-	passed := map[int64]bool{0: true} // a fence, or a damaged record, names none
+	passed := map[int64]bool{0: true} // fences and damaged records have version 0
 	var damage error
 	for _, n := range slices.Backward(numbers) {
 		c, err := registry.ReadChampion(ctx, chain, n)
@@ -206,5 +206,5 @@ func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 	if damage != nil {
 		return 0, fmt.Errorf("model %q has no earlier champion that is intact: %w", model, damage)
 	}
-	return 0, fmt.Errorf("model %q has no earlier champion to go back to: %w", model, tidemill.ErrNotFound)
+	return 0, fmt.Errorf("model %q has no earlier champion to roll back to: %w", model, tidemill.ErrNotFound)
 }

@@ -16,29 +16,29 @@ import (
 
 // history answers history.VerbJudged.
 func (j *Judge) history(ctx context.Context, model string, args map[string]string) (*history.Judged, error) {
-	after, _ := strconv.ParseInt(args["versions_after"], 10, 64) // "": all
+	after, _ := strconv.ParseInt(args["versions_after"], 10, 64) // an empty argument selects all versions
 	since, _ := strconv.ParseInt(args["changes_after"], 10, 64)
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
 		return nil, err
 	}
-	crowns, first, err := j.crowns(ctx, model, since)
+	records, first, err := j.championRecords(ctx, model, since)
 	if err != nil {
 		return nil, err
 	}
-	h := &history.Judged{Model: model, Versions: []history.Version{}, Served: []history.Served{}, Changes: changes(crowns, first)}
-	if len(crowns) > 0 {
-		h.Seq = crowns[len(crowns)-1].Seq
+	h := &history.Judged{Model: model, Versions: []history.Version{}, Served: []history.Served{}, Changes: changes(records, first)}
+	if len(records) > 0 {
+		h.Seq = records[len(records)-1].Seq
 	}
 	numbers = numbers[max(0, len(numbers)-history.MostVersions):]
-	decided := map[int64]int64{} // by version: the time from which its decisions are wanted, in Unix microseconds
+	decided := map[int64]int64{} // for each version, the time from which its decisions are read, in Unix microseconds
 	for i, n := range numbers {
-		if n <= after && i < len(numbers)-1 { // the newest one supplies the label
+		if n <= after && i < len(numbers)-1 { // the newest version is always read, for the label's description
 			continue
 		}
 		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, n)
 		if errors.Is(err, tidemill.ErrNotFound) {
-			continue // it has just been compacted
+			continue // the version's record has just been compacted
 		}
 		if err != nil {
 			return nil, err
@@ -50,7 +50,7 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 	}
 	if len(h.Versions) > 0 {
 		began := h.Versions[0].Made * 1000
-		for _, c := range crowns { // an older version may have taken over since the first listed one was made
+		for _, c := range records { // an older version may have taken over since the first listed one was made
 			if _, listed := decided[c.Version]; !listed && c.At.UnixMicro() >= began {
 				decided[c.Version] = began
 			}
@@ -91,8 +91,8 @@ func served(d *tidemill.Decision) []history.Served {
 	return nil
 }
 
-// versionsAfter returns the numbers of a model's versions from a known one on, and at least the newest. It probes the following numbers if it
-// can, because a listing visits every file of every version.
+// versionsAfter returns the numbers of a model's versions from after on, and at least the newest. If possible it probes
+// consecutive numbers, because a listing visits every file of every version.
 func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([]int64, error) {
 	if after > 0 {
 		newer, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, after-1)
@@ -103,8 +103,9 @@ func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([
 	return registry.ListVersions(ctx, j.cfg.Bucket, model)
 }
 
-// crownsSince is crowns without a search for the last record. It returns none if record after is gone, or too many follow it.
-func crownsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tidemill.Champion, err error) {
+// championRecordsSince reads the champion records from number after on, without searching for the last one. It returns
+// none if that record is gone, or too many follow it.
+func championRecordsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tidemill.Champion, err error) {
 	for n := after; n > 0 && len(out) <= history.MostChanges; n++ {
 		rec, err := registry.ReadChampion(ctx, c, n)
 		switch {
@@ -117,17 +118,17 @@ func crownsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tid
 			out = append(out, rec)
 		}
 	}
-	return nil, nil // there are too many: the newest ones count
+	return nil, nil // there are too many records, so the caller reads only the newest
 }
 
-// crowns returns the newest champion records, oldest first, back to the last one at or before number after. first reports that the
-// model has no earlier record.
-func (j *Judge) crowns(ctx context.Context, model string, after int64) (out []tidemill.Champion, first bool, err error) {
+// championRecords returns the newest champion records, oldest first, back to the last one at or before number after.
+// first is true if the model has no earlier record.
+func (j *Judge) championRecords(ctx context.Context, model string, after int64) (out []tidemill.Champion, first bool, err error) {
 	c, err := registry.Champions(j.cfg.Bucket, model)
 	if err != nil {
 		return nil, false, err
 	}
-	if out, err := crownsSince(ctx, c, after); err != nil || len(out) > 0 {
+	if out, err := championRecordsSince(ctx, c, after); err != nil || len(out) > 0 {
 		return out, false, err
 	}
 	n, _, err := c.Last(ctx)
@@ -137,7 +138,7 @@ func (j *Judge) crowns(ctx context.Context, model string, after int64) (out []ti
 	for n > 0 && len(out) < 2*history.MostChanges && (len(out) == 0 || out[len(out)-1].Seq > after) {
 		rec, err := registry.ReadChampion(ctx, c, n)
 		switch {
-		case errors.Is(err, tidemill.ErrNotFound): // older ones were removed
+		case errors.Is(err, tidemill.ErrNotFound): // older records were deleted
 			slices.Reverse(out)
 			return out, false, nil
 		case errors.Is(err, tidemill.ErrCorrupt):
@@ -156,16 +157,16 @@ func (j *Judge) crowns(ctx context.Context, model string, after int64) (out []ti
 }
 
 // changes returns the champion records other than those in which a version simply succeeds its predecessor.
-func changes(crowns []tidemill.Champion, first bool) []history.Change {
+func changes(records []tidemill.Champion, first bool) []history.Change {
 	out := []history.Change{}
-	for i, c := range crowns {
+	for i, c := range records {
 		if i == 0 && !first {
 			continue
 		}
 		constant := len(c.Constant) > 0
 		next := i == 0 && !constant
 		if i > 0 {
-			was := &crowns[i-1]
+			was := &records[i-1]
 			next = !constant && len(was.Constant) == 0 && c.Version >= was.Version && c.Kind == registry.ChampionGate
 		}
 		if next {

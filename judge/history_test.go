@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// asked has a judge answer commands.
+// asked adapts a judge to the interface for commands.
 type asked struct{ j *Judge }
 
 func (a asked) Command(ctx context.Context, _, verb string, args map[string]string) ([]byte, error) {
@@ -29,8 +29,8 @@ func (a asked) Command(ctx context.Context, _, verb string, args map[string]stri
 	return json.Marshal(answer)
 }
 
-// The history says what served and how good it was by the time of each version, and who took over. What is asked for piece by piece is the
-// same as the whole.
+// The history lists the serving version and its loss at each version, and each takeover. Fetching it in increments
+// gives the same result as fetching it at once.
 func TestHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -46,7 +46,8 @@ func TestHistory(t *testing.T) {
 			must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, n, tidemill.Cut{cut[0] - 20}, cut.Clone())))
 			retry.Sleep(t.Context(), 5*time.Second)
 			if n == 20 {
-				// The losses on these rows are stored with the decision on version 7, which is older than the versions that are asked for.
+				// The losses on these rows are stored with the decision on version 7, which is older than the requested
+				// versions.
 				w.append(0, labelled(t, predicttest.Rows(100, 99), truth))
 				cut[0] += 100
 				retry.Sleep(t.Context(), 5*time.Second)
@@ -79,7 +80,7 @@ func TestHistory(t *testing.T) {
 				t.Errorf("%d rows: %+v", rows, s)
 			}
 		}
-		if rows < 27*300+100 || rows > 30*300+100 { // those that came before the first version, and after the last decision
+		if rows < 27*300+100 || rows > 30*300+100 { // rows before the first version and after the last decision are not counted
 			t.Errorf("%d rows were served", rows)
 		}
 		if c := whole.Changes; len(c) != 1 || c[0].Version != 7 || c[0].By != "somebody" {
@@ -91,7 +92,8 @@ func TestHistory(t *testing.T) {
 	})
 }
 
-// What matters is measured on rows that came after the version that is asked, and is what the version goes by.
+// Column importance is measured on rows that the version was not trained on, and identifies the columns that the
+// version uses.
 func TestMatters(t *testing.T) {
 	w := newWorld(t, 2, mem.Config{})
 	truth := opinion(t, 1)

@@ -23,18 +23,18 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/relay"
 )
 
-// Config of a Judge.
+// Config configures a Judge.
 type Config struct {
 	Member   tidemill.Member
-	Records  lease.Store // the records of jobs, which are only read
-	Sessions lease.Store // with a TTL
+	Records  lease.Store // job records; the judge only reads them
+	Sessions lease.Store // leases, which expire after a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
-	// Peer returns the judge of another process, to which orders about its models are passed on.
+	// Peer returns a client of another process's judge. Orders for the models that it judges are forwarded to it.
 	Peer   func(ctx context.Context, m tidemill.Member) (Hand, error)
 	Logger *slog.Logger
 	Events Events
-	// Isolator computes for engines that may end their process; nil computes all in this one.
+	// Isolator runs engines that may crash in a child process. If it is nil, all engines run in this process.
 	Isolator engine.Isolator
 	// Tables shares large tables with the other roles of the process; nil shares them only within the judge.
 	Tables *snapshot.Cache
@@ -44,7 +44,7 @@ type Config struct {
 	free func() (int64, bool) // returns the free memory in bytes; nil means ram.Free
 }
 
-// Events are called when something notable happens; nil ones are not. They must not block.
+// Events holds callbacks for notable events. Any of them may be nil. They must not block.
 type Events struct {
 	Decided  func(d tidemill.Decision)
 	Champion func(c tidemill.Champion)
@@ -58,21 +58,22 @@ type Events struct {
 type Judge struct {
 	cfg      Config
 	log      *slog.Logger
-	requests chan request // for models that have no run here
+	requests chan request // requests for models that have no run in this process
 	stored   storedFigures
 
-	mu      sync.Mutex
-	runs    map[string]*run
-	jobs    map[string]job       // by model
-	leader  wire.Leader          // the trainer that leads, if one does
-	last    map[string]int64     // the last champion record that a run here wrote
-	idle    map[string]idleModel // models that were judged here and have no run now
-	waiting map[string]bool      // models that needed a judge and had none at the last scan
-	quiet   map[string]int64     // the newest version of each model whose versions are all decided
-	members jobrecord.Roster
-	relays  map[string]*relay.Relay // by model
+	mu         sync.Mutex
+	runs       map[string]*run
+	jobs       map[string]job       // the job that trains each model, by model name
+	leader     wire.Leader          // the leading trainer; zero if there is none
+	last       map[string]int64     // by model, the number of the last champion record that this process wrote
+	idle       map[string]idleModel // models that this process has judged and that now have no run
+	waiting    map[string]bool      // models that needed a judge and had none at the last scan
+	allDecided map[string]int64     // the newest version of each model whose versions are all decided
+	members    jobrecord.Roster
+	relays     map[string]*relay.Relay // by model
 
-	// The positions of scan in the idle models, for new versions and for new rows.
+	// nextVersions and nextRows are scan's round-robin positions among the idle models, when it checks them for new
+	// versions and for new rows.
 	nextVersions, nextRows int
 }
 
@@ -85,7 +86,7 @@ type request struct {
 // task is work for the goroutine of a run.
 type task struct {
 	do func(ctx context.Context, r *run) error
-	// drop is called instead if the run ends first.
+	// drop is called instead of do if the run ends first.
 	drop func()
 }
 
@@ -93,8 +94,8 @@ type task struct {
 type job struct {
 	name, lineage string
 	over          bool
-	rivalOf       string // the model that it competes with; "": none, or it was cancelled or has failed
-	backlog       int64  // the sum of the offsets at which its topic ended when it was submitted
+	rivalOf       string // the model that the job competes with; empty if it is no rival, was cancelled or has failed
+	backlog       int64  // the sum of the topic's end offsets when the job was submitted
 }
 
 // accepts reports whether a version is a candidate. Versions of an earlier job with the same name are not.
@@ -104,27 +105,28 @@ func (t job) accepts(v *tidemill.Version) bool {
 
 // idleModel describes the end of a model's last run.
 type idleModel struct {
-	rows int64 // the number of rows in its topic
-	read int64 // the number of rows that its last version was judged on
-	seen int64 // that version
+	rows int64 // number of rows in the model's topic
+	read int64 // number of rows that the last version was judged on
+	seen int64 // the last version that the run saw
 }
 
 // Intervals and limits of the search for work.
 const (
-	pollEvery = time.Second // how often a run asks the store for versions
+	pollEvery = time.Second // interval at which a run polls the store for new versions
 	scanEvery = 3 * time.Second
-	// The pause between scans is at least scanShare times as long as a scan takes, which grows with the number of models. New versions
-	// and dead members are noticed without a scan.
+	// The pause between scans is at least scanShare times the duration of a scan, which grows with the number of
+	// models. New versions and dead members are detected without a scan.
 	scanShare = 300
 	// Every thoroughEvery-th scan or poll includes the costly checks, such as for new rows of idle models.
 	thoroughEvery = 4
 	// maxIdleScanned is the number of idle models that one scan checks.
 	maxIdleScanned = 50
-	// An idle model is judged again after minNewRows, or after a quarter of the rows that it was judged on if that is more.
+	// An idle model is judged again after minNewRows new rows, or after a quarter of the rows that it was last judged
+	// on if that is more.
 	minNewRows = 256
 )
 
-// New returns a judge that has not begun.
+// New returns a Judge. Call Run to start it.
 func New(cfg Config) *Judge {
 	if cfg.Tables == nil {
 		cfg.Tables = new(snapshot.Cache)
@@ -137,11 +139,11 @@ func New(cfg Config) *Judge {
 	}
 	return &Judge{
 		cfg: cfg, log: cfg.Logger, requests: make(chan request, 1024), runs: map[string]*run{}, jobs: map[string]job{},
-		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, quiet: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
+		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, allDecided: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
 	}
 }
 
-// Run judges until ctx ends. When it returns this process neither holds a model's lease nor decides any more.
+// Run judges models until ctx ends. When it returns, this process holds no model's lease and makes no more decisions.
 func (j *Judge) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -165,9 +167,9 @@ func (j *Judge) Run(ctx context.Context) error {
 	var yield context.CancelFunc
 	resume := func() { judging, yield = context.WithCancel(ctx) } //nolint:fatcontext // each is a child of ctx, not of the one before
 	resume()
-	scanned := make(chan time.Duration, 1) // how long the last scan took
+	scanned := make(chan time.Duration, 1) // carries the duration of the last scan
 	scanned <- 0
-	unknown := 3 // watches that have not delivered their initial entries yet
+	unknown := 3 // number of watches that have not delivered their initial entries yet
 	n := 0
 	scan := func() {
 		select {
@@ -180,7 +182,7 @@ func (j *Judge) Run(ctx context.Context) error {
 				j.scan(judging, &all, thorough)
 				scanned <- time.Since(began)
 			})
-		default: // the last scan is not over
+		default: // the previous scan is still running
 			timer.Reset(scanEvery)
 		}
 	}
@@ -221,12 +223,12 @@ func (j *Judge) Run(ctx context.Context) error {
 			}
 			switch yields := j.setMember(e); {
 			case yields && judging.Err() == nil:
-				j.log.Warn("leaves the judging of models to other trainers: this one cannot reach the object store")
+				j.log.Warn("this node cannot reach the object store, so other trainers will judge its models")
 				yield()
 			case !yields && judging.Err() != nil:
 				resume()
 			}
-			if e.Deleted && unknown == 0 { // it may have left models behind
+			if e.Deleted && unknown == 0 { // the departed member may have been judging models
 				scan()
 			}
 		case a := <-requests:
@@ -241,7 +243,8 @@ func (j *Judge) Run(ctx context.Context) error {
 	}
 }
 
-// setMember applies a change of a member's lease, and reports whether this process should leave judging to others.
+// setMember applies a change of a member's lease, and reports whether this process should leave judging to other
+// processes.
 func (j *Judge) setMember(e lease.Entry) (yields bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -266,7 +269,7 @@ func (j *Judge) setJob(e lease.Entry) {
 	}
 	var a tidemill.Assignment
 	if err := json.Unmarshal(e.Value, &a); err != nil {
-		return // the trainer reports it
+		return // the trainer logs invalid records
 	}
 	over := tidemill.JobOver(a.State)
 	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: backlog(&a)}
@@ -309,7 +312,7 @@ func (j *Judge) setLeader(e lease.Entry) {
 	var changed []*run
 	for model, r := range j.runs {
 		before, some := was.Offers[model]
-		if now, more := l.Offers[model]; more != some || !slices.Equal(now, before) { // a version has come, or none will
+		if now, more := l.Offers[model]; more != some || !slices.Equal(now, before) { // a new version exists, or no more will be made
 			changed = append(changed, r)
 		}
 	}
@@ -321,10 +324,10 @@ func (j *Judge) setLeader(e lease.Entry) {
 
 // backlogOf returns the backlog of a job that trained a model, or 0 if its record is gone.
 func (j *Judge) backlogOf(ctx context.Context, model, job string) (int64, error) {
-	if t, known := j.trains(model); known && t.name == job {
+	if t, known := j.jobOf(model); known && t.name == job {
 		return t.backlog, nil
 	}
-	a, err := j.record(ctx, job) // the watch may not have delivered it yet
+	a, err := j.record(ctx, job) // the watch may not have delivered the job's record yet
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		return 0, nil
 	}
@@ -353,8 +356,8 @@ func (j *Judge) leaderJudges(model string) bool {
 	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.Yields(j.leader.ID)
 }
 
-// coming reports whether versions of a model may still come, and the cut that none of them lies before, if that is known.
-func (j *Judge) coming(model string) (cut tidemill.Cut, more bool) {
+// moreVersions reports whether a model may still get versions. If known, cut is a lower bound on their cuts.
+func (j *Judge) moreVersions(model string) (cut tidemill.Cut, more bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	cut, more = j.leader.Offers[model]
@@ -362,22 +365,23 @@ func (j *Judge) coming(model string) (cut tidemill.Cut, more bool) {
 	return cut, more || known && !trains.over
 }
 
-// running returns the runs of the models that are judged here.
+// running returns the runs of the models that this process judges.
 func (j *Judge) running() []*run {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Collect(maps.Values(j.runs))
 }
 
-// trains returns the job that trains a model, if there is one.
-func (j *Judge) trains(model string) (job, bool) {
+// jobOf returns the job that trains a model, if there is one.
+func (j *Judge) jobOf(model string) (job, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	t, ok := j.jobs[model]
 	return t, ok
 }
 
-// Offered reports that a model has new versions in the store. It does not block. If the report is dropped, a scan finds them.
+// Offered notifies the judge that a model has new versions in the store. It does not block. If the notification is
+// dropped, a scan finds the versions.
 func (j *Judge) Offered(model string) {
 	if j.deliver(request{model: model}) {
 		return
@@ -404,7 +408,7 @@ func (j *Judge) deliver(a request) bool {
 	return true
 }
 
-// begin delivers a request, and starts a run for it if there is none. moreRows becomes run.moreRows.
+// begin delivers a request, and starts a run for its model if there is none. moreRows sets run.moreRows of a new run.
 func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreRows bool) {
 	if snapshot.CheckName("model", a.model) != nil || j.deliver(a) {
 		return
@@ -425,15 +429,15 @@ func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreR
 	all.Go(func() { r.serve(ctx) })
 }
 
-// Busy reports whether this judge is at work on a model. That can last longer than the model's job: the judge scores the remaining rows
-// after the last version has its decision, and may change the champion meanwhile.
+// Busy reports whether this judge has a run for a model. A run can outlast the model's job: the judge scores the
+// remaining rows after the last version has its decision, and may change the champion meanwhile.
 func (j *Judge) Busy(model string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.runs[model] != nil
 }
 
-// leave removes a run and returns true, unless new work has come for it.
+// leave removes a run and returns true, unless new work has arrived for it.
 func (j *Judge) leave(r *run, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -445,7 +449,7 @@ func (j *Judge) leave(r *run, left idleModel) bool {
 	return true
 }
 
-// remove takes a run off the list. mu is held.
+// remove deletes a run from j.runs. The caller holds mu.
 func (j *Judge) remove(r *run) {
 	if j.runs[r.model] == r {
 		delete(j.runs, r.model)

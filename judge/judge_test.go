@@ -36,7 +36,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// must ends the test where err is not nil.
+// must fails the test if err is not nil.
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -44,7 +44,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// world is what judges share: the stores, and topic m.
+// world holds the state that a test's judges share: the stores and topic m.
 type world struct {
 	t        *testing.T
 	b        *blob.Bucket
@@ -52,7 +52,7 @@ type world struct {
 	topic    source.Topic
 	sessions lease.Store
 	records  lease.Store
-	events   Events // of the judges that start from now on
+	events   Events // callbacks for judges that start from now on
 }
 
 func newWorld(t *testing.T, partitions int, cfg mem.Config) *world {
@@ -77,7 +77,7 @@ func (w *world) append(partition int, rows arrow.RecordBatch) {
 	must(w.t, err)
 }
 
-// trains says that a job trains model m.
+// trains writes the record of a job in the given state that trains model m.
 func (w *world) trains(state string) {
 	w.t.Helper()
 	value, err := json.Marshal(&tidemill.Assignment{Job: "m", Lineage: "1", State: state, Spec: predicttest.Spec("m")})
@@ -99,7 +99,7 @@ func (w *world) judges(id string, peer func(context.Context, tidemill.Member) (H
 	}
 }
 
-// serves returns the record of what serves.
+// serves returns the current champion record.
 func (w *world) serves() *tidemill.Champion {
 	w.t.Helper()
 	champions, err := registry.Champions(w.b, "m")
@@ -119,14 +119,14 @@ func (w *world) crown(records ...tidemill.Champion) {
 	}
 }
 
-// still is a run of model m that has not begun.
+// still returns a run of model m that has not been started.
 func (w *world) still() *run {
 	j := New(Config{Records: w.records, Sessions: w.sessions, Bucket: w.b, Source: w.stream, Logger: slog.New(slog.DiscardHandler)})
 	return newRun(j, "m")
 }
 
-// A run that begins again, as often as it may, takes the chain of champions once; one that
-// somebody else has written to since it takes again.
+// A run appends one fence to the champion chain, however often it restarts. It appends another only if another judge
+// has written to the chain since.
 func TestFencesOnce(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	fences := func(r *run, times int) int64 {
@@ -151,13 +151,13 @@ func TestFencesOnce(t *testing.T) {
 	}
 }
 
-// A champion that falls behind the constant is withdrawn. The one before it answers again where it leads the constant, else the
-// constant does.
+// A champion that falls behind the baseline is withdrawn. The previous champion serves again if it beats the baseline;
+// otherwise the baseline serves.
 func TestWithdrawn(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		like bool  // labels are what version 1 answers; else they are drawn
-		want int64 // what serves in the end; 0: the constant
+		like bool  // the labels equal version 1's predictions; otherwise they are random
+		want int64 // the version that serves at the end; 0 for the baseline
 	}{{"the one before it is right", true, 1}, {"nothing is", false, 0}} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -192,7 +192,7 @@ func TestWithdrawn(t *testing.T) {
 	}
 }
 
-// opinion returns a version that goes by categories alone. Version 2 thinks the opposite of version 1.
+// opinion returns a version that uses only the categorical columns. Version 2 predicts the opposite of version 1.
 func opinion(t *testing.T, number int64) *snapshot.VersionFiles {
 	t.Helper()
 	f := predicttest.Files(t, "m", 1)
@@ -209,7 +209,7 @@ func opinion(t *testing.T, number int64) *snapshot.VersionFiles {
 	return f
 }
 
-// probe notes what a version answers, as its trainer does.
+// probe stores a version's predictions for its probe rows, as the trainer does.
 func probe(t *testing.T, f *snapshot.VersionFiles) {
 	t.Helper()
 	m, err := predict.Load(f)
@@ -222,7 +222,7 @@ func probe(t *testing.T, f *snapshot.VersionFiles) {
 	must(t, err)
 }
 
-// labelled gives rows the answers of a version as labels. It takes them over.
+// labelled sets the rows' labels to the predictions of a version. It takes ownership of rows.
 func labelled(t *testing.T, rows arrow.RecordBatch, files *snapshot.VersionFiles) arrow.RecordBatch {
 	t.Helper()
 	return drawn(t, rows, files, func(b *array.Int64Builder, p float32) { b.Append(bit(p > 0.5)) })
@@ -230,7 +230,7 @@ func labelled(t *testing.T, rows arrow.RecordBatch, files *snapshot.VersionFiles
 
 func bit(b bool) int64 { return map[bool]int64{true: 1}[b] }
 
-// drawn does the same with the label that each answer is given.
+// drawn is like labelled, but calls label to turn each prediction into a label.
 func drawn(t *testing.T, rows arrow.RecordBatch, files *snapshot.VersionFiles, label func(b *array.Int64Builder, p float32)) arrow.RecordBatch {
 	t.Helper()
 	defer rows.Release()
@@ -251,7 +251,8 @@ func drawn(t *testing.T, rows arrow.RecordBatch, files *snapshot.VersionFiles, l
 	return array.NewRecordBatch(rows.Schema(), columns, rows.NumRows())
 }
 
-// A version of a job that is over, or that came from elsewhere, is held where there are too few rows, and judged on when more have come.
+// An imported version, or a version of an ended job, is held if there are too few rows, and is judged again when more
+// have arrived.
 func TestRowsThatComeLaterCount(t *testing.T) {
 	for _, state := range []string{tidemill.JobFinished, tidemill.JobCancelled, ""} {
 		synctest.Test(t, func(t *testing.T) {
@@ -261,12 +262,12 @@ func TestRowsThatComeLaterCount(t *testing.T) {
 			}
 			truth := opinion(t, 1)
 			w.append(0, labelled(t, predicttest.Rows(200, 1), truth))
-			must(t, snapshot.WriteVersion(t.Context(), w.b, truth)) // of the first 100
+			must(t, snapshot.WriteVersion(t.Context(), w.b, truth)) // the version was trained on the first 100 rows
 			_, stop := w.judges("a", nil)
 			defer stop()
 			retry.Sleep(t.Context(), time.Minute)
 			d, err := registry.ReadDecision(t.Context(), w.b, "m", 1)
-			if err != nil || d.Decision != tidemill.Held || !strings.Contains(d.Reason, "100 labelled rows arrived after a version") {
+			if err != nil || d.Decision != tidemill.Held || !strings.Contains(d.Reason, "100 labelled rows were left to test") {
 				t.Fatalf("%q: after 100 rows: %+v, %v", state, d, err)
 			}
 			if s, err := jobrecord.Judging(t.Context(), w.sessions, "m"); s != nil || err != nil {
@@ -288,7 +289,7 @@ func TestRowsThatComeLaterCount(t *testing.T) {
 	}
 }
 
-// The last candidates get their decisions however many rows the topic has in one partition, and those are not kept.
+// The last candidates get their decisions however many rows one partition has, and the excess rows are not buffered.
 func TestUnevenPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 2, mem.Config{})
@@ -306,7 +307,7 @@ func TestUnevenPartitions(t *testing.T) {
 	})
 }
 
-// breaksOnce is a stream of which one reader fails behind its first rows, as one does that retention overtakes.
+// breaksOnce is a stream in which one reader fails after its first rows, as if retention had overtaken it.
 type breaksOnce struct {
 	source.Stream
 	once atomic.Bool
@@ -339,7 +340,7 @@ func (r *breaksReader) Next(ctx context.Context, most int) (tidemill.Batch, erro
 	return r.Reader.Next(ctx, min(most, 10))
 }
 
-// Judging outlives a reader that cannot go on: it begins again from what is stored.
+// After a reader fails, judging restarts from the stored state.
 func TestReaderBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -358,7 +359,8 @@ func TestReaderBreaks(t *testing.T) {
 	})
 }
 
-// Who takes a model over finds rows dropped that a version was to be judged on. It judges on those that are left.
+// A judge that takes over a model may find that retention has dropped rows needed for a test. It then uses the
+// remaining rows.
 func TestRowsThatWereDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{MaxBytes: 1 << 16})
@@ -384,7 +386,7 @@ func TestRowsThatWereDropped(t *testing.T) {
 	})
 }
 
-// Who died between the decision to publish a version and its champion record leaves that record to the next.
+// If a judge dies between the decision to publish and the champion record, the next judge writes the record.
 func TestPublishedServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -402,7 +404,7 @@ func TestPublishedServes(t *testing.T) {
 	})
 }
 
-// What somebody has gone back from does not serve again because a judge starts.
+// A version that an operator has rolled back does not serve again when a judge starts.
 func TestRollbackOutlivesTheJudge(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 2; n++ {
@@ -421,8 +423,7 @@ func TestRollbackOutlivesTheJudge(t *testing.T) {
 	}
 }
 
-// Where the last champion record is damaged, a judge that starts says again what it said: also that
-// somebody had gone back.
+// If the last champion record is damaged, a starting judge restores it, including an operator's rollback.
 func TestDamagedChampionRecord(t *testing.T) {
 	for _, chain := range [][]int64{{1}, {1, 2}, {1, 2, 1}} {
 		w := newWorld(t, 1, mem.Config{})
@@ -448,7 +449,7 @@ func TestDamagedChampionRecord(t *testing.T) {
 	}
 }
 
-// Whoever goes back without naming a version comes to the newest earlier one that can serve.
+// A rollback without a version number selects the newest former champion that is intact.
 func TestPredecessorIsIntact(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 3; n++ {
@@ -485,7 +486,7 @@ func TestByHandWithoutAJob(t *testing.T) {
 			if want := []int64{1, 2, 1}[i]; err != nil || rec.Version != want || w.serves().Version != want || rec.Kind != o.Kind || rec.By != "me" {
 				t.Errorf("%+v: %+v: %v", o, rec, err)
 			}
-			retry.Sleep(t.Context(), time.Minute) // the model is let go of
+			retry.Sleep(t.Context(), time.Minute) // the judge releases the model meanwhile
 		}
 		for _, o := range []Order{{gate.KindPromote, "m", 7, "me", "why"}, {gate.KindPromote, "other", 1, "me", "why"}, {gate.KindRollback, "other", 0, "me", "why"}} {
 			if rec, err := j.ByHand(t.Context(), o); !errors.Is(err, tidemill.ErrNotFound) {
@@ -495,7 +496,7 @@ func TestByHandWithoutAJob(t *testing.T) {
 	})
 }
 
-// A model is judged by one process at a time. Others pass orders on to it, and one of them takes over when it goes.
+// One process at a time judges a model. The others forward orders to it, and one of them takes over when it stops.
 func TestOneJudgesAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -534,7 +535,7 @@ func TestOneJudgesAtATime(t *testing.T) {
 	})
 }
 
-// testLog shows what is logged where the test is verbose.
+// testLog returns a logger that prints only if the test is verbose.
 func testLog(t *testing.T) *slog.Logger {
 	if !testing.Verbose() {
 		return slog.New(slog.DiscardHandler)

@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/models"
 )
 
-// Label gives a version a name by which requests can ask for it.
+// Label is an order to give a version a name by which requests can select it.
 type Label struct {
 	Model, Name string
-	Version     int64 // 0 removes the label
+	Version     int64 // version to label; 0 removes the label
 	By, Why     string
 }
 
@@ -33,7 +33,7 @@ func (j *Judge) Label(ctx context.Context, l Label) (map[string]int64, error) {
 		return nil, err
 	}
 	j.log.Info("a label was set", "model", l.Model, "label", l.Name, "version", l.Version, "by", l.By, "why", l.Why)
-	j.Offered(l.Model) // labelled versions are followed
+	j.Offered(l.Model) // the judge must start to measure the labelled version
 	if j.cfg.Events.Labelled != nil {
 		j.cfg.Events.Labelled(l.Model)
 	}

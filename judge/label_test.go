@@ -11,13 +11,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 )
 
-// Any version that could serve gets a label, whatever the gate says of it; what serves stays.
+// Any version that can serve may get a label, whatever the gate has decided on it. The champion does not change.
 func TestLabel(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	for n := int64(1); n <= 3; n++ {
 		files := predicttest.Files(t, "m", n)
 		if n == 3 {
-			files.Probes.Expected[0]++ // it answers otherwise than in training
+			files.Probes.Expected[0]++ // the version's predictions now differ from the trainer's
 		}
 		must(t, snapshot.WriteVersion(t.Context(), w.b, files))
 	}

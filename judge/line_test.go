@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// lined is a version of a job whose line is judged. All of them think alike.
+// lined returns a version of a job with gate.prove: line. All such versions have the same weights.
 func lined(t *testing.T, number int64, cut, ready tidemill.Cut) *snapshot.VersionFiles {
 	t.Helper()
 	f := opinion(t, 1)
@@ -29,7 +29,7 @@ func lined(t *testing.T, number int64, cut, ready tidemill.Cut) *snapshot.Versio
 	return f
 }
 
-// trainsLine says that a job does, whose topic had so many rows before it.
+// trainsLine writes the record of a job with gate.prove: line and an initial backlog of the given number of rows.
 func (w *world) trainsLine(state string, backlog int64) {
 	w.t.Helper()
 	a := tidemill.Assignment{Job: "m", Lineage: "1", State: state, Spec: predicttest.Spec("m"), Proofs: []int64{backlog}}
@@ -40,7 +40,8 @@ func (w *world) trainsLine(state string, backlog int64) {
 	must(w.t, err)
 }
 
-// A topic that was full before the job ends with the version serving that knows all of its rows, unless there is nothing to learn.
+// If all rows were in the topic before the job, the version that was trained on all of them serves at the end, unless
+// there is nothing to learn.
 func TestTheVersionThatKnowsAllRowsServes(t *testing.T) {
 	for name, c := range map[string]struct {
 		rows   int
@@ -78,7 +79,7 @@ func TestTheVersionThatKnowsAllRowsServes(t *testing.T) {
 	}
 }
 
-// Judges that stop at any time count each row once, and go on where the last one was.
+// Each row is counted once even if judges stop at any time, because each judge resumes where the previous one stopped.
 func TestLineCountsEachRowOnce(t *testing.T) {
 	from := testrun.Seed(t)
 	for i := range uint64(5) {
@@ -86,7 +87,7 @@ func TestLineCountsEachRowOnce(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g := rand.New(rand.NewPCG(seed, 1))
 			w := newWorld(t, 3, mem.Config{})
-			w.trainsLine(tidemill.JobRunning, int64(1000*g.IntN(2))) // the first versions may not know all that was there
+			w.trainsLine(tidemill.JobRunning, int64(1000*g.IntN(2))) // the first versions may not cover the whole initial backlog
 			truth := opinion(t, 1)
 			ends := make(tidemill.Cut, 3)
 			var first int64
@@ -97,7 +98,7 @@ func TestLineCountsEachRowOnce(t *testing.T) {
 					w.append(p, labelled(t, predicttest.Rows(rows, g.Uint64()), truth))
 					ends[p] += int64(rows)
 				}
-				if g.IntN(3) == 0 { // before it has judged the rows, or in the middle of it
+				if g.IntN(3) == 0 { // restart the judge before or while it scores the rows
 					synctest.Wait()
 					stop()
 					_, stop = w.judges("a", nil)
@@ -124,7 +125,7 @@ func TestLineCountsEachRowOnce(t *testing.T) {
 	}
 }
 
-// A topic that gets more partitions while a line is judged goes on: the rows of the new ones count from their first on.
+// Judging continues when the topic gains partitions, and counts the new partitions from their first rows.
 func TestLineOnATopicThatGrows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -151,7 +152,8 @@ func TestLineOnATopicThatGrows(t *testing.T) {
 	})
 }
 
-// A version that is broken never serves. What a person chose does until it is released, whoever judges.
+// A broken version never serves. A version that an operator chose serves until control returns to the gate, even if the
+// judge changes.
 func TestBrokenAndChosen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -203,7 +205,8 @@ func TestBrokenAndChosen(t *testing.T) {
 	})
 }
 
-// Rows that come at once, faster than versions can follow, count for the versions that follow: the first ones know too little.
+// Rows that arrive in a burst, faster than versions are made, are scored by the later versions, because the first ones
+// have been trained on too few rows.
 func TestLineWhereManyRowsComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})

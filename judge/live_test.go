@@ -123,7 +123,7 @@ func TestTrainedRowsDoNotCount(t *testing.T) {
 		for i, truth := 0, float32(-1); i < 6; i, truth = i+1, -truth {
 			from := s.cut.Clone()
 			s.cut[0], s.cut[1] = from[0]+100, from[1]+100
-			at = s.update(at, truth) // it arrives before the judge sees its rows
+			at = s.update(at, truth) // the update arrives before the judge sees its rows
 			s.cut = from
 			s.rows(100, truth)
 		}
@@ -136,7 +136,7 @@ func TestTrainedRowsDoNotCount(t *testing.T) {
 // After a large load with a change in it, the newest version serves without further rows. After a load of noise it does not.
 func TestLoadIntoAnOldJob(t *testing.T) {
 	for name, c := range map[string]struct {
-		partitions, change int // the labels change after so many rows of the load
+		partitions, change int // change is the number of rows of the load after which the labels change
 		truth              float32
 	}{"at its start": {1, 0, -1}, "in its middle": {16, 20_000, -1}, "near its end": {64, 36_000, -1}, "noise": {4, 0, 0}} {
 		t.Run(name, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 )
 
-// Where memory is short fewer versions are under test at a time, and each gets its decision all the same.
+// If memory is short, fewer versions are tested at a time, but each still gets its decision.
 func TestMemoryForFewVersions(t *testing.T) {
 	for free, most := range map[int64]int{0: 2, 1 << 40: 5} {
 		synctest.Test(t, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestMemoryForFewVersions(t *testing.T) {
 				w.append(0, labelled(t, predicttest.Rows(1500, seed+2), truth))
 				retry.Sleep(t.Context(), time.Minute)
 			}
-			for n := int64(1); n < 5; n++ { // the last one is as good as what serves
+			for n := int64(1); n < 5; n++ { // the last version is as good as the champion
 				if _, err := registry.ReadDecision(t.Context(), w.b, "m", n); free == 0 && err != nil {
 					t.Errorf("version %d: %v", n, err)
 				}

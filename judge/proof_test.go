@@ -19,7 +19,8 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// Weights that went wrong in training load and answer like any others. The rows that came later tell them.
+// A version with weights that went wrong in training passes the mechanical checks. Only its loss on later rows exposes
+// it.
 func TestWeightsThatWentWrong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
@@ -62,7 +63,7 @@ func TestWeightsThatWentWrong(t *testing.T) {
 	})
 }
 
-// Labels that tell nothing, or against a version, publish none.
+// No version is published if the labels are uninformative or contradict its predictions.
 func TestLabelsThatProveNothing(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for name, c := range map[string]struct {

@@ -18,7 +18,7 @@ import (
 // recover rebuilds the run's state from the store.
 func (r *run) recover(ctx context.Context) error {
 	r.close()
-	r.job, _ = r.j.trains(r.model)
+	r.job, _ = r.j.jobOf(r.model)
 	numbers, newest, err := r.newest(ctx)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (r *run) recover(ctx context.Context) error {
 	if err := r.rows.ResetBaseline(ctx, &snapshot.VersionFiles{Version: newest.Version, Spec: newest.Spec}); err != nil {
 		return err
 	}
-	cfg.From, r.ended = r.rows.Learned(), false // the champion is watched on the rows after the newest snapshot
+	cfg.From, r.ended = r.rows.Learned(), false // the champion is monitored on the rows after the newest snapshot
 	p, err := newPolicy(ctx, r, cfg, newest.Version.Lineage)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (r *run) recover(ctx context.Context) error {
 		if r.seen = n; n == champion || n < champion-2*gate.MaxUnderTest {
 			continue
 		}
-		if n < champion { // it gets a decision now if the previous judge died before it wrote one
+		if n < champion { // an older version needs a decision only if the previous judge died before it wrote one
 			if _, err := registry.ReadDecision(ctx, r.j.cfg.Bucket, r.model, n); err == nil || errors.Is(err, tidemill.ErrCorrupt) {
 				continue
 			} else if !errors.Is(err, tidemill.ErrNotFound) {
@@ -84,8 +84,8 @@ func newPolicy(ctx context.Context, r *run, cfg gate.Config, lineage string) (po
 	})
 }
 
-// loadChampion loads the champion and the anchor of a record, which may be nil, and enters them in cfg. If the champion is damaged or
-// gone, retry.Lost is true of the error.
+// loadChampion loads the champion and the anchor named by rec, which may be nil, and stores them in cfg. If the
+// champion is damaged or gone, the error satisfies retry.Lost.
 func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gate.Config) (err error) {
 	if rec == nil {
 		return nil
@@ -99,7 +99,7 @@ func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gat
 		return err
 	}
 	if cfg.Anchor, err = r.load(ctx, rec.Anchor); retry.Lost(err) {
-		r.log.Error("the anchor is damaged; candidates are held against the champion alone", "version", rec.Anchor, "err", err)
+		r.log.Error("the anchor version is damaged; candidates are compared only with the champion", "version", rec.Anchor, "err", err)
 		return nil
 	}
 	return err
@@ -136,7 +136,7 @@ func (r *run) offerAgain(ctx context.Context, n int64) error {
 		return err
 	}
 	if !errors.Is(err, tidemill.ErrNotFound) && d.Decision != tidemill.Held {
-		if served, err := registry.Crowned(ctx, b, r.model, n); err != nil || served != nil { // it has served, and was rolled back
+		if served, err := registry.Crowned(ctx, b, r.model, n); err != nil || served != nil { // the version has served, and was rolled back
 			return err
 		}
 	}
@@ -146,7 +146,7 @@ func (r *run) offerAgain(ctx context.Context, n int64) error {
 		return ctx.Err()
 	}
 	if err != nil {
-		if !errors.Is(err, tidemill.ErrNotFound) { // ErrNotFound: it is retired
+		if !errors.Is(err, tidemill.ErrNotFound) { // ErrNotFound means that retention has deleted the version
 			r.log.Warn("a version cannot be read", "version", n, "err", err)
 		}
 		return nil
@@ -170,7 +170,8 @@ func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, e
 		case err != nil:
 		case !m.Version.Outside():
 			return numbers, m, nil
-		case outside == nil, m.Version.Imported() && m.Spec.Remembers() && !outside.Spec.Remembers(): // its rows suit both
+		// the rows computed for this import's spec suit both versions
+		case outside == nil, m.Version.Imported() && m.Spec.Remembers() && !outside.Spec.Remembers():
 			outside = m
 		}
 	}
@@ -183,7 +184,7 @@ func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, e
 // fallBack replaces the damaged champion of rec by the newest intact former champion with a lower number, and returns that version.
 // It returns 0 if there is none. The next version that beats the baseline then serves.
 func (r *run) fallBack(ctx context.Context, rec *tidemill.Champion, damage error) (int64, error) {
-	r.log.Error("the version that serves is damaged", "version", rec.Version, "err", damage)
+	r.log.Error("the serving version is damaged", "version", rec.Version, "err", damage)
 	why := fmt.Sprintf("version %d, which served, cannot be read any more: %v", rec.Version, damage)
 	for {
 		var err error
@@ -191,14 +192,14 @@ func (r *run) fallBack(ctx context.Context, rec *tidemill.Champion, damage error
 			return 0, err
 		}
 		if rec == nil {
-			r.log.Error("no earlier champion is intact; the next version that beats a constant prediction will serve")
+			r.log.Error("no earlier champion is intact; the next version that beats the constant baseline will serve")
 			return 0, nil
 		}
 		cut, checks, err := r.admit(ctx, rec.Version, r.j.cfg.Member.ID)
 		if err == nil {
 			var outs []gate.Outcome
 			if outs, err = r.policy.Step(ctx, gate.Fallback{Version: rec.Version, Cut: cut, Why: why, Mechanics: checks}); len(outs) > 0 {
-				return r.policy.Rule().Champion().Version, err // an error is now the store's
+				return r.policy.Rule().Champion().Version, err // the gate has accepted the fallback, so any error comes from the store
 			}
 		}
 		if !retry.Lost(err) && !errors.Is(err, tidemill.ErrInvalid) {

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// What cannot serve does not by anybody's word: the one who orders it hears why, and the champion stays.
+// An order cannot promote a version that is unable to serve. The operator gets the reason, and the champion stays.
 func TestOrdersThatAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})

@@ -21,20 +21,20 @@ const reportEvery = pollEvery / 2
 // report publishes the status of a run in the model's lease and in the log.
 type report struct {
 	log   *slog.Logger
-	lease *lease.Session // nil in tests
+	lease *lease.Session // the model's lease; nil in tests
 
-	sent    wire.Judging // the lease's present value
+	sent    wire.Judging // the lease's current value
 	sentAt  time.Time
-	unsent  bool            // the status differs from sent
-	logged  map[int64]int64 // the rows that each candidate had when it was last logged
-	trouble string          // the last result of Rule.Watch
+	unsent  bool            // the run's status has changed since it was last written to the lease
+	logged  map[int64]int64 // each candidate's number of rows when it was last logged
+	warning string          // the last result of Rule.Watch
 
-	// These are for other goroutines.
+	// Other goroutines read contenders and served.
 	contenders atomic.Pointer[[]wire.Contender]
 	served     atomic.Pointer[tidemill.ServedLoss]
 }
 
-// update completes s from the gate and publishes it. A candidate is logged each time its number of rows has doubled.
+// update adds the gate's state to s and publishes it. A candidate is logged each time its number of rows has doubled.
 func (r *report) update(s wire.Judging, rule gate.Rule) {
 	r.contenders.Store(&s.Contenders)
 	s.Waits, s.Watch, s.Served = map[int64]string{}, rule.Watch(), gate.Served(rule)
@@ -57,10 +57,10 @@ func (r *report) update(s wire.Judging, rule gate.Rule) {
 		s.Pending, s.Lacks = line.Pending()
 	}
 	maps.DeleteFunc(r.logged, func(version, _ int64) bool { _, waits := s.Waits[version]; return !waits })
-	if s.Watch != "" && r.trouble == "" {
-		r.log.Warn("what serves is in doubt", "why", s.Watch)
+	if s.Watch != "" && r.warning == "" {
+		r.log.Warn("the gate has a warning about the serving version", "why", s.Watch)
 	}
-	r.trouble = s.Watch
+	r.warning = s.Watch
 	r.unsent = r.lease != nil && !reflect.DeepEqual(s, r.sent)
 	if !r.unsent || time.Since(r.sentAt) < reportEvery {
 		return
@@ -70,8 +70,9 @@ func (r *report) update(s wire.Judging, rule gate.Rule) {
 	}
 }
 
-// Contenders lists a model's job, rivals and followed versions, with their quality on the newest rows. For "" it lists those of all
-// models. A job without other contenders is not listed. The list is empty for a few seconds after the model's judge has died.
+// Contenders lists a model's job, rivals and followed versions, with their quality on the newest rows. If model is "",
+// it lists those of all models. A job without other contenders is not listed. The list is empty for a few seconds after
+// the model's judge has died.
 func (j *Judge) Contenders(ctx context.Context, model string) ([]wire.Contender, error) {
 	if model != "" {
 		if _, err := j.Newest(ctx, model, 1, false); err != nil {

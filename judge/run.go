@@ -25,19 +25,21 @@ import (
 
 // A policy feeds one kind of gate with versions and scored rows, and stores its decisions.
 type policy interface {
-	// Rule returns the gate, for questions. Events go through Step.
+	// Rule returns the gate, for queries only. Events must go through Step.
 	Rule() gate.Rule
 	Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	// Offer checks a version and passes it to the gate. isNew is false for a version that was in the store when judging began, and for
 	// a rival's copy.
 	Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error
-	// Rows takes over a batch from the reader.
+	// Rows takes ownership of a batch from the reader.
 	Rows(ctx context.Context, b tidemill.Batch) error
-	// Refresh looks for changes in the store other than new versions. thorough includes the costly checks.
+	// Refresh checks the store for changes other than new versions. If thorough is true, it includes the costly checks.
 	Refresh(ctx context.Context, thorough bool) error
-	// Advance does the work that needs no new row. It returns true if it has stored a version, and is called again once that is offered.
+	// Advance does the work that needs no new rows. It returns true if it has stored a version; the caller then offers
+	// that version and calls Advance again.
 	Advance(ctx context.Context) (stored bool, err error)
-	// Demand returns the rows that the gate needs. moreRows reports that many rows have arrived since the model was last judged.
+	// Demand returns the rows that the gate needs. moreRows is true if many rows have arrived since the model was last
+	// judged.
 	Demand(moreRows bool) rows.Demand
 	Contenders() []wire.Contender
 	Close()
@@ -51,63 +53,66 @@ type run struct {
 	moreRows bool // the run was started because many rows have arrived since the model was last judged
 
 	mu    sync.Mutex
-	queue []task        // guarded by mu
-	news  bool          // guarded by mu: versions may have come, or no more will
-	kick  chan struct{} // capacity 1
+	queue []task        // tasks that wait for the run; guarded by mu
+	woken bool          // wake was called, so the run must poll for versions; guarded by mu
+	kick  chan struct{} // wakes the run's goroutine; capacity 1
 
 	rows    *rows.Reader
 	models  *models.Cache
 	records *record.Log
-	policy  policy // nil before recover and after close
+	policy  policy // the gate's policy; nil before recover and after close
 	report  report
 
-	job   job   // the job that trains the model; versions of earlier jobs with its name are no candidates
-	seen  int64 // the newest version that was offered or passed over
-	ended bool  // the gate has had its End event, and the run goes on to watch contenders
-	polls int   // the number of times that the store was asked for versions
+	job   job   // the job that trains the model; versions of earlier jobs with the same name are not candidates
+	seen  int64 // the newest version that was offered or skipped
+	ended bool  // the gate has received End, and the run continues only to measure contenders
+	polls int   // number of times that the store was polled for versions
 
 	lastPoll   time.Time
 	lastActive time.Time // when rows or versions last arrived
 }
 
 const (
-	// After a failure, judging restarts with a back-off between these bounds, because the candidates' rows are scored anew each time.
+	// After a failure, judging restarts with a back-off between these bounds, because each restart scores the
+	// candidates' rows again.
 	restartFirst = time.Second
 	restartMost  = time.Minute
-	// acquireWithin bounds the wait for a lease that another process has just taken.
+	// acquireWithin bounds the wait for a model's lease that another process has just taken.
 	acquireWithin = 5 * time.Second
-	// leaseTTL is long because each trained model has a lease. The leases of a dead process are deleted sooner (Judge.orphaned).
+	// leaseTTL is long to keep renewals cheap, since every trained model has a lease. The leases of a dead process are
+	// deleted sooner (Judge.orphaned).
 	leaseTTL = 2 * time.Minute
-	// A model without rows or versions for idleAfter is polled every idleEvery. The trainer announces new versions anyway.
+	// A model that has had no rows or versions for idleAfter is polled only every idleEvery. The trainer announces new
+	// versions anyway.
 	idleAfter = 5 * time.Second
 	idleEvery = 30 * time.Second
 )
 
 // Ordinary reasons to restart judging from the store.
 var (
-	errGrown = errors.New("the topic has more partitions")
-	errMore  = errors.New("versions come again")
-	errYield = errors.New("the leading trainer judges the models that it trains")
+	errGrown = errors.New("the topic has gained partitions")
+	errMore  = errors.New("the model is being trained again")
+	errYield = errors.New("the leading trainer's process takes over the judging of this model")
 	errGone  = errors.New("the model's versions are gone")
 )
 
 // errNone means that the model has no version.
-var errNone = fmt.Errorf("there is no version: %w", tidemill.ErrInvalid)
+var errNone = fmt.Errorf("the model has no version: %w", tidemill.ErrInvalid)
 
 func newRun(j *Judge, model string) *run {
 	cfg, log := &j.cfg, j.log.With("model", model)
 	r := &run{
-		j: j, log: log, model: model, kick: make(chan struct{}, 1), news: true,
+		j: j, log: log, model: model, kick: make(chan struct{}, 1), woken: true,
 		models: models.New(cfg.Bucket, cfg.Tables, model, cfg.Isolator, log),
 		report: report{log: log, logged: map[int64]int64{}},
 	}
 	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal})
-	r.records = &record.Log{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.crowned}
+	r.records = &record.Log{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.onChampion}
 	return r
 }
 
-// crowned announces a new champion record.
-func (r *run) crowned(rec tidemill.Champion) {
+// onChampion notifies the relay, the event callback and the rival's target model of a new champion record.
+func (r *run) onChampion(rec tidemill.Champion) {
 	r.j.relay(r.model).ChampionChanged()
 	if f := r.j.cfg.Events.Champion; f != nil {
 		f(rec)
@@ -126,17 +131,17 @@ func (r *run) enqueue(t task) {
 // wake makes the run poll for versions. Any goroutine may call it.
 func (r *run) wake() {
 	r.mu.Lock()
-	r.news = true
+	r.woken = true
 	r.mu.Unlock()
 	r.signal()
 }
 
-// takeNews reports whether wake was called since the last call.
-func (r *run) takeNews() bool {
+// takeWoken reports whether wake was called since the last call.
+func (r *run) takeWoken() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	news := r.news
-	r.news = false
+	news := r.woken
+	r.woken = false
 	return news
 }
 
@@ -147,11 +152,11 @@ func (r *run) signal() {
 	}
 }
 
-// pending reports whether a task or a call of wake waits. Any goroutine may call it.
+// pending reports whether a task or a call of wake has yet to be handled. Any goroutine may call it.
 func (r *run) pending() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.queue) > 0 || r.news
+	return len(r.queue) > 0 || r.woken
 }
 
 // serve holds the model's lease for as long as there is something to judge.
@@ -179,12 +184,12 @@ func (r *run) serve(ctx context.Context) {
 		r.judge(ctx)
 		return nil
 	})
-	if err != nil && !errors.Is(err, tidemill.ErrExists) { // ErrExists: another process judges the model
-		r.log.Warn("the model's lease cannot be had", "err", err)
+	if err != nil && !errors.Is(err, tidemill.ErrExists) { // ErrExists means that another process judges the model
+		r.log.Warn("cannot acquire the lease to judge the model", "err", err)
 	}
 }
 
-// judge calls main until nothing is left to do or ctx ends. Each call starts from the store.
+// judge calls main until no work is left or ctx ends. Each call restores its state from the store.
 func (r *run) judge(ctx context.Context) {
 	for wait := (retry.Backoff{First: restartFirst, Most: restartMost}); ; {
 		began := time.Now()
@@ -202,12 +207,12 @@ func (r *run) judge(ctx context.Context) {
 			wait.Reset()
 			continue
 		case errors.Is(err, errGrown), errors.Is(err, models.ErrOtherJob), errors.Is(err, errMore), errors.Is(err, errGone):
-			r.log.Info("judging begins again", "why", err)
+			r.log.Info("restarting the evaluation of the model", "why", err)
 			continue
 		case errors.Is(err, rows.ErrDropped):
-			r.log.Info("judging begins again", "why", err)
+			r.log.Info("restarting the evaluation of the model", "why", err)
 		default:
-			r.log.Error("judging begins again", "err", err)
+			r.log.Error("restarting the evaluation of the model", "err", err)
 		}
 		if time.Since(began) > restartMost {
 			wait.Reset()
@@ -227,9 +232,9 @@ func (r *run) close() {
 	r.report.contenders.Store(nil)
 }
 
-// main judges until every version has its decision and no more will come, ctx ends, or something fails.
+// main judges until every version has its decision and no more will be made, ctx ends, or an error occurs.
 func (r *run) main(ctx context.Context) error {
-	r.takeNews() // a model without versions is left, unless one comes from now on
+	r.takeWoken() // clear earlier wake-ups, so that the run ends if the model has no version
 	if err := retry.Do(ctx, r.log, "read the model's versions", func() error { return r.recover(ctx) }); err != nil {
 		return err
 	}
@@ -317,7 +322,7 @@ func (r *run) follow(ctx context.Context, d rows.Demand) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, rows.ErrDropped) {
 		return err
 	}
-	r.log.Error("the stream cannot be read to judge by", "err", err)
+	r.log.Error("cannot read the topic to evaluate versions", "err", err)
 	retry.Sleep(ctx, time.Second)
 	r.wake()
 	return nil
@@ -334,8 +339,8 @@ func (r *run) pause(d rows.Demand) time.Duration {
 	return idleEvery
 }
 
-// caughtUp reports whether no more versions will come and the existing rows are dealt with. Reading that has begun goes on to the end,
-// because a provisional champion may prove itself on the way.
+// caughtUp reports whether no more versions will be made and the existing rows have been processed. Once reading has
+// begun it continues to the end, because a provisional champion may be proven on the way.
 func (r *run) caughtUp(d rows.Demand) bool {
 	if r.rows.Following() {
 		return r.rows.AtEnd()
@@ -348,17 +353,17 @@ func (r *run) status(d rows.Demand) wire.Judging {
 	return wire.Judging{Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Drift: r.rows.Notices(), Contenders: r.policy.Contenders()}
 }
 
-// poll offers the versions that have come, and finds out whether more will.
+// poll offers new versions to the gate, and checks whether more will be made.
 func (r *run) poll(ctx context.Context) error {
-	news := r.takeNews()
+	news := r.takeWoken()
 	if !news && time.Since(r.lastPoll) < pollEvery {
 		return nil
 	}
 	if r.lastPoll = time.Now(); r.j.leaderJudges(r.model) && !r.pending() {
 		return errYield
 	}
-	// This is asked before the versions are listed, so that the list has all versions if no more will come.
-	floor, more := r.j.coming(r.model)
+	// Check this before listing the versions, so that the list is complete if no more will be made.
+	floor, more := r.j.moreVersions(r.model)
 	var numbers []int64
 	r.polls++
 	thorough := r.polls%thoroughEvery == 0
@@ -380,7 +385,8 @@ func (r *run) poll(ctx context.Context) error {
 	if err := r.offerAll(ctx, numbers); err != nil {
 		return err
 	}
-	if thorough = thorough || news || r.seen != seen; thorough && r.ended && r.rows.Grown(ctx) { // while a job runs, its versions show this
+	// while a job runs, its versions' cuts reveal new partitions
+	if thorough = thorough || news || r.seen != seen; thorough && r.ended && r.rows.Grown(ctx) {
 		return errGrown
 	}
 	if err := r.policy.Refresh(ctx, thorough); err != nil {
@@ -399,7 +405,7 @@ func (r *run) poll(ctx context.Context) error {
 	return err
 }
 
-// offerAll offers those of the versions that are new.
+// offerAll offers the given versions to the gate, except those that the run has already seen.
 func (r *run) offerAll(ctx context.Context, numbers []int64) error {
 	for _, n := range numbers {
 		if n <= r.seen {
@@ -408,7 +414,8 @@ func (r *run) offerAll(ctx context.Context, numbers []int64) error {
 		if err := r.offer(ctx, n); err != nil {
 			return err
 		}
-		if r.seen = n; r.rows.End != nil && r.policy.Demand(false).Watched != 0 { // imports and copies come while no job runs
+		// no job runs that would delete old versions as imports and copies arrive
+		if r.seen = n; r.rows.End != nil && r.policy.Demand(false).Watched != 0 {
 			r.records.Retire(ctx, r.rows.Spec.Serve.Keep)
 		}
 	}
@@ -433,7 +440,7 @@ func (r *run) offer(ctx context.Context, n int64) error {
 	if !r.job.accepts(&files.Version) {
 		return nil
 	}
-	if files.Version.CopyOf != 0 { // its spec is the rival's
+	if files.Version.CopyOf != 0 { // a copy has the rival's spec, so the specs are not compared
 		return r.policy.Offer(ctx, files, false)
 	}
 	r.ended = false

@@ -35,18 +35,18 @@ func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 	for _, model := range models {
 		j.mu.Lock()
 		_, here := j.runs[model]
-		_, quiet := j.quiet[model]
+		_, quiet := j.allDecided[model]
 		j.mu.Unlock()
 		if here || judged[model] || j.leaderJudges(model) || ctx.Err() != nil {
 			continue
 		}
-		if _, more := j.coming(model); quiet && !more {
+		if _, more := j.moreVersions(model); quiet && !more {
 			idle = append(idle, model)
 		} else if j.needsJudge(ctx, model) {
 			j.begin(ctx, all, request{model: model}, false)
 		}
 	}
-	for model := range turn(idle, &j.nextVersions) {
+	for model := range roundRobin(idle, &j.nextVersions) {
 		if j.needsJudge(ctx, model) {
 			j.begin(ctx, all, request{model: model}, false)
 		}
@@ -54,16 +54,16 @@ func (j *Judge) scan(ctx context.Context, all *sync.WaitGroup, thorough bool) {
 	if !thorough {
 		return
 	}
-	topics := map[string]int64{} // many models may share a topic
-	for model := range turn(idle, &j.nextRows) {
+	topics := map[string]int64{} // caches the row counts of topics, which many models may share
+	for model := range roundRobin(idle, &j.nextRows) {
 		if ctx.Err() == nil && j.hasNewRows(ctx, model, topics) {
 			j.begin(ctx, all, request{model: model}, true)
 		}
 	}
 }
 
-// turn yields maxIdleScanned models, round robin from position *next.
-func turn(models []string, next *int) iter.Seq[string] {
+// roundRobin yields up to maxIdleScanned models, starting after position *next, and advances that position.
+func roundRobin(models []string, next *int) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for range min(len(models), maxIdleScanned) {
 			*next = (*next + 1) % len(models)
@@ -86,22 +86,22 @@ func (j *Judge) orphaned(ctx context.Context, e lease.Entry) bool {
 	if known {
 		return false
 	}
-	// The process may have joined since the last change of members arrived.
+	// The process may have joined since the last update of the member list, so check the store.
 	if _, err := j.cfg.Sessions.Get(ctx, wire.MemberPrefix+s.Judge.ID); !errors.Is(err, tidemill.ErrNotFound) {
 		return false
 	}
 	return j.cfg.Sessions.Delete(ctx, e.Key, e.Revision) == nil
 }
 
-// needsJudge reports whether an unclaimed model needs a judge, and did at the last scan too. The delay leaves the model to the process
-// that made its version.
+// needsJudge reports whether an unclaimed model needs a judge now and also did at the previous scan. The delay lets the
+// process that made the version claim the model first.
 func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 	j.mu.Lock()
 	left, was := j.idle[model], j.waiting[model]
-	quiet, known := j.quiet[model]
+	quiet, known := j.allDecided[model]
 	j.mu.Unlock()
-	trains, _ := j.trains(model)
-	_, more := j.coming(model)
+	trains, _ := j.jobOf(model)
+	_, more := j.moreVersions(model)
 	if known && !more {
 		if fresh, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, quiet); err != nil || len(fresh) == 0 {
 			return false
@@ -115,13 +115,13 @@ func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 	if err != nil {
 		return false
 	}
-	// The champion is watched while a job trains the model, and while the model has contenders.
+	// The champion is monitored while a job trains the model, and while the model has contenders.
 	now := more || open > left.seen || left.seen == 0 && j.mayHaveContenders(ctx, model, numbers[len(numbers)-1])
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.waiting[model] = now
-	if delete(j.quiet, model); !now {
-		j.quiet[model] = numbers[len(numbers)-1]
+	if delete(j.allDecided, model); !now {
+		j.allDecided[model] = numbers[len(numbers)-1]
 	}
 	return now && was
 }
@@ -135,15 +135,15 @@ func (j *Judge) hasNewRows(ctx context.Context, model string, topics map[string]
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	left, known := j.idle[model]
-	if !known { // this process sees it for the first time
+	if !known { // this process sees the model for the first time
 		left = idleModel{rows: rows}
 		j.idle[model] = left
 	}
 	return rows-left.rows >= max(minNewRows, left.read/4)
 }
 
-// topicRows returns the number of rows that the topic of a model's newest version has had, or -1 if that is unknown. topics caches the
-// results.
+// topicRows returns the number of rows ever appended to the topic of a model's newest version, or -1 if that is
+// unknown. topics caches the results.
 func (j *Judge) topicRows(ctx context.Context, model string, topics map[string]int64) (int64, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
@@ -158,7 +158,7 @@ func (j *Judge) topicRows(ctx context.Context, model string, topics map[string]i
 	}
 	key := v.Spec.Stream.Topic
 	if v.Spec.Stream.Kafka != nil {
-		key = "" // others may have a topic of that name
+		key = "" // not cached, because another Kafka cluster may have a topic with the same name
 	}
 	if rows, known := topics[key]; known && key != "" {
 		return rows, nil
@@ -176,7 +176,7 @@ func (j *Judge) topicRows(ctx context.Context, model string, topics map[string]i
 	return info.Next.Rows(), err
 }
 
-// mayHaveContenders is a cheap guess for a model that this process has not judged yet.
+// mayHaveContenders cheaply estimates whether a model that this process has not judged yet has contenders.
 func (j *Judge) mayHaveContenders(ctx context.Context, model string, newest int64) bool {
 	if v, err := registry.ReadVersionRecord(ctx, j.cfg.Bucket, model, newest); err == nil && v.Outside() || len(j.rivalsOf(model)) > 0 {
 		return true

@@ -16,20 +16,21 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A model whose judge has ended is taken over as soon as that is known, and not once its lease has run out.
+// A model whose judge has died is taken over as soon as that process's session ends, without waiting for the model's
+// lease to expire.
 func TestOrphansAreTakenOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.append(0, predicttest.Rows(100, 1))
 		must(t, snapshot.WriteVersion(t.Context(), w.b, predicttest.Files(t, "m", 1)))
 		w.trains(tidemill.JobRunning)
-		members := map[string]*uint64{} // revisions, each of whoever keeps that member
+		members := map[string]*uint64{} // revision of each member's lease, owned by the goroutine that renews it
 		for _, id := range []string{"a", "b"} {
 			rev, err := w.sessions.Create(t.Context(), wire.MemberPrefix+id, nil)
 			must(t, err)
 			members[id] = &rev
 		}
-		// Both live for as long as the test says.
+		// keep renews a member's lease until the test stops it.
 		keep := func(id string) (stop func()) {
 			over, done := make(chan struct{}), make(chan struct{})
 			go func() {
@@ -78,7 +79,7 @@ func TestOrphansAreTakenOver(t *testing.T) {
 	})
 }
 
-// Every model that rests has its turn, and no scan looks at more than so many.
+// Scans reach every idle model in turn, and each scan checks at most maxIdleScanned of them.
 func TestTurns(t *testing.T) {
 	var models []string
 	for i := range 3*maxIdleScanned + 7 {
@@ -87,7 +88,7 @@ func TestTurns(t *testing.T) {
 	next, seen := 0, map[string]int{}
 	for range 4 {
 		n := 0
-		for m := range turn(models, &next) {
+		for m := range roundRobin(models, &next) {
 			seen[m]++
 			n++
 		}
@@ -99,7 +100,7 @@ func TestTurns(t *testing.T) {
 		t.Errorf("four scans looked at %d of %d models", len(seen), len(models))
 	}
 	n := 0
-	for range turn(models[:3], &next) {
+	for range roundRobin(models[:3], &next) {
 		n++
 	}
 	if n != 3 {
@@ -107,7 +108,7 @@ func TestTurns(t *testing.T) {
 	}
 }
 
-// A judge that cannot reach the object store leaves its models to one that can, and keeps them where there is none.
+// A judge that cannot reach the object store leaves its models to a judge that can, and keeps them if there is none.
 func TestJudgeWithoutTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})

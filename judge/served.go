@@ -11,10 +11,11 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// storedFor is how long Served uses a figure that it has read from the store, unless this process judges the model meanwhile.
+// storedFor is how long Served caches a served loss read from the store, unless this process judges the model
+// meanwhile.
 const storedFor = time.Minute
 
-// storedFigures caches the headline figures of models that have no judge.
+// storedFigures caches the served losses of models that have no judge.
 type storedFigures struct {
 	mu      sync.Mutex
 	byModel map[string]storedFigure
@@ -25,7 +26,7 @@ type storedFigure struct {
 	readAt time.Time
 }
 
-// forget makes the next call of Served read a model's figure again.
+// forget makes the next call of Served read a model's served loss from the store again.
 func (s *storedFigures) forget(model string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -38,8 +39,9 @@ func (s *storedFigures) get(model string) storedFigure {
 	return s.byModel[model]
 }
 
-// Served returns the headline figures of the models that this process judges, by model. The judge beside the leading trainer adds those
-// of the models without a judge, such as those of finished jobs, as far as it can read them before ctx ends.
+// Served returns the served losses of the models that this process judges, by model. In the leading trainer's process
+// it adds those of models without a judge, such as the models of finished jobs, as far as it can read them before ctx
+// ends.
 func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	out := map[string]*tidemill.ServedLoss{}
 	for _, r := range j.running() {
@@ -82,7 +84,7 @@ func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	return out
 }
 
-// storedServed reads a model's headline figure from its decisions.
+// storedServed reads a model's served loss from its stored decisions.
 func (j *Judge) storedServed(ctx context.Context, model string) (*tidemill.ServedLoss, error) {
 	serves, err := registry.Serving(ctx, j.cfg.Bucket, model)
 	if err != nil {

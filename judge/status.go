@@ -23,33 +23,33 @@ import (
 // VersionStatus is a version with the last decision on it.
 type VersionStatus struct {
 	tidemill.Version
-	Decision string `json:"decision"` // held while under test
+	Decision string `json:"decision"` // the last decision; held while the version is under test
 	// Provisional and Withdrawn are as in the last decision.
 	Provisional bool `json:"provisional,omitempty"`
 	Withdrawn   bool `json:"withdrawn,omitempty"`
-	// Waits says what is missing while under test.
+	// Waits describes the missing evidence while the version is under test.
 	Waits string `json:"waits,omitempty"`
-	// Constant answers, by output, in the place of this version.
+	// Constant is the constant baseline that serves instead of this withdrawn version, with one value per output.
 	Constant []float32        `json:"constant,omitempty"`
 	Reason   string           `json:"reason"`
 	By       string           `json:"by,omitempty"`
 	Evidence []tidemill.Check `json:"evidence,omitempty"`
 	Serves   bool             `json:"serves"`
-	Labels   []string         `json:"labels,omitempty"` // in alphabetical order
-	// Recent is how an imported or labelled version does on the newest rows, whether it serves or not.
+	Labels   []string         `json:"labels,omitempty"` // the version's labels, in alphabetical order
+	// Recent is the quality of an imported or labelled version on the newest rows, whether or not it serves.
 	Recent *wire.Quality `json:"recent,omitempty"`
-	// Served is the model's headline figure. The serving version has it, or the newest one if none serves.
+	// Served is the model's served loss. It is set on the serving version, or on the newest version if none serves.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 }
 
-// Explanation says why a version is, or is not, live.
+// Explanation holds the decisions that explain why a version does or does not serve.
 type Explanation struct {
 	VersionStatus
 	Decisions []tidemill.Decision `json:"decisions"`
-	// Choice says what the columns were taken for, where the job named no features.
+	// Choice records how the columns were used, if the job listed no features.
 	Choice   *tidemill.Choice   `json:"choice,omitempty"`
-	Champion *tidemill.Champion `json:"champion,omitempty"` // the record that made it serve
-	// Spec is the job that the version is of; nil where its files are gone.
+	Champion *tidemill.Champion `json:"champion,omitempty"` // the champion record that made the version serve
+	// Spec is the spec of the job that made the version; nil if the version's files are gone.
 	Spec *tidemill.Spec `json:"-"`
 }
 
@@ -95,7 +95,7 @@ func ofPast(p registry.Past) VersionStatus {
 	return VersionStatus{Version: p.Version, Decision: p.Decision, Withdrawn: p.Withdrawn, Reason: p.Reason, By: p.By}
 }
 
-// versions returns the status of the given versions. newest says that the last of them is the model's newest.
+// versions returns the status of the given versions. newest is true if the last of them is the model's newest.
 func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evidence, newest bool) ([]VersionStatus, error) {
 	b := j.cfg.Bucket
 	champs, err := registry.Champions(b, model)
@@ -110,7 +110,8 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 	if err != nil {
 		return nil, err
 	}
-	judging, _ := jobrecord.Judging(ctx, j.cfg.Sessions, model) // the stored part of the status does not need it
+	// errors are ignored, because the stored part of the status does not need the lease
+	judging, _ := jobrecord.Judging(ctx, j.cfg.Sessions, model)
 	var out []VersionStatus
 	for _, n := range numbers {
 		v, err := registry.ReadVersionRecord(ctx, b, model, n)
@@ -162,7 +163,7 @@ func (s *VersionStatus) follow(judging *wire.Judging) {
 	if judging.Pending == s.Number {
 		waits = judging.Lacks
 	}
-	if waits != "" && s.Imported() && s.Decision == tidemill.Held { // newer than the decision
+	if waits != "" && s.Imported() && s.Decision == tidemill.Held { // the judge's current reason is newer than the stored decision
 		s.Reason, s.Waits = "under test", waits
 	}
 }
@@ -215,7 +216,7 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		return e, err
 	}
 	for i := range e.Decisions {
-		e.Decisions[i].Line, e.Decisions[i].Served = nil, nil // only the judge needs them
+		e.Decisions[i].Line, e.Decisions[i].Served = nil, nil // only the judge needs these fields
 	}
 	if e.Champion, err = registry.Crowned(ctx, b, model, version); err != nil {
 		return e, err
@@ -243,15 +244,15 @@ func (j *Judge) record(ctx context.Context, job string) (tidemill.Assignment, er
 
 // Verbs of the trainer's Command that the judge answers.
 const (
-	VerbVersions = "versions" // model, evidence, newest: how many
-	VerbExplain  = "explain"  // model, version ("" or "champion": what serves)
-	VerbRivals   = "rivals"   // model ("": all)
-	VerbPromote  = "promote"  // model, version, why
-	VerbRollback = "rollback" // model, version ("": the one before), why
-	VerbLabel    = "label"    // model, name, version ("": take it away), why
+	VerbVersions = "versions" // arguments: model, evidence, newest (number of versions)
+	VerbExplain  = "explain"  // arguments: model, version ("" or "champion" for the serving version)
+	VerbRivals   = "rivals"   // argument: model ("" for all models)
+	VerbPromote  = "promote"  // arguments: model, version, why
+	VerbRollback = "rollback" // arguments: model, version ("" for the previous champion), why
+	VerbLabel    = "label"    // arguments: model, name, version ("" removes the label), why
 )
 
-// Answers reports whether a verb is the judge's.
+// Answers reports whether Judge.Answer handles a verb.
 func Answers(verb string) bool {
 	switch verb {
 	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, VerbLabel, history.VerbJudged, history.VerbMatters:
@@ -260,7 +261,7 @@ func Answers(verb string) bool {
 	return false
 }
 
-// Answer carries out a verb in the name of args["by"].
+// Answer carries out a verb on behalf of the user args["by"].
 func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string) (any, error) {
 	model := args["model"]
 	version, err := registry.ParseVersion(args["version"])
@@ -269,7 +270,7 @@ func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string)
 	}
 	switch verb {
 	case VerbVersions:
-		n, _ := strconv.Atoi(args["newest"]) // "": all
+		n, _ := strconv.Atoi(args["newest"]) // an empty argument selects all versions
 		return j.Newest(ctx, model, n, args["evidence"] == "true")
 	case VerbExplain:
 		return j.Explain(ctx, model, version)
@@ -278,14 +279,14 @@ func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string)
 	case history.VerbJudged:
 		return j.history(ctx, model, args)
 	case history.VerbMatters:
-		return j.matters(ctx, model)
+		return j.importance(ctx, model)
 	case VerbPromote:
 		return j.ByHand(ctx, Order{gate.KindPromote, model, version, args["by"], args["why"]})
 	case VerbRollback:
 		return j.ByHand(ctx, Order{gate.KindRollback, model, version, args["by"], args["why"]})
 	case VerbLabel:
 		if version == 0 && args["version"] != "" {
-			return nil, tidemill.Invalid("a label for what serves", "requests get that without a label; give a version's number")
+			return nil, tidemill.Invalid("a label cannot point to \"champion\"", "give a version number; requests without a label already get the serving version")
 		}
 		return j.Label(ctx, Label{model, args["name"], version, args["by"], args["why"]})
 	}

@@ -67,7 +67,7 @@ func (s *script) note(format string, args ...any) {
 	fmt.Fprintf(&s.text, format+"\n", args...)
 }
 
-// settle gives the judge time to finish, also after it has waited for a version.
+// settle gives the judge time to finish, including any wait for a version.
 func (s *script) settle() { retry.Sleep(s.t.Context(), time.Minute) }
 
 func (s *script) restart() {
@@ -105,7 +105,7 @@ func (s *script) rows(n int, truth float32) {
 	}
 }
 
-// version stores scaled(factor) as a version of m, after the changes.
+// version applies the changes to scaled(factor), and stores the result as a version of m.
 func (s *script) version(number int64, factor float32, changes ...func(*snapshot.VersionFiles)) {
 	f := s.scaled(factor)
 	f.Version.Number = number
@@ -139,7 +139,7 @@ func (s *script) rival(state string) {
 	s.settle()
 }
 
-// changingLabel has a model improve, break once, meet inverted labels, and recover.
+// changingLabel plays a scenario in which a model improves, breaks once, meets inverted labels, and recovers.
 func changingLabel(s *script) {
 	for i, step := range []struct{ version, truth float32 }{{0.3, 1}, {1, 1}, {-1, 1}, {1, 1}, {0.5, 1}, {1, -1}, {-1, -1}, {-1, -1}} {
 		s.version(int64(i+1), step.version)
@@ -150,7 +150,8 @@ func changingLabel(s *script) {
 	}
 }
 
-// Five fixed streams give the decisions in testdata. A change of these files is a change of what serves.
+// Five fixed streams must give the decisions and reasons recorded in testdata. The flag -rewrite regenerates these
+// files.
 func TestTranscripts(t *testing.T) {
 	line := tidemill.GateSpec{Prove: tidemill.ProveLine}
 	for name, c := range map[string]struct {

@@ -15,8 +15,8 @@ import (
 
 // State is the status of a model's gate.
 type State struct {
-	Serves *tidemill.Champion `json:"serves,omitempty"` // nil if no version has served
-	// Waits says what the versions under test wait for.
+	Serves *tidemill.Champion `json:"serves,omitempty"` // the current champion record; nil if no version has served
+	// Waits describes the missing evidence of each version under test.
 	Waits map[int64]string `json:"waits,omitempty"`
 	// Live has the losses of the champion and the baseline on the newest rows. Trouble is a warning about the champion.
 	Live    *gate.Reign `json:"live,omitempty"`

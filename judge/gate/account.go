@@ -1,14 +1,14 @@
 package gate
 
-// Account is by how much one model's losses exceeded another's, in nats, since they were last even. e to the power of Owed is the
-// odds that the other one is better: who stops as soon as they are high is seldom wrong, however often it is looked (an e-detector,
-// by Shin, Ramdas and Rinaldo).
+// Account is a running sum of one model's excess loss over another's, in nats. It restarts whenever it falls to 0. e to
+// the power of Owed is the odds that the other model is better. Stopping as soon as these odds are high is rarely
+// wrong, however often the sum is tested (an e-detector, by Shin, Ramdas and Rinaldo).
 type Account struct {
 	Sum float64 `json:"sum,omitempty"`
-	Top float64 `json:"top,omitempty"` // the heaviest row in it
+	Top float64 `json:"top,omitempty"` // the largest contribution of a single row to Sum
 }
 
-// Add takes the difference of a row's losses.
+// Add adds the difference between the two losses on one row.
 func (a *Account) Add(d float64) {
 	a.Sum += d
 	a.Top = max(a.Top, d)
@@ -17,17 +17,18 @@ func (a *Account) Add(d float64) {
 	}
 }
 
-// Owed leaves the heaviest row out: no single one decides.
+// Owed returns the sum without its largest row, so that no single row can decide.
 func (a *Account) Owed() float64 { return a.Sum - a.Top }
 
-// trailing returns by how much a version's losses exceed its predecessor's on the newest rows, from the worst place on and without
-// the three heaviest rows. A difference that is no number counts as one of the heaviest.
+// trailing returns a version's excess loss over its predecessor on the newest rows. It sums the suffix of the rows on
+// which the version does worst, and leaves out the three largest differences. A difference that is not finite counts as
+// maxExcess.
 func trailing(worse []float64) float64 {
 	var a Account
 	var heavy [3]float64
 	for _, d := range worse {
 		if !finite(d) {
-			d = wild
+			d = maxExcess
 		}
 		a.Add(d)
 		if a.Sum == 0 {
@@ -43,18 +44,21 @@ func trailing(worse []float64) float64 {
 	return a.Sum - heavy[0] - heavy[1] - heavy[2]
 }
 
-// wild is what a loss that is not finite counts above the constant's: four such rows reach the highest limit.
-const wild = 50
+// maxExcess is the most that one row's loss can count above the baseline's, in nats. A non-finite loss counts this
+// much. Four such rows reach the highest limit.
+const maxExcess = 50
 
-// nats turns losses into nats. Log losses are; of others the constant's mean loss tells how wide their errors spread: half of a
-// squared error over its mean is a normal distribution's log loss. Weights count beside the mean weight.
+// nats converts losses to nats. Log losses are in nats already. Other losses are divided by twice the baseline's mean
+// loss, which turns a squared error into the log loss of a normal distribution. Row weights are taken relative to the
+// mean weight.
 type nats struct {
 	Rows   float64 `json:"rows,omitempty"`
 	Weight float64 `json:"weight,omitempty"`
-	Loss   float64 `json:"loss,omitempty"` // of the constant, weighted
+	Loss   float64 `json:"loss,omitempty"` // weighted sum of the baseline's losses
 }
 
-// unit returns what a row's loss is multiplied by, given the rows before it. logs: losses are log losses.
+// unit returns the factor that converts a row's loss to nats, estimated from the earlier rows. logs is true if the
+// losses are log losses.
 func (n *nats) unit(weight float64, logs bool) float64 {
 	switch {
 	case n.Weight == 0 && logs:
@@ -67,7 +71,7 @@ func (n *nats) unit(weight float64, logs bool) float64 {
 	return 0
 }
 
-// learn takes the constant's loss on a row.
+// learn adds a row's weight and the baseline's loss on it.
 func (n *nats) learn(weight, loss float64) {
 	n.Rows++
 	n.Weight += weight

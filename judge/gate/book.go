@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// MaxUnderTest is how many candidates a Book tests at a time at most.
+// MaxUnderTest is the maximum number of candidates that a Book tests at a time.
 const MaxUnderTest = 8
 
 // Serving names a version that serves, or served, with the cut it was trained to.
@@ -17,51 +17,51 @@ type Serving struct {
 	Cut     tidemill.Cut
 }
 
-// Config is what a Book starts from.
+// Config is the initial state of a Book or a Line.
 type Config struct {
 	Model      string
 	Partitions int
 	Gate       tidemill.GateSpec
-	// Delay is the job's label.delay. A Line then takes Delayed events too.
+	// Delay is the job's label.delay. If it is set, a Line also takes Delayed events.
 	Delay tidemill.Delay
-	// Champion serves now; Version 0: nothing does. Anchor is what creep is measured against;
-	// Version 0 means the champion itself.
+	// Champion is the serving version; its Version is 0 if none serves. Anchor is the reference against which gradual
+	// degradation is measured; if its Version is 0, the champion is the anchor.
 	Champion, Anchor Serving
-	// Provisional: Champion is not proven yet. ByHand: somebody chose it, and the gate leaves it.
+	// Provisional is true if Champion is not proven yet. ByHand is true if an operator chose Champion; the gate then
+	// does not withdraw it.
 	Provisional, ByHand bool
-	// Withdrawn is the last version that a constant took the place of, if it still does: older ones are no candidates.
+	// Withdrawn is the withdrawn version if the constant baseline currently serves in its place. Versions up to that
+	// one are not candidates.
 	Withdrawn int64
-	// From is where the rows begin on which Champion is watched, by partition; before it where that has a later cut.
+	// From is the cut from which Champion is monitored. In partitions where the champion's own cut is later, monitoring
+	// starts there.
 	From tidemill.Cut
-	// Window is the number of scored rows remembered, over all partitions; 0 means twice
-	// MaxExamples. When it is full the row that arrived first goes, and counts no more for
-	// a candidate that had not come to it yet. A row takes about 60 bytes.
+	// Window is the number of scored rows to keep, over all partitions; 0 means twice MaxExamples. When the window is
+	// full, the oldest row is dropped, and does not count for candidates that have not reached it yet. A row takes
+	// about 60 bytes.
 	Window int
 }
 
-// Book judges the candidates of one model, several at a time. It is a step function: feed it
-// events, carry out the outcomes. Equal sequences of events give equal outcomes; how the rows
-// of a partition are chopped into Rows events makes no difference. It belongs to one
-// goroutine.
+// Book tests the candidates of one model, several at a time. It is a step function: the caller passes it events and
+// carries out the outcomes. Equal sequences of events give equal outcomes, however the rows of a partition are split
+// into Rows events. It belongs to one goroutine.
 //
-// A candidate's rows are those beyond the component-wise maximum of its cut and those of the
-// champion and the anchor. They are counted in the order in which the Book first saw them,
-// whichever model was scored on them first, and each one only when all who are compared have
-// been scored on it. When the champion changes, whoever is still under test starts again
-// against the new one, on the remembered rows.
+// A candidate is tested on the rows after its own cut, the champion's and the anchor's. Rows are counted in the order
+// in which the Book first saw them, and only once all compared versions have been scored on them. When the champion
+// changes, the remaining candidates restart their tests against the new champion, on the rows in the window.
 type Book struct {
 	cfg        Config
 	win        *window
 	champion   Serving
-	anchor     Serving // Version equals champion's when they are the same
-	reign      reign   // of the champion
-	floor      int64   // no version up to it is a candidate
-	usual      usual
+	anchor     Serving // equal to champion if the champion is its own anchor
+	monitor    monitor // comparison of the champion with the baseline
+	floor      int64   // versions up to this number are not candidates
+	majority   majorityLabel
 	ended      bool
 	candidates []*candidate
-	waiting    *candidate // the newest one that found no free place
-	tally      tally      // of what served, for Tell
-	places     int
+	waiting    *candidate // the newest candidate that found no free test slot; nil if there is none
+	tally      tally      // losses of the served predictions since the last call of Tell
+	slots      int
 	out        []Outcome
 }
 
@@ -71,19 +71,19 @@ type candidate struct {
 	mech    Mechanics
 	walk
 	sample
-	wild bool // its loss was not finite on a row
+	nonFinite bool // the candidate's loss was not finite on some row
 }
 
-// walk is a place in the window: which row is next.
+// walk is a cursor into the window: it points to the next row to process.
 type walk struct {
-	seq int64   // its sequence number
+	seq int64   // sequence number of the next row
 	idx []int64 // absolute index of each partition's next row at seq
 }
 
-// NewBook returns a Book, or ErrInvalid.
+// NewBook returns a Book, or an error that wraps ErrInvalid if cfg is invalid.
 func NewBook(cfg Config) (*Book, error) {
 	if cfg.Partitions < 1 {
-		return nil, tidemill.Invalid("a gate over %d partitions", "a stream has at least one", cfg.Partitions)
+		return nil, tidemill.Invalid("the gate is configured with %d partitions", "a topic has at least one", cfg.Partitions)
 	}
 	cfg.Gate = withDefaults(cfg.Gate)
 	if cfg.Window <= 0 {
@@ -100,14 +100,14 @@ func NewBook(cfg Config) (*Book, error) {
 			return nil, tidemill.Invalid("version %d has a cut of %d partitions, the stream has %d", "", s.Version, len(s.Cut), cfg.Partitions)
 		}
 	}
-	b := &Book{cfg: cfg, win: newWindow(cfg.Partitions, cfg.Window), champion: cfg.Champion, anchor: cfg.Anchor, floor: cfg.Withdrawn, places: MaxUnderTest}
+	b := &Book{cfg: cfg, win: newWindow(cfg.Partitions, cfg.Window), champion: cfg.Champion, anchor: cfg.Anchor, floor: cfg.Withdrawn, slots: MaxUnderTest}
 	b.begin(b.first(), cfg.Provisional, cfg.ByHand)
 	b.keepLosses()
 	return b, nil
 }
 
-// Step takes one event and returns the decisions that follow from it, in order. An event that
-// cannot be right is refused with ErrInvalid and changes nothing.
+// Step applies one event and returns the resulting decisions, in order. An invalid event is refused with ErrInvalid and
+// changes nothing.
 func (b *Book) Step(e Event) ([]Outcome, error) {
 	b.out = nil
 	var err error
@@ -117,7 +117,7 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	case Rows:
 		err = b.rows(e)
 	case ByHand:
-		err = b.choose(e, e.Kind+" by hand: the gate's tests were skipped")
+		err = b.choose(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
 		err = b.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case End:
@@ -133,10 +133,10 @@ func (b *Book) Step(e Event) ([]Outcome, error) {
 	return out, err
 }
 
-// Champion is the version that serves, 0 if none does.
+// Champion returns the serving version. Its Version is 0 if none serves.
 func (b *Book) Champion() Serving { return b.champion }
 
-// Anchor is the version that creep is measured against, 0 if nothing serves.
+// Anchor returns the version against which gradual degradation is measured. Its Version is 0 if no version serves.
 func (b *Book) Anchor() Serving { return b.anchor }
 
 func (b *Book) offer(e Offer) error {
@@ -149,7 +149,7 @@ func (b *Book) offer(e Offer) error {
 		return tidemill.Invalid("version %d was offered twice", "a version is offered once", e.Version)
 	}
 	if e.Places > 0 {
-		b.places = min(e.Places, MaxUnderTest)
+		b.slots = min(e.Places, MaxUnderTest)
 	}
 	c := &candidate{version: e.Version, cut: e.Cut.Clone(), mech: e.Mechanics}
 	b.restart(c)
@@ -170,20 +170,20 @@ func (b *Book) offer(e Offer) error {
 		b.decide(c, v.Decision, "")
 		return nil
 	}
-	if len(b.candidates) < b.places {
+	if len(b.candidates) < b.slots {
 		b.admit(c)
 		return nil
 	}
-	// Full: only the newest of the others is worth a test.
+	// All test slots are taken, so only the newest of the remaining candidates is kept.
 	older := b.waiting
 	if older != nil && older.version > c.version {
 		older, c = c, older
 	}
 	b.waiting = c
 	if older != nil {
-		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", some(b.places, "another one was", "others were"), c.version))
+		b.supersede(older, fmt.Sprintf("%s being tested, and version %d arrived before a test slot was free", countOf(b.slots, "another version was", "other versions were"), c.version))
 	}
-	b.makeRoom()
+	b.evictForWaiting()
 	return nil
 }
 
@@ -203,8 +203,8 @@ func (b *Book) find(version int64) *candidate {
 	return nil
 }
 
-// restart makes c begin again against the present champion and anchor, at the oldest row kept.
-func (b *Book) restart(c *candidate) { c.sample, c.wild, c.walk = sample{}, false, b.first() }
+// restart restarts c's test against the current champion and anchor, from the oldest row in the window.
+func (b *Book) restart(c *candidate) { c.sample, c.nonFinite, c.walk = sample{}, false, b.first() }
 
 func (b *Book) restartAll() {
 	b.keepLosses()
@@ -214,7 +214,7 @@ func (b *Book) restartAll() {
 	b.fill()
 }
 
-// first is the walk that begins with the oldest row kept, last that with the next one to come.
+// first returns a cursor at the oldest row in the window. The method last returns one at the next row to arrive.
 func (b *Book) first() walk {
 	w := walk{seq: b.win.first, idx: make([]int64, b.cfg.Partitions)}
 	for p := range w.idx {
@@ -231,7 +231,7 @@ func (b *Book) last() walk {
 	return w
 }
 
-// step moves w on by one row, and returns its partition and its position there.
+// step advances w by one row, and returns that row's partition and its position in the partition's slices.
 func (b *Book) step(w *walk) (part, at int) {
 	part = b.win.at(w.seq)
 	at = b.win.parts[part].row(w.idx[part])
@@ -240,7 +240,8 @@ func (b *Book) step(w *walk) (part, at int) {
 	return part, at
 }
 
-// position returns the offset of the next row of w by partition; after the last one seen where there is none yet.
+// position returns the offset of w's next row in each partition. If that row has not arrived yet, it returns the offset
+// after the last row seen.
 func (b *Book) position(w *walk) tidemill.Cut {
 	out := make(tidemill.Cut, len(w.idx))
 	for i := range out {
@@ -248,7 +249,7 @@ func (b *Book) position(w *walk) tidemill.Cut {
 		if at := p.row(max(w.idx[i], p.base)); at < len(p.offsets) {
 			out[i] = p.offsets[at]
 		} else {
-			out[i] = max(p.next, lower(b.cfg.From, i), lower(b.champion.Cut, i))
+			out[i] = max(p.next, offsetAt(b.cfg.From, i), offsetAt(b.champion.Cut, i))
 		}
 	}
 	return out
@@ -275,12 +276,12 @@ func (b *Book) rows(e Rows) error {
 				weight = e.Weights[i]
 			}
 			if e.Labels != nil {
-				event = b.usual.event(e.Labels[i])
+				event = b.majority.event(e.Labels[i])
 			}
 			row = b.win.append(e.Partition, offset, storable(e.Prior[i]), weight, event)
 			p.next = offset + 1
 		} else if row = p.find(offset); row == len(p.offsets) || p.offsets[row] != offset {
-			continue // it has left the window
+			continue // the row has been dropped from the window
 		}
 		for version, losses := range e.Losses {
 			if c := p.losses[version]; c != nil && isUnscored(c.loss[row]) {
@@ -296,10 +297,10 @@ func (b *Book) rows(e Rows) error {
 
 func (b *Book) checkRows(e Rows) error {
 	if e.Partition < 0 || e.Partition >= b.cfg.Partitions {
-		return tidemill.Invalid("rows of partition %d, the stream has %d", "", e.Partition, b.cfg.Partitions)
+		return tidemill.Invalid("got rows of partition %d, but the topic has %d partitions", "", e.Partition, b.cfg.Partitions)
 	}
 	if e.Range.First < 0 || e.Range.Next < e.Range.First {
-		return tidemill.Invalid("rows of range %v", "a range starts at 0 or above and does not end before it starts", e.Range)
+		return tidemill.Invalid("invalid range of rows %v", "a range starts at 0 or above and does not end before it starts", e.Range)
 	}
 	n := e.Range.Next - e.Range.First
 	last := e.Range.First - 1
@@ -307,7 +308,7 @@ func (b *Book) checkRows(e Rows) error {
 		n = int64(len(e.Offsets))
 		for _, o := range e.Offsets {
 			if o <= last || o >= e.Range.Next {
-				return tidemill.Invalid("offset %d after %d in range %v", "offsets increase within their range", o, last, e.Range)
+				return tidemill.Invalid("offset %d follows offset %d in range %v", "offsets must increase and lie within their range", o, last, e.Range)
 			}
 			last = o
 		}
@@ -316,20 +317,20 @@ func (b *Book) checkRows(e Rows) error {
 	}
 	for v, l := range e.Losses {
 		if int64(len(l)) != n {
-			return tidemill.Invalid("%d losses of version %d for %d rows", "", len(l), v, n)
+			return tidemill.Invalid("got %d losses of version %d for %d rows", "", len(l), v, n)
 		}
 	}
 	p := &b.win.parts[e.Partition]
 	if last >= p.next && int64(len(e.Prior)) != n {
-		return tidemill.Invalid("%d prior losses for %d rows", "rows that are new need the prior's loss", len(e.Prior), n)
+		return tidemill.Invalid("got %d baseline losses for %d rows", "each new row needs the baseline's loss", len(e.Prior), n)
 	}
 	if e.Weights != nil && int64(len(e.Weights)) != n || e.Labels != nil && int64(len(e.Labels)) != n {
-		return tidemill.Invalid("%d weights and %d labels for %d rows", "give one of each row, or none", len(e.Weights), len(e.Labels), n)
+		return tidemill.Invalid("got %d weights and %d labels for %d rows", "give one per row, or none", len(e.Weights), len(e.Labels), n)
 	}
 	if e.Range.First > p.next {
 		for _, c := range b.candidates {
 			if from := max(p.next, b.from(c, e.Partition)); from < e.Range.First {
-				return tidemill.Invalid("rows %v of partition %d are missing, version %d is judged on them",
+				return tidemill.Invalid("rows %v of partition %d are missing, but version %d must be tested on them",
 					"score from the offsets that Wants gives", tidemill.Range{First: from, Next: e.Range.First}, e.Partition, c.version)
 			}
 		}
@@ -337,15 +338,15 @@ func (b *Book) checkRows(e Rows) error {
 	return nil
 }
 
-// advance lets the watch and every candidate take the rows they can, the candidate furthest behind first, and
-// carries out what is decided on the way.
+// advance feeds all fully scored rows to the champion's monitor and to the candidates, starting with the candidate that
+// is furthest behind. It carries out the decisions that result.
 func (b *Book) advance() {
 	for {
-		if r := &b.reign; b.watches() {
+		if r := &b.monitor; b.watches() {
 			if r.seq < b.win.first {
 				r.walk = b.first()
 			}
-			if b.scored(&r.walk, max(b.champion.Cut[b.partOf(&r.walk)], lower(b.cfg.From, b.partOf(&r.walk))), b.champion.Version) {
+			if b.scored(&r.walk, max(b.champion.Cut[b.partOf(&r.walk)], offsetAt(b.cfg.From, b.partOf(&r.walk))), b.champion.Version) {
 				b.observe()
 				continue
 			}
@@ -368,7 +369,7 @@ func (b *Book) advance() {
 	}
 }
 
-// partOf is the partition of the next row of w, 0 where there is none yet.
+// partOf returns the partition of w's next row, or 0 if that row has not arrived yet.
 func (b *Book) partOf(w *walk) int {
 	if w.seq >= b.win.end() {
 		return 0
@@ -376,7 +377,8 @@ func (b *Book) partOf(w *walk) int {
 	return b.win.at(w.seq)
 }
 
-// scored reports whether the next row of w is there, and either before from or scored by all of versions.
+// scored reports whether w's next row has arrived and either lies before offset from or has been scored by all the
+// given versions.
 func (b *Book) scored(w *walk, from int64, versions ...int64) bool {
 	if w.seq >= b.win.end() {
 		return false
@@ -395,12 +397,12 @@ func (b *Book) scored(w *walk, from int64, versions ...int64) bool {
 	return true
 }
 
-// from is the first offset of a partition that counts for c.
+// from returns the first offset of a partition that counts for c.
 func (b *Book) from(c *candidate, part int) int64 {
-	return max(c.cut[part], lower(b.champion.Cut, part), lower(b.anchor.Cut, part))
+	return max(c.cut[part], offsetAt(b.champion.Cut, part), offsetAt(b.anchor.Cut, part))
 }
 
-// take moves c on by one row, and reports whether it is time to look at it.
+// take advances c by one row, and reports whether c should now be tested for a decision.
 func (b *Book) take(c *candidate) bool {
 	part, at := b.step(&c.walk)
 	p := &b.win.parts[part]
@@ -413,7 +415,7 @@ func (b *Book) take(c *candidate) bool {
 	}
 	r.own = float64(p.losses[c.version].loss[at])
 	if !finite(r.own) {
-		c.wild = true
+		c.nonFinite = true
 		return true
 	}
 	r.champion, r.anchor = p.lossOr(r.prior, b.champion.Version, at), p.lossOr(r.prior, b.anchor.Version, at)
@@ -421,9 +423,9 @@ func (b *Book) take(c *candidate) bool {
 	return c.whole()
 }
 
-// facts is how c stands.
+// facts returns the evidence gathered for c so far.
 func (b *Book) facts(c *candidate) Facts {
-	f := Facts{Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.wild, Lagging: b.watches() && b.reign.lead < lagging}
+	f := Facts{Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.watches() && b.monitor.lead < lagging}
 	if c.rows == 0 {
 		return f
 	}
@@ -438,7 +440,7 @@ func (b *Book) facts(c *candidate) Facts {
 	return f
 }
 
-// judge carries out what follows from c's rows so far.
+// judge publishes or rejects c if its rows so far allow a decision.
 func (b *Book) judge(c *candidate) {
 	f := b.facts(c)
 	switch v := f.verdict(b.cfg.Gate); v.Decision {
@@ -449,17 +451,18 @@ func (b *Book) judge(c *candidate) {
 		b.drop(c)
 		b.fill()
 	default:
-		b.makeRoom()
+		b.evictForWaiting()
 	}
 }
 
-// makeRoom gives the place of the candidate that has had its rows and leads by next to nothing to one that waits.
-func (b *Book) makeRoom() {
-	if b.waiting == nil || len(b.candidates) < b.places {
+// evictForWaiting gives a test slot to the waiting candidate. It supersedes the candidate with the smallest lead,
+// provided that this one has had its minimum number of rows and its lead is below evictionLead.
+func (b *Book) evictForWaiting() {
+	if b.waiting == nil || len(b.candidates) < b.slots {
 		return
 	}
 	var worst *candidate
-	least := hopeless
+	least := evictionLead
 	for _, c := range b.candidates {
 		f := b.facts(c)
 		if !f.enough(b.cfg.Gate) {
@@ -476,24 +479,24 @@ func (b *Book) makeRoom() {
 	if worst == nil {
 		return
 	}
-	b.supersede(worst, fmt.Sprintf("undecided after %s fresh rows with a lead of %.1f, the smallest of %s: version %d takes its test slot",
-		number(worst.rows), least, some(len(b.candidates), "one candidate", "candidates"), b.waiting.version))
+	b.supersede(worst, fmt.Sprintf("undecided after %s unseen rows, with a lead of %.1f standard errors, the smallest of %s; version %d takes its test slot",
+		number(worst.rows), least, countOf(len(b.candidates), "one candidate", "candidates"), b.waiting.version))
 	b.drop(worst)
 	b.fill()
 }
 
-// some says how many there are.
-func some(n int, one, many string) string {
+// countOf returns one if n is 1, and otherwise n followed by many.
+func countOf(n int, one, many string) string {
 	if n == 1 {
 		return one
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// hopeless is the lead below which a candidate makes room for a newer one.
-const hopeless = 1.0
+// evictionLead is the lead, in standard errors, below which a candidate gives up its test slot to a newer one.
+const evictionLead = 1.0
 
-// decide records a decision on c with the evidence as it stands; why replaces the reason.
+// decide records a decision on c with its current evidence. If why is not empty, it replaces the generated reason.
 func (b *Book) decide(c *candidate, decision, why string) {
 	v, reason, checks := Decide(b.cfg.Gate, b.facts(c))
 	if why != "" {
@@ -517,14 +520,14 @@ func (b *Book) publish(c *candidate, v Verdict) {
 	o.Champion = &tidemill.Champion{
 		Model: b.cfg.Model, Version: c.version, Anchor: anchor.Version, Kind: KindGate, Provisional: v.Provisional, By: byGate, Why: o.Decision.Reason,
 	}
-	b.enthrone(Serving{c.version, c.cut}, anchor)
+	b.setChampion(Serving{c.version, c.cut}, anchor)
 	b.begin(c.walk, v.Provisional, false)
-	b.reign.proof, b.reign.young = c.sample, true
+	b.monitor.proof, b.monitor.publishedHere = c.sample, true
 }
 
-// enthrone makes a version the champion: older candidates are superseded, newer ones start
-// again against it.
-func (b *Book) enthrone(champion, anchor Serving) {
+// setChampion makes a version the champion. Older candidates are superseded, and newer ones restart their tests against
+// it.
+func (b *Book) setChampion(champion, anchor Serving) {
 	keep := b.candidates[:0:0]
 	for _, c := range b.candidates {
 		switch {
@@ -542,11 +545,11 @@ func (b *Book) enthrone(champion, anchor Serving) {
 		}
 	}
 	b.champion, b.anchor = champion, anchor
-	b.cfg.From = nil // it was about the one before
+	b.cfg.From = nil // From applied to the previous champion
 	b.restartAll()
 }
 
-// keepLosses remembers losses of exactly the versions that are compared.
+// keepLosses makes the window hold losses for exactly the champion, the anchor and the candidates.
 func (b *Book) keepLosses() {
 	needed := map[int64]bool{}
 	for _, s := range [...]Serving{b.champion, b.anchor} {
@@ -570,37 +573,39 @@ func (b *Book) drop(c *candidate) {
 	b.keepLosses()
 }
 
-// fill gives a free place to the candidate that waits for one.
+// fill gives a free test slot to the waiting candidate.
 func (b *Book) fill() {
-	if b.waiting != nil && len(b.candidates) < b.places {
+	if b.waiting != nil && len(b.candidates) < b.slots {
 		c := b.waiting
 		b.waiting = nil
 		b.admit(c)
 	}
 }
 
-// choose makes a version champion without a test; instead says why there is none.
+// choose makes a version the champion without a test. instead is the evidence text that explains why the test was
+// skipped.
 func (b *Book) choose(e ByHand, instead string) error {
-	o, err := chosen(&b.cfg, e, instead)
+	o, err := untestedOutcome(&b.cfg, e, instead)
 	if err != nil {
 		return err
 	}
 	b.out = append(b.out, o)
 	s := Serving{e.Version, e.Cut.Clone()}
-	b.enthrone(s, s)
+	b.setChampion(s, s)
 	b.begin(b.last(), false, e.By != byGate)
 	return nil
 }
 
-// chosen is the outcome of a choice without a test, or what speaks against it.
-func chosen(cfg *Config, e ByHand, instead string) (Outcome, error) {
+// untestedOutcome returns the outcome of making a version the champion without a test. It returns an error if the order
+// is invalid or the version fails a mechanical check.
+func untestedOutcome(cfg *Config, e ByHand, instead string) (Outcome, error) {
 	switch {
 	case e.Version <= 0 || len(e.Cut) != cfg.Partitions:
 		return Outcome{}, tidemill.Invalid("version %d with a cut of %d partitions cannot be made champion", "name a stored version", e.Version, len(e.Cut))
 	case e.Kind != KindPromote && e.Kind != KindRollback:
-		return Outcome{}, tidemill.Invalid("a decision by hand of kind %q", "promote or rollback", e.Kind)
+		return Outcome{}, tidemill.Invalid("unknown kind of manual decision %q", "use promote or rollback", e.Kind)
 	case e.By == "" || e.Why == "":
-		return Outcome{}, tidemill.Invalid("a %s without who or why", "both are recorded", e.Kind)
+		return Outcome{}, tidemill.Invalid("a %s needs a user name and a reason", "both are recorded", e.Kind)
 	}
 	v, reason, checks := Decide(mechanical(cfg.Gate), Facts{Mechanics: e.Mechanics})
 	if v.Decision != tidemill.Published {

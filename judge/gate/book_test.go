@@ -14,10 +14,11 @@ import (
 
 var quick = tidemill.GateSpec{Margin: 0.01, Alpha: 0.01, MinExamples: 50, MaxExamples: 2000}
 
-// sound is a version whose files are as they should be.
-var sound = Mechanics{Integrity: well, Finite: well, Loads: well, ParityRows: 64}
+// sound is the Mechanics of a version that passes all mechanical checks.
+var sound = Mechanics{Integrity: passedCheck, Finite: passedCheck, Loads: passedCheck, ParityRows: 64}
 
-// world says what any model loses on any row, from its quality: the smaller the better.
+// world generates each version's loss on each row from the version's quality. A smaller quality value means a lower
+// loss.
 type world struct {
 	quality map[int64]float64
 	noise   float64
@@ -28,9 +29,9 @@ func (w world) loss(version int64, partition int, offset int64) float32 {
 	return float32(w.quality[version] + w.noise*(float64(h>>11)/(1<<53)-0.5))
 }
 
-const priorLoss = 0.7 // of an even label
+const priorLoss = 0.7 // the baseline's log loss on balanced labels
 
-// rowsOf scores a range of a partition for the versions.
+// rowsOf returns the Rows event with the given versions' losses on a range of a partition.
 func (w world) rowsOf(partition int, first, next int64, versions ...int64) Rows {
 	r := Rows{Partition: partition, Range: tidemill.Range{First: first, Next: next}, Losses: map[int64][]float32{}}
 	slices.Sort(versions)
@@ -66,7 +67,7 @@ func step(t interface{ Fatal(...any) }, b *Book, e Event) []Outcome {
 	return out
 }
 
-// brief writes outcomes as "2 published, 1 superseded".
+// brief formats outcomes as "2 published, 1 superseded".
 func brief(out []Outcome) string {
 	var s []string
 	for _, o := range out {
@@ -150,13 +151,14 @@ func TestPublishingSupersedesOnlyOlder(t *testing.T) {
 	}
 }
 
-// A newer candidate takes the place of one that is decided, or of one that has had its rows and leads by nothing.
+// A newer candidate gets the test slot of a candidate that has been decided, or that has had its minimum number of rows
+// without gaining a lead.
 func TestRoomForNewer(t *testing.T) {
 	w := world{map[int64]float64{1: 0.4}, 0.1}
 	b := newBook(t, Config{Champion: Serving{1, tidemill.Cut{0}}})
 	var all []int64
 	for v := int64(2); v < 2+MaxUnderTest; v++ {
-		w.quality[v] = 0.404 // exactly the margin: never decided
+		w.quality[v] = 0.404 // worse by exactly the margin, so the test never decides
 		step(t, b, offer(v, 0))
 		all = append(all, v)
 	}
@@ -170,7 +172,7 @@ func TestRoomForNewer(t *testing.T) {
 			t.Fatal("a waiting candidate wants rows")
 		}
 	}
-	// Version 2 turns out bad, its place goes to 21, which wants the rows from its cut.
+	// Version 2 is rejected. Its slot goes to version 21, which must be scored from its cut on.
 	w.quality[2] = 0.9
 	want(t, "200 rows", brief(step(t, b, w.rowsOf(0, 0, 200, append(all, 1)...))), "")
 	out := step(t, b, w.rowsOf(0, 200, 256, append(all, 1)...))
@@ -205,7 +207,7 @@ func TestUndecidedIsRejected(t *testing.T) {
 	}
 }
 
-// Rows on which a candidate leads by nothing, or only in one burst of a kind of its own, publish nothing.
+// A candidate is not published if it has no lead, or if its lead comes from a single burst of rows.
 func TestRowsThatProveNothing(t *testing.T) {
 	w := world{map[int64]float64{1: 0.4}, 0.3}
 	for name, loss := range map[string]func(offset int64, champion float32) float32{
@@ -245,7 +247,7 @@ func TestEndHolds(t *testing.T) {
 	step(t, b, w.rowsOf(0, 100, 130, 1, 2))
 	out := step(t, b, End{})
 	want(t, "end", brief(out), "1 held, 2 held")
-	want(t, "reason", out[1].Decision.Reason, "waits for more rows: 30 labelled rows arrived after a version, and the test needs at least 256: that takes a stream of about 300 rows. `tidemill promote m@2 --why …` serves it anyway")
+	want(t, "reason", out[1].Decision.Reason, "waiting for more rows: only 30 labelled rows were left to test the job's versions on, and the test needs at least 256, which takes a stream of about 300 rows. `tidemill promote m@2 --why …` serves it anyway")
 	if b.Wants() != nil {
 		t.Error("wants rows after the end")
 	}
@@ -255,8 +257,8 @@ func TestTrainedRowsNeverCount(t *testing.T) {
 	w := world{map[int64]float64{1: 0.4, 2: 0.1}, 0.1}
 	b := newBook(t, Config{Partitions: 2, Champion: Serving{1, tidemill.Cut{500, 10}}})
 	step(t, b, offer(2, 100, 40))
-	step(t, b, w.rowsOf(0, 100, 500, 1, 2)) // the champion was trained on these
-	step(t, b, w.rowsOf(1, 0, 40, 1, 2))    // the candidate on these
+	step(t, b, w.rowsOf(0, 100, 500, 1, 2)) // the champion was trained on these rows
+	step(t, b, w.rowsOf(1, 0, 40, 1, 2))    // the candidate was trained on these rows
 	if s := b.Standings(); s[0].Rows != 0 {
 		t.Fatalf("%d rows counted that one side was trained on", s[0].Rows)
 	}
@@ -278,7 +280,7 @@ func TestByHand(t *testing.T) {
 	if c := out[0].Champion; c.Kind != KindRollback || c.By != "ann" || c.Why != "2 is biased" || c.Anchor != 1 {
 		t.Fatalf("champion record %+v", c)
 	}
-	// The old champion's losses do not matter now; 1 has to be scored on the remembered rows.
+	// The old champion's losses no longer matter. Version 1 must be scored on the rows in the window.
 	wants := b.Wants()
 	if last := wants[len(wants)-1]; last.Version != 1 || last.From[0] != 0 {
 		t.Fatalf("wants %+v", wants)
@@ -303,7 +305,7 @@ func TestByHand(t *testing.T) {
 	}
 }
 
-// A former champion that serves again for want of a better one is proven by what it was, and says so.
+// A fallback to a former champion skips the statistical test, and its evidence states why.
 func TestFallback(t *testing.T) {
 	b := newBook(t, Config{})
 	bad := sound
@@ -399,7 +401,7 @@ func TestWindowIsBounded(t *testing.T) {
 	}
 }
 
-// script is a random history of one model.
+// script is a random sequence of events for one model.
 type script struct {
 	world  world
 	config Config
@@ -443,7 +445,7 @@ func drawScript(t *rapid.T) script {
 			}
 			if numbers {
 				for o := range n {
-					rows.Labels = append(rows.Labels, float32(tidemill.Mix(uint64(next[p]+o))%3/2)) // mostly 0
+					rows.Labels = append(rows.Labels, float32(tidemill.Mix(uint64(next[p]+o))%3/2)) // most labels are 0
 				}
 			}
 			s.events = append(s.events, rows)
@@ -501,8 +503,8 @@ func TestChoppingMakesNoDifference(t *testing.T) {
 	})
 }
 
-// One candidate is offered late; its rows are replayed as Wants asks. It must be decided as if
-// it had been there from the beginning, with the same evidence.
+// One candidate is offered late, and its rows are replayed as Wants requests. It must get the same decision and
+// evidence as if it had been offered at the start.
 func TestLateDecidesAsEarly(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		parts := rapid.IntRange(1, 3).Draw(t, "partitions")
@@ -557,8 +559,8 @@ func TestLateDecidesAsEarly(t *testing.T) {
 	})
 }
 
-// A validator that scores exactly what Wants asks for always gets to a decision or to the
-// stream's end, and never scores a row for nothing twice.
+// A caller that scores exactly the rows that Wants requests always reaches a decision or the end of the stream, and
+// never scores a row twice without need.
 func TestWantsLeadsToDecisions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := world{map[int64]float64{}, 0.05}

@@ -17,7 +17,7 @@ func TestFirstAnchor(t *testing.T) {
 	}
 }
 
-// pastRows has l count n rows from before the job, all with the same losses.
+// pastRows makes l count n rows of the initial backlog, all with the same losses.
 func pastRows(t *testing.T, l *Line, n int, constant, newest float32) {
 	t.Helper()
 	e := Answered{By: l.Newest().Version}
@@ -29,7 +29,7 @@ func pastRows(t *testing.T, l *Line, n int, constant, newest float32) {
 	}
 }
 
-// A job that ends before it has trained all existing rows is judged by its whole record too.
+// A job that ends before it has trained its whole backlog is also judged on its total over all rows.
 func TestPublishesWhenRowsEnd(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	for v := int64(1); v <= 2; v++ {

@@ -8,47 +8,50 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is about challengers of a Line: files that another library wrote, and rival jobs (rival.go). Each is compared with whoever
-// serves, on the rows after its cut, until one of the two has proven better. It never becomes the newest of the line.
+// This file handles the challengers of a Line: imported models and rival jobs (rival.go). Each is compared with the
+// champion on the rows after its cut, until one of the two proves better. A challenger never becomes the line's newest
+// version.
 
-// Challenger is a single version or a rival, while it is compared. Line states are stored with it.
+// Challenger is the state of the comparison of an imported version or a rival with the champion. It is stored as part
+// of a LineState.
 type Challenger struct {
-	Rival   string       `json:"rival,omitempty"` // the job's name; "": a single version
-	Version int64        `json:"version"`         // of a rival: the last copy that served; 0: none has
+	Rival   string       `json:"rival,omitempty"` // name of the rival job; empty for a single version
+	Version int64        `json:"version"`         // for a rival, the last copy of its versions that served; 0 if none has
 	Cut     tidemill.Cut `json:"cut"`
 	Rows    int64        `json:"rows,omitempty"`
-	// By how much it lost less than who served, and than the constant.
-	Lead  Margin `json:"lead,omitzero"`
-	Prior Margin `json:"prior,omitzero"`
-	Means duel   `json:"means,omitzero"`
+	// Lead is the challenger's lead over the champion, and Prior its lead over the constant baseline.
+	Lead  Margin     `json:"lead,omitzero"`
+	Prior Margin     `json:"prior,omitzero"`
+	Means meanLosses `json:"means,omitzero"`
 }
 
-// duel are the mean losses of a challenger and of who served, in the loss's own unit.
-type duel struct {
+// meanLosses holds the mean losses of a challenger (Own) and of the champion (Served), in the loss's own unit.
+type meanLosses struct {
 	Weight float64 `json:"weight,omitempty"`
 	Own    float64 `json:"own,omitempty"`
 	Served float64 `json:"served,omitempty"`
 }
 
-// Margin sums up by how much one model's losses are below another's, in nats. Unlike an Account it never begins anew: of two equal models
-// each would pass any limit in the end, by accident.
+// Margin is the sum of one model's lead over another, in nats. Unlike an Account it does not restart at 0, because with
+// restarts either of two equal models would eventually pass any limit by chance.
 type Margin struct {
 	Sum    float64 `json:"sum,omitempty"`
 	Square float64 `json:"square,omitempty"`
-	Most   float64 `json:"most,omitempty"`  // the heaviest row for it
-	Least  float64 `json:"least,omitempty"` // … and against it
+	Most   float64 `json:"most,omitempty"`  // the largest lead on a single row
+	Least  float64 `json:"least,omitempty"` // the most negative lead on a single row
 }
 
-// Add takes the difference of a row's losses.
+// Add adds the lead on one row.
 func (a *Margin) Add(d float64) {
 	a.Sum += d
 	a.Square += d * d
 	a.Most, a.Least = max(a.Most, d), min(a.Least, d)
 }
 
-// Proven returns 1 where the lead is as good as certain, -1 where the other model's is, and 0 else. Both are wrong about once in e^limit
-// times, however often it is asked: the sum of n differences without a mean stays below this bound of a mixture of normal distributions
-// (Robbins, 1970), and below limit while the odds are those of the two models' own probabilities.
+// Proven returns 1 if the lead is significant, -1 if the other model's lead is, and otherwise 0. Either result is wrong
+// about once in e^limit comparisons, however often Proven is called. The bound is the larger of two: Robbins' normal
+// mixture bound (1970) on a sum of differences with mean zero, and limit itself, which bounds the likelihood ratio of
+// the two models.
 func (a *Margin) Proven(limit float64) int {
 	bound := max(limit, math.Sqrt((a.Square+1)*(2*limit+math.Log1p(a.Square))))
 	switch {
@@ -60,10 +63,11 @@ func (a *Margin) Proven(limit float64) int {
 	return 0
 }
 
-// mostChallengers is how many single versions may be compared at a time. Beyond that the oldest is superseded.
+// mostChallengers is the maximum number of single versions that are compared at a time. A further one supersedes the
+// oldest.
 const mostChallengers = 4
 
-// single returns the challengers that are one version each, oldest first.
+// single returns the challengers that are single versions and not rivals, oldest first.
 func (s *LineState) single() []Challenger {
 	return slices.DeleteFunc(slices.Clone(s.Challengers), func(c Challenger) bool { return c.Rival != "" })
 }
@@ -73,21 +77,21 @@ func (l *Line) dropChallenger(version int64) {
 	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == "" && c.Version == version })
 }
 
-// challenge has a version from outside the line be compared with whoever serves.
+// challenge starts to compare a version from outside the line with the champion.
 func (l *Line) challenge(e *Offer) {
 	single := l.s.single()
 	if slices.ContainsFunc(single, func(c Challenger) bool { return c.Version == e.Version }) {
-		return // it goes on
+		return // the version is being compared already
 	}
 	if len(single) == mostChallengers {
 		oldest := single[0]
 		l.dropChallenger(oldest.Version)
-		l.decide(oldest.Version, tidemill.Superseded, "version "+number(e.Version)+" replaced it as a challenger; "+l.compared(&oldest), nil)
+		l.decide(oldest.Version, tidemill.Superseded, "version "+number(e.Version)+" replaced it as a challenger; "+l.comparisonSummary(&oldest), nil)
 	}
 	l.s.Challengers = append(l.s.Challengers, Challenger{Version: e.Version, Cut: e.Cut})
 }
 
-// Challengers lists the single versions from outside the line that are compared, oldest first.
+// Challengers lists the single versions from outside the line that are being compared with the champion, oldest first.
 func (l *Line) Challengers() []Serving {
 	var out []Serving
 	for _, c := range l.s.single() {
@@ -96,7 +100,8 @@ func (l *Line) Challengers() []Serving {
 	return out
 }
 
-// compete takes a row's losses of the challengers beside those of who serves and of the constant, all in nats.
+// compete adds one row to each challenger's comparison. served and constant are the losses of the champion and the
+// baseline on that row, in nats.
 func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nats func(float32) float64) {
 	for i := range l.s.Challengers {
 		c := &l.s.Challengers[i]
@@ -120,22 +125,23 @@ func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nat
 	}
 }
 
-// wins reports whether a challenger is proven better than who serves and than the constant, and may take over.
+// wins reports whether a challenger is proven better than the champion and the baseline, and may take over.
 func (l *Line) wins(c *Challenger) bool {
 	limit := l.leastLimit
-	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.least() && !l.s.ByHand
+	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minJudged() && !l.s.ByHand
 }
 
-// loses reports whether a challenger is proven worse than who serves, or than the constant.
+// loses reports whether a challenger is proven worse than the champion or the baseline.
 func (l *Line) loses(c *Challenger) bool {
 	return c.Lead.Proven(l.leastLimit) < 0 || c.Prior.Proven(l.leastLimit) < 0
 }
 
-// compare decides on the challengers by the rows so far.
+// compare publishes or rejects the challengers whose rows so far allow a decision.
 func (l *Line) compare() {
 	for i := range l.s.Challengers {
 		if c := &l.s.Challengers[i]; c.Rival != "" && l.loses(c) {
-			// A rival goes on learning. Its accounts begin anew, so that it need not make up for its first rows.
+			// A rival keeps learning, so it is not rejected. Its comparison restarts, so that it need not make up for
+			// its early losses.
 			*c = Challenger{Rival: c.Rival, Version: c.Version}
 		}
 	}
@@ -143,16 +149,17 @@ func (l *Line) compare() {
 		switch {
 		case l.wins(&c):
 			l.dropChallenger(c.Version)
-			l.takeOver(&c, l.compared(&c), nil)
-			return // the others are compared with this one from now on
+			l.takeOver(&c, l.comparisonSummary(&c), nil)
+			return // the other challengers are compared with the new champion from now on
 		case l.loses(&c):
 			l.dropChallenger(c.Version)
-			l.decide(c.Version, tidemill.Rejected, l.compared(&c), []tidemill.Check{c.check(Failed)})
+			l.decide(c.Version, tidemill.Rejected, l.comparisonSummary(&c), []tidemill.Check{c.check(Failed)})
 		}
 	}
 }
 
-// takeOver has a challenger serve as the kept version, until the newest versions or the constant are better.
+// takeOver makes a challenger the champion and the anchor. It serves until the newest versions or the baseline do
+// better.
 func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
 	s := &l.s
 	l.cuts[c.Version] = c.Cut
@@ -160,31 +167,31 @@ func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
 	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the line has to make up this lead to serve again
 	l.serve(byKept)
 	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed)))
-	l.crown(KindTakeover, c.Version, c.Version, why)
+	l.addChampionRecord(KindTakeover, c.Version, c.Version, why)
 	l.restartChallengers()
 }
 
-// restartChallengers begins each comparison with the champion anew.
+// restartChallengers restarts each challenger's comparison with the champion.
 func (l *Line) restartChallengers() {
 	for i := range l.s.Challengers {
 		c := &l.s.Challengers[i]
-		c.Lead, c.Means, c.Rows = Margin{}, duel{}, 0
+		c.Lead, c.Means, c.Rows = Margin{}, meanLosses{}, 0
 	}
 }
 
-// compared says how a challenger does.
-func (l *Line) compared(c *Challenger) string {
+// comparisonSummary describes a challenger's loss next to the champion's.
+func (l *Line) comparisonSummary(c *Challenger) string {
 	if c.Rows == 0 {
-		return "no rows have been compared yet that it was not trained on"
+		return "no new rows have been scored since the current comparison began"
 	}
-	who := "a constant prediction"
+	who := "the constant baseline"
 	if v := l.version(); v != 0 {
 		who = "version " + number(v)
 		if l.s.Serves == byNewest {
 			who = "the newest versions"
 		}
 	}
-	return fmt.Sprintf("on %s rows that it was not trained on, its mean loss is %.4g; the champion (%s) has %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served)
+	return fmt.Sprintf("on %s unseen rows its mean loss is %.4g; the champion (%s) has %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served)
 }
 
 func (c *Challenger) check(status string) tidemill.Check {

@@ -10,8 +10,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// challenged has a model's newest versions serve, offers one from outside and returns what is decided on it over n rows. Labels are drawn from
-// probabilities that move; served and own are how far the log-odds of the two are off, each by a draw of its own.
+// challenged makes a line's newest version serve, offers a challenger, and returns the decisions on it over n rows.
+// Labels are drawn from varying probabilities. served and own are the sizes of the independent errors in the log-odds
+// of the champion and the challenger.
 func challenged(t *testing.T, seed uint64, n int, served, own float64) (*Line, []Outcome) {
 	t.Helper()
 	l := newTestLine(t, Config{}, nil)
@@ -56,7 +57,7 @@ func challenged(t *testing.T, seed uint64, n int, served, own float64) (*Line, [
 	return l, out
 }
 
-// A version from outside takes over where it is better, is rejected where it is worse, and waits on where it is as good.
+// A challenger takes over if it is better, is rejected if it is worse, and stays undecided if it is equally good.
 func TestChallengers(t *testing.T) {
 	for seed := range uint64(20) {
 		l, out := challenged(t, seed, 20_000, 0.7, 0.1)
@@ -75,7 +76,7 @@ func TestChallengers(t *testing.T) {
 	}
 }
 
-// More than mostChallengers are not compared at a time, and none is forgotten by a restart.
+// At most mostChallengers versions are compared at a time, and a restart keeps all of them.
 func TestChallengersMakeRoom(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	offered(t, l, 1)
@@ -94,7 +95,7 @@ func TestChallengersMakeRoom(t *testing.T) {
 	if !slices.EqualFunc(again.Challengers(), l.Challengers(), func(a, b Serving) bool { return a.Version == b.Version }) || len(again.Challengers()) != mostChallengers {
 		t.Errorf("%v, then %v", l.Challengers(), again.Challengers())
 	}
-	if outs := offered(t, again, 9); len(outs) != 0 || again.Newest().Version != 9 { // the line goes on beside them
+	if outs := offered(t, again, 9); len(outs) != 0 || again.Newest().Version != 9 { // the line still accepts its own versions
 		t.Errorf("%+v", outs)
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Names and statuses of checks, as they stand in evidence.
+// Names and statuses of checks, as they are stored in a decision's evidence.
 const (
 	CheckIntegrity = "integrity" // every file matches its checksum
 	CheckFinite    = "finite"    // no NaN or Inf among the values
-	CheckLoads     = "loads"     // loads and answers the probe rows
-	CheckParity    = "parity"    // answers them as the trainer did
+	CheckLoads     = "loads"     // the version loads and predicts the probe rows
+	CheckParity    = "parity"    // the predictions for the probe rows equal the trainer's
 	CheckRows      = "fresh_rows"
 	CheckPrior     = "beats_prior"
 	CheckChampion  = "vs_champion"
@@ -26,43 +26,44 @@ const (
 // Finding is the outcome of one mechanical check. The zero value means it was not made.
 type Finding struct {
 	Made    bool
-	Problem string // empty: all is well; else what is wrong, one clause
+	Problem string // description of the failure, in one clause; empty if the check passed
 }
 
-// well is the Finding of a check that passed.
-var well = Finding{Made: true}
+// passedCheck is the Finding of a check that passed.
+var passedCheck = Finding{Made: true}
 
-// FindingOf is a check that was made: passed if err is nil.
+// FindingOf returns the Finding of a check that returned err. The check passed if err is nil.
 func FindingOf(err error) Finding {
 	if err == nil {
-		return well
+		return passedCheck
 	}
 	return Finding{Made: true, Problem: err.Error()}
 }
 
-// Mechanics is what is known of a candidate's files before any statistics: the checks that no
-// mode and no hand skips.
+// Mechanics holds the results of the mechanical checks, which examine a candidate's files and need no labelled rows.
+// Neither gate.mode nor a manual promotion skips them.
 type Mechanics struct {
 	Integrity Finding
 	Finite    Finding
 	Loads     Finding
-	// Parity over ParityRows probe predictions; ParityDiff is the largest difference found,
-	// relative to max(1, |prediction|), and ParityTolerance the largest allowed. Zero rows: not made.
+	// ParityRows is the number of probe rows whose predictions were compared with the trainer's; 0 if the check was not
+	// made. ParityDiff is the largest difference found, relative to max(1, |prediction|), and ParityTolerance is the
+	// largest allowed.
 	ParityRows      int
 	ParityDiff      float64
 	ParityTolerance float64
 }
 
-// Rival is what a candidate is compared with on its fresh rows: a version, or a constant prediction.
+// Rival is a predictor that a candidate is compared with on unseen rows: another version or the constant baseline.
 type Rival struct {
 	There   bool
-	Version int64   // 0: the constant
-	Loss    float64 // weighted mean
-	Lead    float64 // of the candidate, in standard errors beyond the margin
-	Swings  int     // see Lead.Errors
+	Version int64   // 0 for the constant baseline
+	Loss    float64 // the rival's weighted mean loss
+	Lead    float64 // the candidate's lead over the rival beyond the margin, in standard errors
+	Swings  int     // number of swings behind the lead; see Lead.Errors
 }
 
-// lead is Lead where it is to be trusted.
+// lead returns r.Lead, or 0 if it rests on too few swings to be trusted.
 func (r *Rival) lead() float64 {
 	if r.Swings < leastSwings {
 		return 0
@@ -70,21 +71,22 @@ func (r *Rival) lead() float64 {
 	return r.Lead
 }
 
-// Facts is everything Decide looks at.
+// Facts is the evidence from which Decide makes its decision.
 type Facts struct {
 	Mechanics
-	// Rows is the number of fresh rows: beyond the cuts of all sides, scored by all, with a weight.
+	// Rows is the number of unseen rows: rows that lie after the cuts of all compared versions, were scored by all of
+	// them, and have a positive weight.
 	Rows int64
-	// Events is the number of those whose label is not the usual one.
+	// Events is the number of unseen rows with a minority label.
 	Events int64
-	// Loss is the candidate's weighted mean loss over those rows.
+	// Loss is the candidate's weighted mean loss on the unseen rows.
 	Loss float64
-	// Wild: on one of them its loss was not finite.
+	// Wild is true if the candidate's loss was not finite on some row.
 	Wild bool
-	// Prior predicts the constant that was known at the time: the positive rate, the mean or the class shares. Its
-	// margin is 0. Champion is not there when nothing serves; Anchor neither when the champion is the anchor.
+	// Prior is the constant baseline: the positive rate, mean or class shares of the earlier rows. No margin applies to
+	// it. Champion is absent if no version serves, and Anchor is also absent if the champion is the anchor.
 	Prior, Champion, Anchor Rival
-	// Lagging: what serves has fallen behind the constant of late.
+	// Lagging is true if the champion has fallen behind the baseline on recent rows.
 	Lagging bool
 	// Doubted is the former name of Lagging.
 	//
@@ -92,35 +94,35 @@ type Facts struct {
 	Doubted bool
 }
 
-// Least numbers of rows and events.
+// Thresholds of the test. An event is a row with a minority label.
 const (
-	leastEvents     = 20    // before anything is said
-	enoughEvents    = 500   // before a candidate is given up, unless max_examples says how many rows it gets
-	provisionalRows = 256   // before a version may serve provisionally
-	provisionalLead = 2.0   // over the constant; one model in five that is no better than it gets this far
-	defaultRows     = 1000  // min_examples
-	defaultMost     = 20000 // max_examples
+	leastEvents     = 20    // events needed before any decision
+	enoughEvents    = 500   // events needed before an undecided candidate is rejected, unless the job sets max_examples
+	provisionalRows = 256   // rows needed before a version may serve provisionally
+	provisionalLead = 2.0   // lead over the baseline needed to serve provisionally; one in five useless models reaches it
+	defaultRows     = 1000  // default of min_examples
+	defaultMost     = 20000 // default of max_examples
 )
 
-// Verdict is what becomes of a candidate.
+// Verdict is the decision on a candidate, without its explanation.
 type Verdict struct {
-	Decision    string // Published, Rejected with why, or Held with what is missing
-	Provisional bool   // published before it is proven, since nothing proven serves
-	at          string // the check that it rests on; undecided
+	Decision    string // tidemill.Published, tidemill.Rejected or tidemill.Held
+	Provisional bool   // the candidate is published before it is proven, because no proven version serves
+	at          string // name of the check that caused the decision, or the constant undecided
 }
 
-// undecided marks a rejection for want of proof after all rows that a candidate gets.
+// undecided is the Verdict.at of a candidate that is rejected because max_examples rows gave no proof.
 const undecided = "undecided"
 
-// Decide says what becomes of a candidate, why, and on which checks, in the order in which they are made. It depends on
-// its arguments alone. Held is also the answer while evidence is still being gathered.
+// Decide returns the verdict on a candidate, the reason, and the checks in the order in which they are made. The result
+// depends only on the arguments. The verdict is Held while evidence is still being gathered.
 func Decide(spec tidemill.GateSpec, f Facts) (v Verdict, reason string, checks []tidemill.Check) {
 	spec = withDefaults(spec)
 	v = f.verdict(spec)
 	checks = []tidemill.Check{
 		finding(CheckIntegrity, "every file matches its checksum", f.Integrity),
 		finding(CheckFinite, "all values are finite", f.Finite),
-		finding(CheckLoads, "loads and answers", f.Loads),
+		finding(CheckLoads, "the version loads and makes predictions", f.Loads),
 		f.parity(),
 	}
 	if spec.Mode == tidemill.GateOff {
@@ -132,7 +134,7 @@ func Decide(spec tidemill.GateSpec, f Facts) (v Verdict, reason string, checks [
 	return v, f.reason(spec, v, checks), checks
 }
 
-// verdict is Decide without its words, cheap enough for every block of rows.
+// verdict is Decide without the texts. It is cheap enough to call after every block of rows.
 func (f *Facts) verdict(spec tidemill.GateSpec) Verdict {
 	missing := ""
 	for _, c := range []struct {
@@ -195,27 +197,28 @@ func (f *Facts) rivals() [3]named {
 	return [3]named{{CheckPrior, &f.Prior}, {CheckChampion, &f.Champion}, {CheckAnchor, &f.Anchor}}
 }
 
-// enough reports whether there are rows enough to decide for good.
+// enough reports whether there are enough rows for a final decision.
 func (f *Facts) enough(spec tidemill.GateSpec) bool {
-	return f.Rows >= floor(spec) && (f.Events >= leastEvents || spec.Prove == tidemill.ProveHarm)
+	return f.Rows >= minRows(spec) && (f.Events >= leastEvents || spec.Prove == tidemill.ProveHarm)
 }
 
-// floor is how many rows a candidate is judged on at least: fewer than provisionalRows tell nothing.
-func floor(spec tidemill.GateSpec) int64 {
+// minRows returns the minimum number of rows on which a candidate is tested. A proof needs at least provisionalRows.
+func minRows(spec tidemill.GateSpec) int64 {
 	if spec.Prove == tidemill.ProveHarm {
 		return spec.MinExamples
 	}
 	return max(spec.MinExamples, provisionalRows)
 }
 
-// provisional reports whether a candidate may serve before it is proven: nothing proven does that it could harm.
+// provisional reports whether a candidate may serve before it is proven. It may only if there is no champion, or the
+// champion has fallen behind the baseline.
 func (f *Facts) provisional(spec tidemill.GateSpec) bool {
 	return (!f.Champion.There || f.Lagging || f.Doubted) && f.Rows >= rowsForProvisional(spec) && f.Events >= leastEvents &&
 		f.Prior.lead() > provisionalLead && (!f.Champion.There || f.Loss < f.Champion.Loss)
 }
 
-// rowsForProvisional is the floor of rows below which nothing is published, not even provisionally: a min_examples above the
-// default says that fewer rows are no fair sample.
+// rowsForProvisional returns the minimum number of rows for a provisional publication. A min_examples above the default
+// raises it, because that setting declares smaller samples unrepresentative.
 func rowsForProvisional(spec tidemill.GateSpec) int64 {
 	if spec.MinExamples > defaultRows {
 		return spec.MinExamples
@@ -223,8 +226,8 @@ func rowsForProvisional(spec tidemill.GateSpec) int64 {
 	return provisionalRows
 }
 
-// status is how a candidate stands against one rival. With prove: harm it is only to be not proven worse, and to
-// have a lower mean than the constant.
+// status returns the status of the check that compares a candidate with one rival. With prove: harm, the candidate
+// passes if it is not proven worse and, against the baseline, has the lower mean loss.
 func (f *Facts) status(spec tidemill.GateSpec, name string, r *Rival) string {
 	switch {
 	case !r.There && name == CheckPrior:
@@ -244,7 +247,8 @@ func (f *Facts) status(spec tidemill.GateSpec, name string, r *Rival) string {
 	return Missing
 }
 
-// withDefaults fills in what a spec read from YAML already has. A margin of 0 is a margin.
+// withDefaults fills in the defaults that a spec read from YAML already has. A margin of 0 is a valid setting and is
+// kept.
 func withDefaults(s tidemill.GateSpec) tidemill.GateSpec {
 	if !(s.Alpha > 0 && s.Alpha < 1) {
 		s.Alpha = 0.01
@@ -258,13 +262,13 @@ func withDefaults(s tidemill.GateSpec) tidemill.GateSpec {
 	return s
 }
 
-// mostByDefault is max_examples where a spec does not say.
+// mostByDefault returns the default of max_examples.
 func mostByDefault(s tidemill.GateSpec) int64 { return defaultMost / defaultRows * s.MinExamples }
 
-// rival names who a candidate is compared with.
+// rival returns the name of a candidate's rival, for messages.
 func rival(name string, r *Rival) string {
 	if name == CheckPrior {
-		return "a constant prediction"
+		return "the constant baseline"
 	}
 	return "the " + strings.TrimPrefix(name, "vs_") + ", version " + number(r.Version)
 }

@@ -7,24 +7,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file keeps the account of the marked versions (marks.go) against the baseline. The other accounts stay as they are, because they
-// catch a broken version at once, and this one only a delay later.
+// This file keeps the account of the marked versions (marks.go) against the baseline. It supplements the other
+// accounts, which catch a broken version at once, while this one reacts only one label delay later.
 
 // CheckDelayed names the evidence from rows that were scored at the label delay.
 const CheckDelayed = "at_delay"
 
-// Delayed has the losses of a version on rows that it was not trained on, for a Line with a label delay. The rows are either live ones that
-// an Answered event has counted just before, or a sample of those that existed before the first version.
+// Delayed holds the losses of a version on unseen rows, for a Line with a label delay. The rows are either live rows
+// that the preceding Answered event has counted, or a sample of the rows that existed before the first version.
 type Delayed struct {
-	By int64 // the version that Line.Marked has named
-	// Early is true if By is not such a version, but the newest one that was not trained on the rows. It is for existing rows while no
-	// marked version is old enough, and for all existing rows if the delay is forever. Early rows decide nothing.
+	By int64 // the scoring version, as returned by Line.Marked
+	// Early is true if By is not a marked version, but the newest version that was not trained on the rows. This is
+	// used for the initial backlog while no marked version is old enough, and for all of it if the delay is forever.
+	// Early rows do not affect the accounts.
 	Early bool
-	Live  bool // as in Answered
-	// Loss is that of By on each row. Prior is that of the constant as of By's cut, which lacks the same labels.
+	Live  bool // the rows arrived after the first version was ready to serve
+	// Loss holds the loss of By on each row. Prior holds the loss of the constant baseline as of By's cut, which lacks
+	// the same labels as By.
 	Loss, Prior []float32
-	Weights     []float32 // nil: all weigh 1
-	Stride      float64   // the rows of the stream that each of these stands for; 0 means 1
+	Weights     []float32 // row weights; nil means 1 for all rows
+	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
 }
 
 func (Delayed) event() {}
@@ -36,13 +38,15 @@ type delayed struct {
 	By       int64  `json:"by,omitempty"`       // the marked version that has scored the last rows
 	// Veto is true while the evidence is against the marked versions. No version of the line serves then.
 	Veto bool `json:"veto,omitempty"`
-	// Lost is their excess loss over the baseline, or during a veto the baseline's over theirs. The other fields are as in LineState.
+	// Lost is the marked versions' excess loss over the baseline or, during a veto, the baseline's excess loss over
+	// them. The other fields are as in LineState.
 	Lost    Account `json:"lost,omitzero"`
 	Stretch stretch `json:"stretch,omitzero"`
 	High    float64 `json:"high,omitempty"`
 	Record  float64 `json:"record,omitempty"`
 	Debt    float64 `json:"debt,omitempty"`
-	// Leads has their lead over the baseline between each of the last marks and the next, in nats, newest first. It covers two delays.
+	// Leads holds the marked versions' lead over the baseline in each interval between marks, in nats, newest first. It
+	// covers two delays.
 	Leads [2 * marksPerDelay]float64 `json:"leads,omitzero"`
 }
 
@@ -85,9 +89,9 @@ func (l *Line) delayed(e *Delayed) error {
 	n := len(e.Loss)
 	switch {
 	case l.cfg.Delay.IsZero():
-		return tidemill.Invalid("losses at the label delay of model %s", "it has no label.delay", l.cfg.Model)
+		return tidemill.Invalid("got losses at the label delay for model %s", "the model has no label.delay", l.cfg.Model)
 	case e.By == 0 || len(e.Prior) != n || e.Weights != nil && len(e.Weights) != n:
-		return tidemill.Invalid("%d delayed losses of version %d, with %d of the baseline and %d weights", "give one of each row", n, e.By, len(e.Prior), len(e.Weights))
+		return tidemill.Invalid("got %d delayed losses of version %d, but %d baseline losses and %d weights", "give one per row", n, e.By, len(e.Prior), len(e.Weights))
 	case l.s.Label.Stands:
 		return nil
 	}
@@ -132,7 +136,7 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 		return // after a veto, the other accounts bring the line back
 	}
 	withdraw := s.vetoed(s.Serves)
-	if s.vetoed(byKept) { // it would be out of date when the veto ends
+	if s.vetoed(byKept) { // the anchor would be out of date when the veto ends
 		l.setAnchor(0)
 	}
 	if !withdraw {
@@ -145,8 +149,8 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	}
 }
 
-// reviewVeto ends a veto after the rows from before the job, if the marked versions beat the baseline in the headline figure. As in
-// judgeWhole, a few bad rows at the end of a table must not decide.
+// reviewVeto ends a veto at the end of the initial backlog if the marked versions beat the baseline in the served loss.
+// As in judgeWhole, a few bad rows at the end of a table must not decide.
 func (l *Line) reviewVeto() {
 	if m := l.s.Figures.Delayed.means(); l.s.Delayed.Veto && m.Newest < m.Constant {
 		l.s.Delayed.setVeto(false)
@@ -159,15 +163,15 @@ func (l *Line) vetoCheck() tidemill.Check {
 	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLimit()
 	return tidemill.Check{
 		Name: CheckDelayed, Status: Failed,
-		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than a constant prediction over the last %s rows: mean loss %.4g against %.4g, or %.1f nats where %.1f decide. The constant serves until they do better",
+		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than the constant baseline over the last %s rows: mean loss %.4g against %.4g, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
 			l.cfg.Delay, number(r.Rows), r.Served, r.Other, lead, limit),
 		Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit, "loss": r.Served, "constant_loss": r.Other},
 	}
 }
 
-// vetoReason says why the newest version does not serve during a veto.
+// vetoReason returns the reason why the newest version does not serve during a veto.
 func (l *Line) vetoReason() string {
 	m := l.s.Figures.Delayed.means()
-	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind a constant prediction (mean loss %.4g against %.4g over %s rows); they have won back %.1f nats, and %.1f are needed",
+	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (mean loss %.4g against %.4g over %s rows); they have regained %.1f nats, and need %.1f to serve again",
 		l.cfg.Delay, m.Newest, m.Constant, number(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLimit())
 }

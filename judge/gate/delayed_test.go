@@ -12,7 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// marking returns a line with a delay of 400 ms that has got a version after every 100 rows, at the given times.
+// marking returns a line with a label delay of 400 ms that has received a version after every 100 rows, at the given
+// times.
 func marking(t *testing.T, times ...int64) *Line {
 	t.Helper()
 	l := newTestLine(t, Config{Delay: tidemill.Delay{Time: 400 * time.Millisecond}}, nil)
@@ -82,7 +83,8 @@ func TestVersionTime(t *testing.T) {
 	}
 }
 
-// late gives l n live rows on which the newest version is good, the baseline loses 0.7 and version 1 has a given loss.
+// late gives l n live rows on which the newest version is good, the baseline's loss is 0.7, and version 1 has the given
+// loss.
 func late(t *testing.T, l *Line, n int, loss float32) (outs []Outcome) {
 	t.Helper()
 	for range n {
@@ -120,7 +122,7 @@ func TestVeto(t *testing.T) {
 		t.Fatalf("%+v, %+v, %v", outs, s, err)
 	}
 
-	// A judge that continues from the stored state decides the same.
+	// A judge that resumes from the stored state makes the same decisions.
 	data, err := json.Marshal(l.s)
 	var state LineState
 	if err != nil || json.Unmarshal(data, &state) != nil {
@@ -140,7 +142,7 @@ func TestVeto(t *testing.T) {
 	}
 }
 
-// Gains from more than two delays ago do not put off a veto.
+// Gains from more than two delays ago do not postpone a veto.
 func TestVetoOfAnOldLine(t *testing.T) {
 	l := marking(t, 0)
 	late(t, l, 5000, 0.2)
@@ -174,7 +176,7 @@ func TestDelayedIsChecked(t *testing.T) {
 	}
 }
 
-// The figure covers the newest third of the stream, within its bounds, and its state stays small.
+// The served loss covers the newest third of the stream, within its bounds, and its state stays small.
 func TestNewestRows(t *testing.T) {
 	for _, c := range []struct{ rows, stride, want float64 }{{60, 1, 60}, {250, 1, 100}, {9000, 1, 3000}, {9000, 20, 3000}, {1e6, 1, maxFigureRows}} {
 		var w newestRows
@@ -188,7 +190,8 @@ func TestNewestRows(t *testing.T) {
 	}
 }
 
-// At the end of a table, a job with the delay forever is compared with a baseline that learns no more, if the accounts are against it.
+// If the accounts reject a job with the delay forever at the end of a table, the job is compared with a baseline that
+// has stopped learning.
 func TestLastVersionAgainstAFrozenBaseline(t *testing.T) {
 	const n = 1000
 	all := func(x float32) []float32 { return slices.Repeat([]float32{x}, n) }

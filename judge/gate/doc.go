@@ -5,11 +5,11 @@
 //
 // # The line
 //
-// Each row is scored by the version that was newest when the row arrived, by a constant prediction,
+// Each row is scored by the version that was newest when the row arrived, by the constant baseline,
 // and by an earlier version kept as a fallback. An Account is a CUSUM of the serving predictor's
 // excess loss over one alternative, in nats:
 //
-//	sum = max(0, sum + loss_serves − loss_other);  owed = sum − its heaviest row
+//	sum = max(0, sum + loss_serves − loss_other);  owed = sum − its largest row
 //
 // The alternative takes over when owed exceeds the account's record by 8 nats. The record is the
 // highest sum from which the account has returned to 0, so the limit follows the stream's age and
@@ -20,16 +20,16 @@
 //
 // With Config.Delay, the Line marks a version every quarter of the delay. The caller scores each row
 // once more, with the version that Line.Marked names, and passes the losses in a Delayed event. They
-// have an account of their own against the constant, and the line serves only while neither account
-// speaks against it. Line.Served reports the loss at the delay.
+// have an account of their own against the baseline, and the line serves only while neither account
+// rejects it. Line.Served reports the loss at the delay.
 //
 // # Each version
 //
 // A candidate passes a sequence of checks (Decide): its files are intact, its values are finite, it
-// loads and answers, and its predictions match the trainer's. Then, on fresh rows that neither side
-// was trained on, it must prove better than a constant prediction, and not worse than the champion
+// loads and answers, and its predictions match the trainer's. Then, on rows that neither side
+// was trained on, it must prove better than the baseline, and not worse than the champion
 // and the anchor by more than the margin. Every decision carries its checks as evidence. While no
-// proven version serves, a version that is probably better than the constant may serve, marked as
+// proven version serves, a version that is probably better than the baseline may serve, marked as
 // provisional.
 //
 // # The test
@@ -54,17 +54,17 @@
 //
 // # Monitoring the champion
 //
-// The champion is continuously compared with the constant on the latest rows. With a lead below −1,
+// The champion is continuously compared with the baseline on the latest rows. With a lead below −1,
 // a provisional version may replace it; below −2 it is withdrawn (KindWithdraw).
 //
-// # The book
+// # Book
 //
 // A Book tests several candidates at once. It is a step function: Offer, Rows, ByHand, Fallback and
 // End go in, decisions come out, and Wants says which version has to be scored from which offset.
 // It keeps the losses of a window of rows. So a candidate that arrives late, or that meets a new
 // champion, is judged on the same rows as it would have been otherwise.
 //
-// # Creep
+// # Gradual degradation
 //
 // Losing up to the margin at each of many publishes adds up, so a candidate is also tested against
 // the anchor. The anchor moves only to a version proven better than the anchor itself (margin

@@ -8,24 +8,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file ends a book. What a file of few rows leaves open is decided by the line of versions: each row is scored by the
-// newest version that had not seen it yet. The last version, which has no rows after it, is the next in that line.
+// This file handles the End event of a Book. In a small file, no single version has enough rows after its cut. The Book
+// then evaluates the line of versions: each row is scored by the newest version that was not trained on it, and the
+// result counts for the last version.
 
-// line adds up the remembered rows so, and beside them the champion's losses on the same rows.
-func (b *Book) line() sample {
+// lineSample scores each row in the window by the newest version that was not trained on it. It also sums the
+// champion's losses on the same rows.
+func (b *Book) lineSample() sample {
 	line := make([]Serving, 0, len(b.candidates)+1)
 	for _, c := range slices.Backward(b.candidates) {
 		line = append(line, Serving{c.version, c.cut})
 	}
 	if b.champion.Version != 0 {
-		line = append(line, b.champion) // older than all candidates
+		line = append(line, b.champion) // the champion is older than all candidates
 	}
 	var s sample
 	for w := b.first(); w.seq < b.win.end(); {
 		part, at := b.step(&w)
 		p := &b.win.parts[part]
 		fresh := func(v Serving) bool {
-			return v.Version != 0 && p.offsets[at] >= lower(v.Cut, part) && !isUnscored(p.losses[v.Version].loss[at])
+			return v.Version != 0 && p.offsets[at] >= offsetAt(v.Cut, part) && !isUnscored(p.losses[v.Version].loss[at])
 		}
 		i := slices.IndexFunc(line, fresh)
 		r, ok := p.known(at)
@@ -41,26 +43,27 @@ func (b *Book) line() sample {
 	return s
 }
 
-// inLine makes the last version serve, provisionally, if nothing does that was proven on many rows, and its line leads the constant
-// and has done better than what serves. Else it returns what is missing, where nothing serves.
-func (b *Book) inLine(last *candidate) (ok bool, missing string) {
-	// A champion that was proven on the few rows of this very stream knows hardly any of them.
-	young := b.reign.young && b.win.end() < 2*b.cfg.Gate.MinExamples
-	if b.cfg.Gate.Mode == tidemill.GateOff || b.champion.Version != 0 && !b.reign.provisional && !young && b.reign.lead >= lagging {
+// publishByLine publishes the last version provisionally if its line beats the baseline and the champion. It does not
+// replace a sound champion that was proven on many rows. If it does not publish, missing describes the evidence that
+// the line lacks; it may be empty.
+func (b *Book) publishByLine(last *candidate) (ok bool, missing string) {
+	// A champion that was proven on this short stream was trained on only a small part of it.
+	young := b.monitor.publishedHere && b.win.end() < 2*b.cfg.Gate.MinExamples
+	if b.cfg.Gate.Mode == tidemill.GateOff || b.champion.Version != 0 && !b.monitor.provisional && !young && b.monitor.lead >= lagging {
 		return false, ""
 	}
-	s := b.line()
+	s := b.lineSample()
 	f := Facts{Mechanics: last.mech, Rows: s.rows, Events: s.events}
 	if s.rows > 0 {
 		f.Loss, f.Prior = s.own/s.weight, s.against(0, s.prior, &s.vsPrior)
 	}
 	switch least := rowsForProvisional(b.cfg.Gate); {
 	case s.rows < least && b.win.end() >= least:
-		return false, fmt.Sprintf("%s rows arrived after it, and earlier versions of this job have not done better than a constant prediction", number(last.rows))
+		return false, fmt.Sprintf("%s rows arrived after this version, and earlier versions of the job did not beat the constant baseline", number(last.rows))
 	case s.rows < least:
-		return false, fmt.Sprintf("%s labelled rows arrived after a version, and the test needs at least %s: that takes a stream of about %s rows", number(s.rows), number(least), number(roughly(float64(least+least/7))))
+		return false, fmt.Sprintf("only %s labelled rows were left to test the job's versions on, and the test needs at least %s, which takes a stream of about %s rows", number(s.rows), number(least), number(roughly(float64(least+least/7))))
 	case s.events < leastEvents:
-		return false, fmt.Sprintf("%s labelled rows arrived after a version, but only %d have a minority label, and the test needs %d", number(s.rows), s.events, leastEvents)
+		return false, fmt.Sprintf("%s labelled rows were left to test the job's versions on, but only %d have a minority label, and the test needs %d", number(s.rows), s.events, leastEvents)
 	case f.Prior.lead() <= provisionalLead:
 		return false, fmt.Sprintf("earlier versions of this job, each tested on later rows, had %s; the lead is %.1f standard errors, %g needed. More rows, or more informative columns, may be enough",
 			f.difference(CheckPrior, &f.Prior), f.Prior.lead(), provisionalLead)
@@ -82,7 +85,7 @@ func (b *Book) inLine(last *candidate) (ok bool, missing string) {
 	return true, ""
 }
 
-// end decides on whoever is left, when no row will come any more.
+// end decides on the remaining candidates when no more rows will arrive.
 func (b *Book) end() {
 	left := b.candidates
 	if b.waiting != nil {
@@ -94,7 +97,7 @@ func (b *Book) end() {
 	if len(left) > 0 {
 		last := left[len(left)-1]
 		var ok bool
-		if ok, missing = b.inLine(last); ok {
+		if ok, missing = b.publishByLine(last); ok {
 			for _, c := range left[:len(left)-1] {
 				b.supersede(c, fmt.Sprintf("version %d, the last one, was published", last.version))
 			}
@@ -107,7 +110,7 @@ func (b *Book) end() {
 		if b.champion.Version == 0 && missing != "" && i == len(left)-1 {
 			reason = fmt.Sprintf("%s. `tidemill promote %s@%d --why …` serves it anyway", missing, b.cfg.Model, c.version)
 		}
-		b.decide(c, tidemill.Held, "waits for more rows: "+strings.TrimPrefix(reason, "evidence is missing: "))
+		b.decide(c, tidemill.Held, "waiting for more rows: "+strings.TrimPrefix(reason, "more evidence is needed: "))
 	}
 	b.candidates, b.waiting = nil, nil
 	b.keepLosses()

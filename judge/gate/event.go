@@ -2,86 +2,92 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// Outcome is one decision. The Book has no clock: At, and a champion record's Seq, are filled
-// in by whoever stores them.
+// Outcome is one decision of a Rule. A Rule has no clock, so the caller fills in At, and the champion record's Seq,
+// when it stores them.
 type Outcome struct {
 	Decision tidemill.Decision
-	// Champion is the record to append when the decision changes what serves; else nil.
+	// Champion is the record to append if the decision changes the serving version, and otherwise nil.
 	Champion *tidemill.Champion
-	// Over, of a Champion of kind withdraw: the rows on which it fell behind a constant, by partition. Whoever stores the
-	// record fills in the constant, and looks for an earlier champion that leads it on these rows, for a Fallback.
+	// Over is set for a withdrawal. It lists, by partition, the rows on which the champion fell behind the baseline.
+	// The caller fills in the record's Constant. It then searches for an earlier champion that beats the baseline on
+	// these rows, and passes that in a Fallback event.
 	Over []tidemill.Range
-	// State, of a Line, is what whoever judges next goes on from; it is stored with the decision.
+	// State is the state of a Line after the decision. It is stored with the decision, so that the next judge can
+	// resume from it.
 	State *LineState
-	// Routine: a version has joined a line that goes on serving.
+	// Routine is true if the version merely succeeds its predecessor in a line that is already serving.
 	Routine bool
 }
 
-// Event is something that happened.
+// Event is an input of a Rule.
 type Event interface{ event() }
 
-// Offer puts a version forward: its files are complete and were checked.
+// Offer submits a version as a candidate. Its files are complete and have been checked.
 type Offer struct {
 	Version int64
 	Cut     tidemill.Cut
 	Mechanics
-	// Places is how many candidates there may be under test from now on, at most MaxUnderTest; 0: as many as before.
+	// Places is the number of test slots from now on, at most MaxUnderTest. 0 keeps the current number.
 	Places int
 
-	// Of a Line alone: Ready is where the topic ended when the version could serve. Last: it knows all rows that were there
-	// before the job.
+	// Ready is the end of the topic at the time the version became ready to serve. Last is true if the version was
+	// trained on the whole initial backlog. Only a Line reads these fields.
 	Ready tidemill.Cut
 	Last  bool
-	// Elsewhere: it comes from outside the job that trains the model, and is compared with what serves (challenger.go).
+	// Elsewhere is true if the version was not made by the model's own job. It then becomes a challenger of the
+	// champion (challenger.go).
 	Elsewhere bool
-	// Rival, with Elsewhere, names the rival of whose newest version this one is a copy (rival.go).
+	// Rival is set, along with Elsewhere, if the version is a copy of a rival job's newest version. It is that job's
+	// name (rival.go).
 	Rival string
-	// Worse is by how much its loss is above that of the newest version before it, in nats, on each of the newest rows; Loss and
-	// Before are the means of the two.
+	// Worse holds the version's excess loss over its predecessor on each of the newest rows, in nats. Loss and Before
+	// are the mean losses of the version and its predecessor on these rows.
 	Worse        []float64
 	Loss, Before float64
 	// Baseline is the baseline's mean loss on the same rows.
 	Baseline float64
-	// Examples is the number of rows that it was trained on. Time is the event time of the newest of them, as VersionTime returns it.
-	// Only a Line with a label delay reads them, and Time only if the delay is a duration.
+	// Examples is the number of rows that the version was trained on. Time is the event time of the newest of them, as
+	// VersionTime returns it. Only a Line with a label delay reads these fields, and Time only if the delay is a
+	// duration.
 	Examples int64
 	Time     int64
 	// Present is stored with the state of a Line, so that history is also recognized after a restart.
 	Present Present
 }
 
-// Rows says that rows of one partition were scored.
+// Rows reports the losses on scored rows of one partition.
 type Rows struct {
 	Partition int
-	// Range says which rows these are: all that the stream has in it, put-aside ones apart.
+	// Range is the range of offsets covered. The event includes all rows in it except bad rows.
 	Range tidemill.Range
 	// Offsets are the rows' offsets, increasing; nil: Range.First, Range.First+1, ….
 	Offsets []int64
-	// Prior is the constant prediction's loss per row. Needed for rows that are new to the
-	// Book; where a row is known its first value stays.
+	// Prior holds the constant baseline's loss on each row. It is required for rows that are new to the Book. A known
+	// row keeps its first value.
 	Prior []float32
-	// Weights of the rows; nil: all weigh 1. One without a weight counts for nothing.
+	// Weights holds the row weights; nil means 1 for all rows. A row with weight 0 is ignored.
 	Weights []float32
-	// Labels of the rows where they are numbers to predict; else nil. With 20 rows whose label is not the usual one, no
-	// few of them decide: the one that more than half had so far, or the class that the constant is right about.
+	// Labels holds the labels of a regression, and is otherwise nil. The test needs 20 rows with a minority label, so
+	// that a few such rows cannot decide. In a regression, the majority label is the value of more than half of the
+	// rows so far. In a classification, it is the class that the baseline predicts.
 	Labels []float32
 	// Losses maps a version to its loss per row. Versions that are not under test, and rows
 	// already scored, are ignored.
 	Losses map[int64][]float32
 }
 
-// ByHand makes a version serve because somebody says so. It skips the evidence, never the
-// mechanical checks.
+// ByHand makes a version the champion on an operator's order. It skips the statistical tests, but never the mechanical
+// checks.
 type ByHand struct {
 	Version   int64
 	Cut       tidemill.Cut
-	Kind      string // promote or rollback
+	Kind      string // KindPromote or KindRollback
 	By, Why   string
 	Mechanics Mechanics
 }
 
-// Fallback makes a former champion serve again because what served since cannot be read any
-// more, or has fallen behind a constant prediction. Like ByHand it skips the evidence, never the mechanical checks.
+// Fallback makes a former champion serve again, because the current one can no longer be read or has fallen behind the
+// constant baseline. Like ByHand, it skips the statistical tests but never the mechanical checks.
 type Fallback struct {
 	Version   int64
 	Cut       tidemill.Cut
@@ -89,35 +95,36 @@ type Fallback struct {
 	Mechanics Mechanics
 }
 
-// Answered says how well rows of one partition were answered, or would have been: what a Line is judged by. A row is answered by the
-// version that was newest when it was asked; one that was there before any version could serve, by the newest that had not
-// learned it.
+// Answered reports the losses on rows of one partition, from which a Line decides. A live row is scored by the version
+// that was newest when the row arrived. A row from before the first version is scored by the newest version that was
+// not trained on it.
 type Answered struct {
 	Partition int
 	Range     tidemill.Range
-	By        int64 // the version that answers them, whoever served
-	Live      bool  // they came when a version could serve
+	By        int64 // the version of the line that scored the rows, whether or not it was serving
+	Live      bool  // the rows arrived after the first version was ready to serve
 	// Updated is true if live updates flow, so that Newest has the losses of By with the last update before each row.
 	Updated bool
-	// Losses by row: of the constant, of By, and of the kept version; nil: there is none, or it has learned the rows.
+	// Prior, Newest and Kept hold each row's loss for the baseline, for By and for the anchor. Kept is nil if there is
+	// no anchor, or if it was trained on the rows.
 	Prior, Newest, Kept []float32
-	// Incomparable: the kept version has no losses because it predicts another label or cannot read these rows.
+	// Incomparable is true if the anchor has no losses because it predicts another label or cannot read these rows.
 	Incomparable bool
-	// Challengers has the losses of versions from outside the line, as far as they have not learned the rows.
+	// Challengers holds the losses of each version from outside the line that was not trained on the rows.
 	Challengers map[int64][]float32
-	// Rivals has the losses of each rival's newest version that has not learned the rows, by the rival's name.
+	// Rivals maps each rival's name to the losses of its newest version that was not trained on the rows.
 	Rivals  map[string][]float32
 	Labels  []float32
-	Weights []float32 // nil: all weigh 1
+	Weights []float32 // row weights; nil means 1 for all rows
 }
 
 // Rivals names the jobs that compete with a Line from now on.
 type Rivals struct{ Names []string }
 
-// Release has the newest version of a Line serve, and the gate decide again, after somebody had chosen another one.
+// Release ends an operator's manual choice: the Line's newest version serves, and the gate decides again.
 type Release struct{ By, Why string }
 
-// End says that no row will come any more: candidates still under test stay held.
+// End reports that no more rows will arrive. Candidates that are still under test are held.
 type End struct{}
 
 func (Offer) event()    {}
@@ -129,7 +136,7 @@ func (Answered) event() {}
 func (Release) event()  {}
 func (Rivals) event()   {}
 
-// byGate is who decided where no person did.
+// byGate is the By of automatic decisions.
 const byGate = "gate"
 
 // Kinds of champion record.
@@ -137,6 +144,6 @@ const (
 	KindGate     = "gate"
 	KindPromote  = "promote"
 	KindRollback = "rollback"
-	KindWithdraw = "withdraw" // a constant answers in the place of the version
-	KindTakeover = "takeover" // by a version from outside the line that proved better
+	KindWithdraw = "withdraw" // the constant baseline serves instead of the version
+	KindTakeover = "takeover" // a version from outside the line has proved better
 )

@@ -3,29 +3,29 @@ package gate
 import "math"
 
 const (
-	blockRows   = 8  // of the first blocks; doubled whenever there are mostBlocks
-	mostBlocks  = 64 // kept
-	leastBlocks = 32 // that tell anything
-	lags        = 8  // blocks that one is taken to go with
-	leastSwings = 5  // times that blocks rise above their mean
-	heavyRows   = 6  // of the rare heavy ones that speak against a lead
-	certain     = 99 // the lead where every block says the same
+	blockRows   = 8  // rows in each block at first; doubles whenever there are mostBlocks blocks
+	mostBlocks  = 64 // number of blocks at which neighbouring blocks are merged in pairs
+	leastBlocks = 32 // minimum number of blocks for an estimate
+	lags        = 8  // number of preceding blocks with which a block may be correlated
+	leastSwings = 5  // minimum number of times that the block sums must rise above their mean
+	heavyRows   = 6  // number of further rare, large adverse rows that a lead must withstand
+	maxLead     = 99 // the lead that is reported if all block sums are equal
 )
 
-// Lead says by how many standard errors one model leads another on a stream of rows. It adds up
-// the differences of their losses in 32 to 63 blocks of equal length, whose spread tells how far the whole sum
-// wanders by chance, however rows depend on their neighbours. It takes constant memory and constant time
-// a row. The zero value is ready to use and belongs to one goroutine.
+// Lead measures by how many standard errors one model leads another on a stream of rows. It sums the differences of
+// their losses in 32 to 63 blocks of equal length. The spread of the block sums estimates the variance of the total,
+// even if neighbouring rows are correlated. Lead uses constant memory, and constant time per row. The zero value is
+// ready to use. It belongs to one goroutine.
 type Lead struct {
 	n             int64
-	sum, sq, cube float64 // of d, d² and d³
+	sum, sq, cube float64 // sums of the differences d, of d² and of d³
 	blocks        [mostBlocks]float64
-	k             int     // full blocks
-	size, in      int64   // rows of a block, and those in the open one
-	open          float64 // its sum
+	k             int     // number of full blocks
+	size, in      int64   // rows per block, and rows in the unfinished block
+	open          float64 // sum of the unfinished block
 }
 
-// Add takes the difference of one row: positive where it speaks for the leader.
+// Add adds the loss difference of one row. A positive d increases the lead.
 func (l *Lead) Add(d float64) {
 	if l.size == 0 {
 		l.size = blockRows
@@ -49,15 +49,15 @@ func (l *Lead) Add(d float64) {
 	}
 }
 
-// N is the number of rows.
+// N returns the number of rows added.
 func (l *Lead) N() int64 { return l.n }
 
-// Whole reports whether the last row has completed a block: the only moments at which it is looked at.
+// Whole reports whether the last row completed a block. The lead is tested only at these points.
 func (l *Lead) Whole() bool { return l.in == 0 && l.n > 0 }
 
-// Errors returns the lead in standard errors, as a normal distribution has them; it is negative for who trails, and 0
-// where it cannot be told. swings counts how often the blocks rose above their mean: below leastSwings one or two bursts
-// decide everything, and the lead is not to be trusted.
+// Errors returns the lead in standard errors of a normal distribution. It is negative if the model trails, and 0 if it
+// cannot be estimated yet. swings counts how often the block sums rose above their mean. With fewer than leastSwings,
+// one or two bursts dominate the sum, and the lead is unreliable.
 func (l *Lead) Errors() (lead float64, swings int) {
 	if l.k < leastBlocks || l.sq == 0 {
 		return 0, 0
@@ -66,7 +66,7 @@ func (l *Lead) Errors() (lead float64, swings int) {
 	sum, variance := l.variance()
 	mean := sum / k
 	if variance < 1e-12*sum*sum {
-		return math.Copysign(certain, sum), leastSwings
+		return math.Copysign(maxLead, sum), leastSwings
 	}
 	if variance == 0 {
 		return 0, 0
@@ -76,7 +76,7 @@ func (l *Lead) Errors() (lead float64, swings int) {
 			swings++
 		}
 	}
-	// What if a few more of the heavy rows had come that are on the other side?
+	// Allow for a few more of the rare, large differences that count against the lead.
 	heavy := max(0, -math.Copysign(l.cube, l.cube*sum)/l.sq)
 	t := max(0, math.Abs(sum)-heavyRows*heavy) / math.Sqrt(variance)
 	return math.Copysign(math.Sqrt((k-1)*math.Log1p(t*t/(k-1))), sum), swings
@@ -89,7 +89,7 @@ func (l *Lead) variance() (sum, variance float64) {
 		sum += v
 	}
 	mean := sum / k
-	var own, all float64 // how blocks vary, and how each goes with those before it
+	var own, all float64 // the blocks' variance without, and with, their autocovariances
 	for j := range lags + 1 {
 		c := 0.0
 		for i := j; i < len(b); i++ {
@@ -118,18 +118,19 @@ func (l *Lead) Margin() (margin float64, ok bool) {
 	return intervalErrors * math.Sqrt(variance*float64(l.n)/float64(l.n-l.in)), true
 }
 
-// looks is the logarithm of how far apart the first and the last looks at a test are, in rows: such that an error
-// probability of 0.01 asks for the 3.4 standard errors that the simulations were made with.
-const looks = 2.42
+// logTestSpan is the logarithm of the ratio between the row counts at the last and the first test of a lead. It is
+// chosen so that an error probability of 0.01 needs 3.4 standard errors, the threshold used in the simulations.
+const logTestSpan = 2.42
 
-// needed returns the standard errors that prove something, with the probability alpha of being wrong however often one
-// looks, rounded up to one decimal. Who looks first after fewer rows than usual (least) looks more often, and needs more.
+// needed returns the lead, in standard errors, that keeps the error probability at alpha under repeated testing. It is
+// rounded up to one decimal. least is the number of rows at the first test; an earlier first test means more tests, and
+// so a higher threshold.
 func needed(alpha float64, least int64) float64 {
-	looks := looks + math.Log(max(1, defaultRows/float64(max(least, provisionalRows))))
+	span := logTestSpan + math.Log(max(1, defaultRows/float64(max(least, provisionalRows))))
 	low, high := 1.0, 10.0
 	for range 24 {
 		z := (low + high) / 2
-		crossing := math.Exp(-z*z/2) / math.Sqrt(2*math.Pi) * ((z-1/z)*looks/2 + 1/z)
+		crossing := math.Exp(-z*z/2) / math.Sqrt(2*math.Pi) * ((z-1/z)*span/2 + 1/z)
 		if crossing > alpha/2 {
 			low = z
 		} else {

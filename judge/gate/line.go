@@ -12,58 +12,60 @@ const (
 	byConstant = iota // the constant baseline
 	byKept            // the anchor: an earlier version of the line, or a challenger that has taken over
 	byNewest          // the newest version of the line
-	answerers
+	numPredictors
 )
 
 // Constants of the rule. docs/design/gate.md has the reasons for them.
 const (
-	lostLimit    = 8     // nats by which an account must pass its own record, at the default gate.alpha
-	mostLimit    = 150   // nats that no limit exceeds, except for Debt
-	updatedLimit = 50    // nats that a line with live updates loses at least before it is replaced
-	lostShare    = 0.002 // share of the baseline's loss between two versions that a takeover by a version needs at least
-	youngRows    = 300   // rows after a takeover in which the record does not delay a withdrawal
+	lostLimit    = 8     // nats by which an account must exceed its own record, at the default gate.alpha
+	mostLimit    = 150   // upper bound on any limit, in nats, apart from the addition for Debt
+	updatedLimit = 50    // minimum loss, in nats, before a line with live updates is replaced
+	lostShare    = 0.002 // minimum lead for a takeover by a version, as a share of the baseline's loss between two versions
+	youngRows    = 300   // number of rows after a takeover during which an account's record does not delay a withdrawal
 	slackShare   = 0.02  // share by which the newest versions may trail an anchor of their own line and still count as equal
-	debtShare    = 0.25  // share of Debt that the line has to save as well, before it replaces the baseline
-	deepDebt     = 25    // limits of Debt from which on the evidence has to hold for one more row
+	debtShare    = 0.25  // share of Debt that the line must also regain before it replaces the baseline
+	deepDebt     = 25    // once Debt is this many times the base limit, the evidence for a takeover must hold for one more row
 	trailLimit   = 30    // nats by which a version may trail its predecessor on the newest rows
-	mostTrailing = 2     // versions in a row that are rejected for trailing; after that the accounts decide
-	leastJudged  = 100   // rows before a version serves
-	leastChanges = 40    // changes of the label before stuck labels are detected
-	leastRun     = 50    // equal labels in a row that may count as stuck
-	runFactor    = 3     // labels are stuck after this many times the longest run so far
+	mostTrailing = 2     // maximum number of consecutive versions that are rejected for trailing; after that the accounts decide
+	leastJudged  = 100   // minimum number of scored rows before a version serves
+	leastChanges = 40    // minimum number of label changes before stuck labels are detected
+	leastRun     = 50    // shortest run of equal labels that can count as stuck
+	runFactor    = 3     // labels are stuck once a run is this many times as long as the longest earlier run
 )
 
-// Line serves a job's newest version for as long as its predecessors, each on the rows that it answered or would have answered, do
-// better than the baseline and the anchor. It judges the line of versions, so a new version needs no test rows of its own.
+// Line serves a job's newest version as long as its predecessors beat the baseline and the anchor, each on the rows
+// that it answered or would have answered. Because the whole line of versions is evaluated, a new version needs no test
+// rows of its own.
 type Line struct {
 	cfg     Config
-	logs    bool // losses are log losses
+	logs    bool // the losses are log losses, not regression errors
 	s       LineState
 	cuts    map[int64]tidemill.Cut // the cuts of the versions that can serve
 	open    *Offer                 // the newest version while it waits for its decision
-	last    int64                  // the version in the newest champion record; 0 if there is none or it is a withdrawal
+	last    int64                  // the version in the newest champion record; 0 if there is no record or it is a withdrawal
 	pending *tidemill.Check        // the evidence for a takeover that has no champion record yet
 	now     means                  // the champion's loss (as Newest) on the newest rows
-	past    means                  // the previous value of now, when that had watchRows rows
+	past    means                  // the value of now when it last reached watchRows rows
 	out     []Outcome
-	tally   tally // the served loss, for Tell
+	tally   tally // losses of the served predictions since the last call of Tell
 
 	leastLimit   float64 // the lowest limit of any account, in nats
 	incomparable bool    // the anchor could not be scored on the last rows
 }
 
-// NewLine returns a Line that continues from the state of the newest decision, which may be nil, and from the champion record in cfg.
-// If they differ the record counts, because the previous judge may have died between the two writes.
+// NewLine returns a Line that resumes from s, the state stored with the newest decision, and from the champion record
+// in cfg. s may be nil. If the two differ, the champion record wins, because the previous judge may have died between
+// the two writes.
 func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	if cfg.Partitions < 1 {
-		return nil, tidemill.Invalid("a gate over %d partitions", "a stream has at least one", cfg.Partitions)
+		return nil, tidemill.Invalid("the gate is configured with %d partitions", "a topic has at least one", cfg.Partitions)
 	}
 	cfg.Gate = withDefaults(cfg.Gate)
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
 		l.s = *s
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
-		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has grown
+		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
 			l.s.Counted = append(l.s.Counted, 0)
 		}
 	}
@@ -77,7 +79,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 		l.s.Kept, l.s.ByHand = c, true
 		l.serve(byKept)
 	case c == l.version(), l.s.Serves == byNewest && l.s.Newest > c:
-		// The newest is put forward once more where no record says yet that it serves.
+		// The state stands. If the newest version has no champion record yet, it will be offered again.
 	case c == 0:
 		l.serve(byConstant)
 	case c == l.s.Newest:
@@ -99,7 +101,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	switch e := e.(type) {
 	case Offer:
 		if err = l.offer(&e); err == nil {
-			l.settle()
+			l.announcePending()
 		}
 	case Answered:
 		err = l.answered(&e)
@@ -110,7 +112,7 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 	case Rivals:
 		l.setRivals(e.Names)
 	case ByHand:
-		err = l.choose(e, e.Kind+" by hand: the gate's tests were skipped")
+		err = l.choose(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
 		err = l.choose(ByHand{e.Version, e.Cut, KindRollback, byGate, e.Why, e.Mechanics}, "it has served before, so it was not tested again")
 	case Release:
@@ -146,14 +148,15 @@ func (l *Line) version() int64 {
 // Champion implements Rule.
 func (l *Line) Champion() Serving { return l.serving(l.version()) }
 
-// Anchor implements Rule: it is the kept version.
+// Anchor implements Rule. It returns LineState.Kept.
 func (l *Line) Anchor() Serving { return l.serving(l.s.Kept) }
 
-// SetAnchorOutside says whether the anchor is an import, a rival's version or a version of an earlier job. The newest versions must be
-// strictly better than such an anchor to replace it. The caller uses it after NewLine, ByHand and Fallback.
+// SetAnchorOutside records whether the anchor is an import, a rival's version or a version of an earlier job. The
+// newest versions must be strictly better than such an anchor to replace it. The caller uses it after NewLine, ByHand
+// and Fallback.
 func (l *Line) SetAnchorOutside(outside bool) {
 	s := &l.s
-	if outside && s.Steps == 0 && s.Judged > 0 && s.Serves == byKept { // an earlier release has not stored the lead by which it won
+	if outside && s.Steps == 0 && s.Judged > 0 && s.Serves == byKept { // earlier releases did not store the lead by which the anchor took over
 		s.Record[byNewest], s.High[byNewest] = mostLimit, mostLimit
 	}
 	s.Outside = outside
@@ -165,10 +168,10 @@ func (l *Line) ByHand() bool { return l.s.ByHand }
 // Frozen reports whether the baseline or the anchor serves. The anchor gets no live updates, even if it is the newest version.
 func (l *Line) Frozen() bool { return l.s.Serves != byNewest }
 
-// Newest is the head of the line, whether it serves or not.
+// Newest returns the line's newest version, whether or not it serves.
 func (l *Line) Newest() Serving { return l.serving(l.s.Newest) }
 
-// Answering lists the versions that can answer from now on.
+// Answering lists the versions that may still have to serve: the newest, the anchor, and the fallback for stuck labels.
 func (l *Line) Answering() []int64 {
 	out := []int64{l.s.Newest, l.s.Kept, l.s.Label.Before}
 	slices.Sort(out)
@@ -179,16 +182,16 @@ func (l *Line) Answering() []int64 {
 	return out
 }
 
-// Unit returns what a row's loss is multiplied by to be in nats, as Offer.Worse has them.
+// Unit returns the factor that converts the loss on a row with this weight to nats, the unit of Offer.Worse.
 func (l *Line) Unit(weight float64) float64 { return l.s.Units.unit(weight, l.logs) }
 
-// Counted returns, by partition, where the live rows begin that no account has yet; nil: no version has come.
+// Counted returns the cut up to which live rows have been added to the accounts. It is nil before the first version.
 func (l *Line) Counted() tidemill.Cut { return l.s.Counted }
 
-// Began returns, by partition, where the rows began that a version could answer.
+// Began returns the end of the topic at the time the first version was ready to serve.
 func (l *Line) Began() tidemill.Cut { return l.s.Began }
 
-// Caught reports whether the versions have come to the end of the rows that were there before the job.
+// Caught reports whether the versions have reached the end of the initial backlog.
 func (l *Line) Caught() bool { return l.s.Caught }
 
 func (l *Line) serving(version int64) Serving {
@@ -215,7 +218,7 @@ func (l *Line) offer(e *Offer) error {
 		l.s.Began = l.s.Counted.Clone()
 	}
 	v, reason, checks := Decide(mechanical(l.cfg.Gate), Facts{Mechanics: e.Mechanics})
-	checks = checks[:len(checks)-1] // the last would be evidence
+	checks = checks[:len(checks)-1] // drop the placeholder for the statistical tests
 	switch {
 	case v.Decision != tidemill.Published:
 		l.decide(e.Version, v.Decision, reason, checks)
@@ -235,13 +238,13 @@ func (l *Line) offer(e *Offer) error {
 		l.s.Present = e.Present
 		l.s.History.offered(e)
 		if l.s.Label.Stands {
-			l.decide(e.Version, tidemill.Rejected, l.standingStill(), checks)
+			l.decide(e.Version, tidemill.Rejected, l.stuckReason(), checks)
 			return nil
 		}
 		worse := trailing(e.Worse)
 		if l.s.Newest != 0 && worse >= trailLimit && l.s.Held < mostTrailing {
 			l.s.Held++
-			l.decide(e.Version, tidemill.Rejected, l.trails(e, worse), append(checks, l.beside(e, Failed)))
+			l.decide(e.Version, tidemill.Rejected, l.trailingReason(e, worse), append(checks, l.predecessorCheck(e, Failed)))
 			return nil
 		}
 		if l.open != nil {
@@ -259,32 +262,35 @@ func (l *Line) offer(e *Offer) error {
 	}
 	if l.s.Serves == byNewest && l.pending == nil {
 		routine := l.last != 0
-		l.publish(l.joins())
+		l.publish(l.routineReason())
 		l.out[len(l.out)-1].Routine = routine
 	}
 	return nil
 }
 
-// settle announces a takeover that happened while rows from before the job were counted. No client was answered meanwhile.
-func (l *Line) settle() {
+// announcePending records a takeover that happened while the initial backlog was scored. No client was served during
+// that time.
+func (l *Line) announcePending() {
 	switch {
 	case l.last == l.version() || l.s.ByHand:
 	case l.pending != nil:
 		l.announce(l.last, *l.pending)
-	default: // a restart has found the champion record behind the state
-		l.announce(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.joins()})
+	default: // after a restart, the champion record is older than the state
+		l.announce(l.last, tidemill.Check{Name: CheckLine, Status: Passed, Detail: l.routineReason()})
 	}
 	l.pending = nil
 }
 
-// judgeWhole lets the newest version serve if the line did better than the baseline and the champion over all rows from before the job.
-// The accounts forget earlier gains, so they alone would leave an old version serving after a few bad rows at the end of a table.
+// judgeWhole lets the newest version serve if the line beat the baseline and the champion over the whole initial
+// backlog. The accounts forget earlier gains, so they alone would leave an old version serving after a few bad rows at
+// the end of a table.
 //
-// The two worst versions are left out of that record if most versions beat the baseline, and the newest one beats it on the last rows.
-// A burst of new labels costs the version before it much, and says nothing against a version that has learned the burst.
+// The two worst versions are left out of the total if most versions beat the baseline, and the newest one beats it on
+// the last rows. A burst of new labels gives the preceding version a high loss, but is no evidence against a version
+// that has learned the burst.
 func (l *Line) judgeWhole() {
 	s := &l.s
-	if l.reviewVeto(); s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || s.Judged < l.least() || l.open == nil {
+	if l.reviewVeto(); s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || s.Judged < l.minJudged() || l.open == nil {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
@@ -300,8 +306,9 @@ func (l *Line) judgeWhole() {
 	}
 }
 
-// judgeFrozen lets the newest version of a job with the delay forever serve, if the versions lead in the headline figure. The accounts
-// compare a version with a baseline that learns from each row. A client of such a job would get a baseline that learns no more either.
+// judgeFrozen lets the newest version of a job with the delay forever serve, if the versions beat the baseline in the
+// served loss. The accounts compare a version with a baseline that learns from each row. A client of such a job would
+// get a baseline that has stopped learning too.
 func (l *Line) judgeFrozen() {
 	m := l.s.Figures.Fresh.means()
 	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.baseLimit() {
@@ -311,16 +318,16 @@ func (l *Line) judgeFrozen() {
 	}
 }
 
-// announce makes the decision and the champion record for a takeover from version was.
+// announce emits the decision and the champion record for a takeover. was is the version that served before.
 func (l *Line) announce(was int64, evidence tidemill.Check) {
 	switch why := evidence.Detail; l.s.Serves {
 	case byConstant:
 		l.decide(was, tidemill.Rejected, "withdrawn: "+why, []tidemill.Check{evidence})
 		l.out[len(l.out)-1].Decision.Withdrawn = true
-		l.crown(KindWithdraw, was, l.s.Kept, why)
+		l.addChampionRecord(KindWithdraw, was, l.s.Kept, why)
 	case byKept:
 		l.decide(l.s.Kept, tidemill.Published, why, []tidemill.Check{evidence})
-		l.crown(KindRollback, l.s.Kept, l.s.Kept, why)
+		l.addChampionRecord(KindRollback, l.s.Kept, l.s.Kept, why)
 	case byNewest:
 		l.publish(why)
 		checks := l.out[len(l.out)-1].Decision.Evidence
@@ -328,7 +335,7 @@ func (l *Line) announce(was int64, evidence tidemill.Check) {
 	}
 }
 
-// publish says that the newest version serves.
+// publish emits the decision and the champion record that make the newest version serve.
 func (l *Line) publish(why string) {
 	l.decide(l.s.Newest, tidemill.Published, why, l.evidence(Passed))
 	l.open = nil
@@ -336,18 +343,18 @@ func (l *Line) publish(why string) {
 	if anchor == 0 {
 		anchor = l.s.Newest
 	}
-	l.crown(KindGate, l.s.Newest, anchor, why)
+	l.addChampionRecord(KindGate, l.s.Newest, anchor, why)
 }
 
-// crown gives the last decision its champion record.
-func (l *Line) crown(kind string, version, anchor int64, why string) {
+// addChampionRecord attaches a champion record to the last decision.
+func (l *Line) addChampionRecord(kind string, version, anchor int64, why string) {
 	l.out[len(l.out)-1].Champion = &tidemill.Champion{
 		Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why, Frozen: kind == KindGate && l.s.Label.Stands,
 	}
 	l.last = l.version()
 }
 
-// evidence lists the checks of the newest version. Those of its files are with its first decision.
+// evidence lists the checks of the newest version. The mechanical checks are included only in its first decision.
 func (l *Line) evidence(status string) []tidemill.Check {
 	if l.open == nil {
 		return []tidemill.Check{l.lineCheck(status)}
@@ -355,7 +362,7 @@ func (l *Line) evidence(status string) []tidemill.Check {
 	_, _, checks := Decide(mechanical(l.cfg.Gate), Facts{Mechanics: l.open.Mechanics})
 	checks = append(checks[:len(checks)-1], l.lineCheck(status))
 	if len(l.open.Worse) > 0 {
-		checks = append(checks, l.beside(l.open, Passed))
+		checks = append(checks, l.predecessorCheck(l.open, Passed))
 	}
 	return checks
 }
@@ -366,14 +373,14 @@ func (l *Line) decide(version int64, decision, reason string, checks []tidemill.
 	}})
 }
 
-// supersede closes the newest version, which never served, for a newer one.
+// supersede marks the undecided newest version, which never served, as superseded by a newer one.
 func (l *Line) supersede(by int64) {
 	if l.s.Serves == byNewest {
 		l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before this one served", l.evidence(Passed))
 		l.open = nil
 		return
 	}
-	l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before this job's versions were allowed to serve: "+l.missing(), l.evidence(Missing))
+	l.decide(l.open.Version, tidemill.Superseded, "version "+number(by)+" arrived before the job had passed the gate: "+l.waitReason(), l.evidence(Missing))
 	l.open = nil
 }
 
@@ -388,7 +395,7 @@ func (l *Line) forget() {
 
 // choose makes a version serve without a test. If an operator chose it, it serves until Release.
 func (l *Line) choose(e ByHand, instead string) error {
-	o, err := chosen(&l.cfg, e, instead)
+	o, err := untestedOutcome(&l.cfg, e, instead)
 	if err != nil {
 		return err
 	}
@@ -406,13 +413,13 @@ func (l *Line) choose(e ByHand, instead string) error {
 	return nil
 }
 
-// release returns control to the gate, and lets the newest version serve. An anchor from outside the line is given up, and challengers
-// have to prove themselves anew: otherwise they would undo the order at once.
+// release returns control to the gate, and lets the newest version serve. It drops an anchor from outside the line and
+// restarts the challengers' comparisons, because they would otherwise undo the order at once.
 func (l *Line) release(e Release) error {
 	s := &l.s
 	switch {
 	case e.By == "" || e.Why == "":
-		return tidemill.Invalid("a promote without who or why", "both are recorded")
+		return tidemill.Invalid("a promote needs a user name and a reason", "both are recorded")
 	case s.Newest == 0 && s.Serves != byKept:
 		return tidemill.Invalid("the job of model %s has made no version that passed its checks", "promote a version by its number", l.cfg.Model)
 	}
@@ -422,7 +429,7 @@ func (l *Line) release(e Release) error {
 	if s.Newest == 0 {
 		why := e.Why + " (the gate decides again; this version serves until the job makes a better one)"
 		l.decide(s.Kept, tidemill.Published, why, []tidemill.Check{l.lineCheck(Missing)})
-		l.crown(KindTakeover, s.Kept, s.Kept, why) // a record by the gate, so that a restart does not take it for a manual choice
+		l.addChampionRecord(KindTakeover, s.Kept, s.Kept, why) // the record is by the gate, so that a restart does not treat it as a manual choice
 		l.out[len(l.out)-1].Decision.By = e.By
 		return nil
 	}
@@ -440,37 +447,38 @@ func (l *Line) release(e Release) error {
 func (l *Line) end() {
 	if !l.s.Caught {
 		l.judgeWhole()
-		l.settle()
+		l.announcePending()
 	}
 	l.s.Caught = true
 	for _, c := range l.s.single() {
-		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.compared(&c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing)})
+		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.comparisonSummary(&c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing)})
 	}
 	if l.open != nil {
-		l.decide(l.open.Version, tidemill.Held, l.missing()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
+		l.decide(l.open.Version, tidemill.Held, l.waitReason()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
 		l.open = nil
 	}
 }
 
-// Standings implements Rule: the newest version of the line may wait, and those from outside it.
+// Standings implements Rule. It lists the challengers that are single versions, and the line's newest version if it is
+// undecided.
 func (l *Line) Standings() []Standing {
 	var out []Standing
 	for _, c := range l.s.single() {
-		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.compared(&c), Checks: []tidemill.Check{c.check(Missing)}})
+		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.comparisonSummary(&c), Checks: []tidemill.Check{c.check(Missing)}})
 	}
 	if l.open != nil {
-		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.missing(), Checks: []tidemill.Check{l.lineCheck(Missing)}})
+		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.waitReason(), Checks: []tidemill.Check{l.lineCheck(Missing)}})
 	}
 	return out
 }
 
-// Pending returns the newest version of the line and the evidence that it lacks, or 0 if it serves. Unlike Standings, it includes a version
-// that was held at the end of its job: the line still scores it on new rows.
+// Pending returns the line's newest version and the evidence that it lacks, or 0 if that version serves. Unlike
+// Standings, it includes a version that was held at the end of its job, because the line still scores it on new rows.
 func (l *Line) Pending() (version int64, reason string) {
 	if l.s.Newest == 0 || l.s.Serves == byNewest || l.s.Serves == byKept && l.s.Kept == l.s.Newest {
 		return 0, ""
 	}
-	return l.s.Newest, l.missing()
+	return l.s.Newest, l.waitReason()
 }
 
 // Stuck reports whether the labels look stuck.
@@ -479,10 +487,10 @@ func (l *Line) Stuck() bool { return l.s.Label.Stands }
 // Watch implements Rule.
 func (l *Line) Watch() string {
 	if l.s.Label.Stands {
-		return l.standingStill()
+		return l.stuckReason()
 	}
 	if l.s.History.Rows > 0 && !l.s.ByHand {
-		return l.heldBack()
+		return l.historyReason()
 	}
 	return ""
 }

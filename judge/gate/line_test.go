@@ -22,7 +22,7 @@ func newTestLine(t *testing.T, cfg Config, s *LineState) *Line {
 	return l
 }
 
-// offered puts a version to l whose losses were as good as those of the one before it, unless worse says otherwise.
+// offered offers a version to l. Its losses equal those of its predecessor, unless worse gives differences.
 func offered(t *testing.T, l *Line, version int64, worse ...float64) []Outcome {
 	t.Helper()
 	outs, err := l.Step(Offer{Version: version, Cut: tidemill.Cut{0}, Last: true, Mechanics: fine, Worse: worse})
@@ -32,9 +32,9 @@ func offered(t *testing.T, l *Line, version int64, worse ...float64) []Outcome {
 	return outs
 }
 
-var fine = Mechanics{Integrity: well, Finite: well, Loads: well, ParityRows: 1}
+var fine = Mechanics{Integrity: passedCheck, Finite: passedCheck, Loads: passedCheck, ParityRows: 1}
 
-// rows has l count n live rows with the same losses, whose labels take turns.
+// rows makes l count n live rows with equal losses and alternating labels.
 func rows(t *testing.T, l *Line, n int, constant, newest, kept float32) (outs []Outcome) {
 	t.Helper()
 	for range n {
@@ -55,7 +55,7 @@ func rows(t *testing.T, l *Line, n int, constant, newest, kept float32) (outs []
 	return outs
 }
 
-// One step of a line's life after the other, with what is said at each.
+// TestLine walks through the stages of a line, and checks the decisions at each.
 func TestLine(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	says := func(outs []Outcome, want ...string) {
@@ -85,16 +85,16 @@ func TestLine(t *testing.T) {
 	if s := l.Standings(); len(s) != 1 || !strings.Contains(s[0].Reason, "0 labelled rows have arrived") {
 		t.Errorf("%+v", s)
 	}
-	says(rows(t, l, 99, 0.7, 0.4, 0)) // it is far ahead, and too few rows were judged
+	says(rows(t, l, 99, 0.7, 0.4, 0)) // the version is far ahead, but too few rows have been scored
 	serves(0)
 	says(rows(t, l, 1, 0.7, 0.4, 0), "published gate")
 	serves(1)
 	says(offered(t, l, 2), "published gate")
 	serves(2)
-	says(offered(t, l, 3, 20, 20, 20, 20, 20), "rejected") // without the three heaviest rows it trails by 40 nats
+	says(offered(t, l, 3, 20, 20, 20, 20, 20), "rejected") // without its three worst rows, the version trails by 40 nats
 	serves(2)
 	says(rows(t, l, 50, 0.7, 0.4, 0.5))
-	says(rows(t, l, 50, 0.7, 0.8, 0.4), "published rollback") // of the newest and the constant the kept one is ahead
+	says(rows(t, l, 50, 0.7, 0.8, 0.4), "published rollback") // the anchor beats both the newest version and the baseline
 	serves(1)
 	says(offered(t, l, 4))
 	serves(1)
@@ -108,7 +108,7 @@ func TestLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	says(outs, "published promote")
-	says(rows(t, l, 200, 0.7, 0.1, 0.9)) // a person's choice stays
+	says(rows(t, l, 200, 0.7, 0.1, 0.9)) // an operator's choice is not overridden
 	says(offered(t, l, 6))
 	serves(2)
 	if s := l.Standings(); len(s) != 1 || !strings.Contains(s[0].Reason, "--newest") {
@@ -127,13 +127,14 @@ func TestLine(t *testing.T) {
 	}
 }
 
-// Rows that were there before the job count in hindsight: the version that knows them all serves at the end, or nothing does.
+// The initial backlog is scored in hindsight. At its end either the version that was trained on all of it serves, or
+// none does.
 func TestHindsight(t *testing.T) {
 	for _, c := range []struct {
 		newest float32
 		serves int64
 		says   string
-	}{{0.5, 10, "newest version of a job whose versions have passed the gate"}, {0.7, 0, "no evidence yet"}} {
+	}{{0.5, 10, "the job has passed the gate"}, {0.7, 0, "no evidence yet"}} {
 		l := newTestLine(t, Config{}, nil)
 		for v := int64(1); v <= 10; v++ {
 			if v > 1 {
@@ -165,13 +166,14 @@ func TestHindsight(t *testing.T) {
 	}
 }
 
-// Labels that stand still say nothing: what was learned since they do is taken back, and the next label ends it.
+// Stuck labels are no evidence. The line returns to the version from before the run, and resumes at the next different
+// label.
 func TestLabelsThatStandStill(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	offered(t, l, 1)
 	rows(t, l, 200, 0.7, 0.4, 0.5)
 	sameLabels(t, l, 10)
-	offered(t, l, 2) // has learned some of them
+	offered(t, l, 2) // this version was trained on some of the stuck labels
 	if l.Champion().Version != 2 || l.Watch() != "" {
 		t.Fatalf("version %d serves, %q", l.Champion().Version, l.Watch())
 	}
@@ -230,8 +232,8 @@ func TestStuckLabelsFreezeTheChampion(t *testing.T) {
 	}
 }
 
-// A Line that goes on from its stored state, after any step, decides the same; and each time that the line takes over it loses at most
-// 8 nats more than it has ever recovered from, and two rows, against the constant.
+// A Line that resumes from its stored state after any step makes the same decisions. After each takeover, the line's
+// loss against the baseline is at most 8 nats plus two rows above the largest loss from which it has recovered before.
 func TestLineRestarts(t *testing.T) {
 	seed := testrun.Seed(t)
 	g := rand.New(rand.NewPCG(seed, 1))
@@ -257,7 +259,7 @@ func TestLineRestarts(t *testing.T) {
 			if err := json.Unmarshal(stored, &s); err != nil {
 				t.Fatal(err)
 			}
-			// The newest waits once more where it did.
+			// If the newest version was undecided before the restart, it is undecided again.
 			open, champion := b.open, b.Champion()
 			b = newTestLine(t, Config{Champion: champion, Anchor: b.Anchor(), ByHand: s.ByHand}, &s)
 			b.open = open
@@ -294,7 +296,7 @@ func TestLineRestarts(t *testing.T) {
 	}
 }
 
-// A loss that is not finite counts as very large and spoils no account.
+// A non-finite loss counts as a very large loss, and does not corrupt any account.
 func TestLossesThatAreNotFinite(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	offered(t, l, 1)

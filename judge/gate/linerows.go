@@ -8,7 +8,7 @@ func (l *Line) answered(e *Answered) error {
 	n := len(e.Labels)
 	if e.Partition < 0 || e.Partition >= l.cfg.Partitions || e.By == 0 || len(e.Prior) != n || len(e.Newest) != n ||
 		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n {
-		return tidemill.Invalid("%d rows of partition %d answered by version %d with losses of %d, %d and %d", "give one of each row",
+		return tidemill.Invalid("got %d rows of partition %d for version %d, but %d baseline losses, %d losses of that version and %d of the anchor", "give one per row",
 			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
 	}
 	l.incomparable = e.Incomparable
@@ -17,7 +17,7 @@ func (l *Line) answered(e *Answered) error {
 			l.s.Counted = append(l.s.Counted, make(tidemill.Cut, e.Partition+1-len(l.s.Counted))...)
 		}
 		if e.Range.First < l.s.Counted[e.Partition] {
-			return tidemill.Invalid("rows %v of partition %d were counted up to %d", "each row counts once", e.Range, e.Partition, l.s.Counted[e.Partition])
+			return tidemill.Invalid("got rows %v of partition %d, which is already counted up to offset %d", "pass each row once", e.Range, e.Partition, l.s.Counted[e.Partition])
 		}
 		l.s.Counted[e.Partition] = e.Range.Next
 	}
@@ -32,11 +32,11 @@ func (l *Line) answered(e *Answered) error {
 		unit := l.s.Units.unit(weight, l.logs)
 		l.s.Units.learn(weight, prior)
 		nats := func(loss float32) float64 { return inNats(loss, prior, unit) }
-		loss := [answerers]float64{byConstant: unit * prior, byNewest: nats(e.Newest[i])}
+		loss := [numPredictors]float64{byConstant: unit * prior, byNewest: nats(e.Newest[i])}
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
 		}
-		if l.stands(e.Labels[i], e.Live) {
+		if l.detectStuck(e.Labels[i], e.Live) {
 			continue
 		}
 		if l.report(e, i, weight, prior, unit); unit > 0 {
@@ -45,7 +45,7 @@ func (l *Line) answered(e *Answered) error {
 				l.tally.add(weight, loss[who]/unit, prior)
 			}
 			if e.Live && l.s.Serves != byConstant && (l.s.Serves != byKept || e.Kept != nil) {
-				l.watch(weight, loss[l.s.Serves]/unit, prior)
+				l.addRecent(weight, loss[l.s.Serves]/unit, prior)
 			}
 		}
 		if who := l.s.Serves; len(l.s.Challengers) > 0 && (who != byKept || e.Kept != nil) {
@@ -65,22 +65,24 @@ func weightOf(weights []float32, row int) float64 {
 	return float64(weights[row])
 }
 
-// inNats converts a row's loss to nats, and limits it to wild more than the baseline's loss, prior.
+// inNats converts a row's loss to nats. The result is at most maxExcess above prior, the baseline's loss.
 func inNats(loss float32, prior, unit float64) float64 {
 	if x := float64(loss); finite(x) {
-		return min(unit*x, unit*prior+wild)
+		return min(unit*x, unit*prior+maxExcess)
 	}
-	return unit*prior + wild
+	return unit*prior + maxExcess
 }
 
-// baseLimit is the lead that a version needs at least to take over. It keeps takeovers rare where rows come fast.
+// baseLimit returns the minimum lead that a version needs to take over. It grows with the stream's rate, to keep
+// takeovers rare.
 func (l *Line) baseLimit() float64 {
 	return max(l.leastLimit, min(mostLimit, lostShare*max(l.s.Since, l.s.Between)))
 }
 
-// limit is the lead that predictor a needs to replace the champion. If a version serves, the account has to pass its own record: a sum
-// that chance has produced on this stream before is no evidence. A line with live updates gets more room, because it learns from the
-// rows that count against it and has usually recovered before a replacement could help.
+// limit returns the lead that predictor a needs to replace the champion. If a version serves, the account must exceed
+// its own record, because a sum that chance has produced on this stream before is no evidence. A line with live updates
+// gets a higher limit: it learns from the rows that count against it, and has usually recovered before a replacement
+// could help.
 func (l *Line) limit(a int) float64 {
 	s := &l.s
 	record := min(mostLimit, l.leastLimit+s.Record[a])
@@ -99,16 +101,17 @@ func (l *Line) limit(a int) float64 {
 	return max(least, record)
 }
 
-// least is how many rows are judged before a version serves.
-func (l *Line) least() int64 {
+// minJudged returns the number of rows that must be scored before a version serves.
+func (l *Line) minJudged() int64 {
 	if l.cfg.Gate.MinExamples > defaultRows {
 		return l.cfg.Gate.MinExamples
 	}
 	return leastJudged
 }
 
-// count adds a row's losses, in nats, to the accounts, and carries out a takeover if one is due. unit is the factor that made them nats.
-func (l *Line) count(loss [answerers]float64, weight, unit float64, e *Answered) {
+// count adds a row's losses, in nats, to the accounts, and carries out a takeover if one is due. unit is the factor
+// that converted the losses to nats.
+func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answered) {
 	s := &l.s
 	s.Judged++
 	s.Since += loss[byConstant]
@@ -129,11 +132,11 @@ func (l *Line) count(loss [answerers]float64, weight, unit float64, e *Answered)
 	s.Ahead = max(-mostLimit, min(mostLimit, s.Ahead+loss[byConstant]-loss[byNewest]))
 	next, most := s.Serves, 0.0
 	for a := range loss {
-		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.hides(e.By) {
+		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.precedes(e.By) {
 			continue
 		}
 		l.account(a, &loss, weight, unit)
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.least() && !s.vetoed(a) {
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.minJudged() && !s.vetoed(a) {
 			next, most = a, lost.Sum
 		}
 	}
@@ -166,7 +169,7 @@ func (l *Line) count(loss [answerers]float64, weight, unit float64, e *Answered)
 }
 
 // account adds the champion's excess loss over predictor a to their account.
-func (l *Line) account(a int, loss *[answerers]float64, weight, unit float64) {
+func (l *Line) account(a int, loss *[numPredictors]float64, weight, unit float64) {
 	s := &l.s
 	excess := loss[s.Serves] - loss[a]
 	// Two versions of a converged model are about equal. Without slack their account would be a random walk, which reaches any limit.
@@ -192,7 +195,7 @@ func (l *Line) account(a int, loss *[answerers]float64, weight, unit float64) {
 	}
 }
 
-// setAnchor makes a version the anchor, or with 0 gives the anchor up.
+// setAnchor makes a version the anchor. Version 0 removes the anchor.
 func (l *Line) setAnchor(version int64) {
 	s := &l.s
 	if version != s.Kept {
@@ -203,32 +206,32 @@ func (l *Line) setAnchor(version int64) {
 	l.forget()
 }
 
-// serve makes a predictor the champion and restarts the accounts. A withdrawal shows that the stream has changed, so it clears the
-// records. Until then, the anchor needs a larger lead for each takeover than for its last.
+// serve makes a predictor the champion and restarts the accounts. A withdrawal shows that the stream has changed, so it
+// clears the accounts' records. Until then, each rollback to the anchor needs a larger lead than the previous one.
 func (l *Line) serve(who int) {
 	s := &l.s
 	switch who {
 	case byConstant:
-		s.Record = [answerers]float64{}
+		s.Record = [numPredictors]float64{}
 	case byKept:
 		s.Record[byKept] = max(s.Record[byKept], s.High[byKept])
 	case byNewest:
 		s.Record[byNewest], s.History = 0, history{}
 	}
-	for a := range answerers {
+	for a := range numPredictors {
 		s.clearLost(a)
 	}
 	s.Serves, s.High, s.Parked.High, s.Ahead, s.Means = who, s.Record, s.Record, 0, means{}
 	l.now, l.past = means{}, means{}
 }
 
-// stands reports whether the labels are stuck. When they become so, the line returns to the version from before that, because an outage
-// of labels misleads the learner and the gate alike.
-func (l *Line) stands(label float32, live bool) bool {
+// detectStuck adds a label to the detector, and reports whether the labels are stuck. When they become stuck, the line
+// returns to the version from before the run, because an outage of labels misleads both the learner and the gate.
+func (l *Line) detectStuck(label float32, live bool) bool {
 	s, b := &l.s, &l.s.Label
 	if label != b.Last || b.Changes == 0 {
 		if b.Stands {
-			b.Run /= 2 // so that a run of this length counts as stuck again
+			b.Run /= 2 // halved so that another run of this length counts as stuck too
 		}
 		b.Longest = max(b.Longest, b.Run)
 		b.Last, b.Run, b.Before, b.Stands = label, 0, s.Newest, false
@@ -242,7 +245,7 @@ func (l *Line) stands(label float32, live bool) bool {
 	was := l.version()
 	if b.Before != 0 && b.Before != s.Newest {
 		if l.open != nil {
-			l.decide(l.open.Version, tidemill.Rejected, l.standingStill(), l.evidence(Missing))
+			l.decide(l.open.Version, tidemill.Rejected, l.stuckReason(), l.evidence(Missing))
 			l.open = nil
 		}
 		s.Newest = b.Before
@@ -251,17 +254,17 @@ func (l *Line) stands(label float32, live bool) bool {
 	if s.Kept > s.Newest && !s.ByHand {
 		l.setAnchor(s.Newest)
 	}
-	s.Lost, s.Stretch, s.Saved, s.Parked, s.High = [answerers]Account{}, [answerers]stretch{}, Account{}, accounts{}, s.Record
-	// A version that goes on serving needs a record too, which removes its live updates.
+	s.Lost, s.Stretch, s.Saved, s.Parked, s.High = [numPredictors]Account{}, [numPredictors]stretch{}, Account{}, accounts{}, s.Record
+	// If the same version keeps serving, it still needs a new champion record, which removes its live updates.
 	updated := live && s.Serves == byNewest && !s.ByHand && l.open == nil && l.last == was
 	if now := l.version(); now != 0 && (now != was || updated) {
-		l.publish(l.standingStill())
+		l.publish(l.stuckReason())
 	}
 	return true
 }
 
-// watch adds a row to the champion's recent loss.
-func (l *Line) watch(weight, own, constant float64) {
+// addRecent adds a row to the champion's recent loss.
+func (l *Line) addRecent(weight, own, constant float64) {
 	if l.now.Rows >= watchRows {
 		l.past, l.now = l.now, means{}
 	}
@@ -271,9 +274,9 @@ func (l *Line) watch(weight, own, constant float64) {
 // Live implements Rule.
 func (l *Line) Live() (Reign, bool) {
 	m := l.now
-	if m.Rows < leastTold {
+	if m.Rows < minReportRows {
 		m = l.past
 	}
 	version := l.version()
-	return Reign{Version: version, Rows: m.Rows, Loss: m.Newest, Constant: m.Constant}, m.Rows >= leastTold && version != 0
+	return Reign{Version: version, Rows: m.Rows, Loss: m.Newest, Constant: m.Constant}, m.Rows >= minReportRows && version != 0
 }

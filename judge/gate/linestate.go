@@ -6,47 +6,50 @@ import "github.com/tidemill/tidemill"
 // fields that they do not know, and a missing field is a valid zero.
 type LineState struct {
 	Serves int   `json:"serves"`
-	Newest int64 `json:"newest"`         // the head of the line, whether it serves or not
+	Newest int64 `json:"newest"`         // the line's newest version, whether or not it serves
 	Kept   int64 `json:"kept,omitempty"` // the anchor, which takes over if the newest versions fall behind it
 	// Outside is true if the anchor is not a version of this line.
 	Outside bool `json:"outside,omitempty"`
 	ByHand  bool `json:"by_hand,omitempty"`
-	// Began is where the topic ended when the first version could serve.
+	// Began is the end of the topic at the time the first version was ready to serve.
 	Began tidemill.Cut `json:"began,omitempty"`
 	// Counted is the cut up to which live rows are in the accounts.
 	Counted tidemill.Cut `json:"counted"`
-	// Caught is true once the versions have reached the end of the rows from before the job.
+	// Caught is true once the versions have reached the end of the initial backlog.
 	Caught bool  `json:"caught,omitempty"`
-	Held   int   `json:"held,omitempty"`  // versions since Newest that were rejected for trailing it
-	Judged int64 `json:"judged"`          // rows in the accounts
-	Steps  int64 `json:"steps,omitempty"` // steps that have led to decisions
+	Held   int   `json:"held,omitempty"`  // number of versions after Newest that were rejected for trailing it
+	Judged int64 `json:"judged"`          // number of rows added to the accounts
+	Steps  int64 `json:"steps,omitempty"` // number of steps that have produced decisions
 
 	// Lost is the champion's excess loss over each other predictor, and Stretch describes the rows in each of these accounts. Saved is
 	// the anchor's excess loss over the newest versions.
-	Lost    [answerers]Account `json:"lost"`
-	Stretch [answerers]stretch `json:"stretch,omitzero"`
-	Saved   Account            `json:"saved,omitzero"`
+	Lost    [numPredictors]Account `json:"lost"`
+	Stretch [numPredictors]stretch `json:"stretch,omitzero"`
+	Saved   Account                `json:"saved,omitzero"`
 	// High is the highest sum that each account in Lost has had while a version served. Record is the highest from which it has
 	// returned to 0.
-	High   [answerers]float64 `json:"high,omitzero"`
-	Record [answerers]float64 `json:"record,omitzero"`
-	// Updated says whether Lost, Stretch, Saved and High count rows that were scored with live updates. Parked has them for the other kind
-	// of row.
+	High   [numPredictors]float64 `json:"high,omitzero"`
+	Record [numPredictors]float64 `json:"record,omitzero"`
+	// Updated is true if Lost, Stretch, Saved and High currently count rows that were scored with live updates. Parked
+	// holds the same fields for the other kind of row.
 	Updated bool     `json:"updated,omitempty"`
 	Parked  accounts `json:"parked,omitzero"`
 	// Ahead is the lead of the newest versions over the baseline since the last takeover, held within ±mostLimit.
 	Ahead float64 `json:"ahead,omitempty"`
-	// Whole is each predictor's excess loss over the newest versions, on all rows from before the job. Parts splits the baseline's by version.
-	Whole [answerers]float64 `json:"whole"`
-	Parts parts              `json:"parts,omitzero"`
+	// Whole is each predictor's excess loss over the newest versions, on the whole initial backlog. Parts splits the
+	// baseline's excess loss by version.
+	Whole [numPredictors]float64 `json:"whole"`
+	Parts parts                  `json:"parts,omitzero"`
 	// Debt is the excess loss of serving versions over the baseline that they have not made up for.
 	Debt float64 `json:"debt,omitempty"`
-	Due  bool    `json:"due,omitempty"` // in deep debt, the baseline would have been replaced at the last row
-	// Since is the baseline's loss since the newest version came, and Between its loss between that version and the one before.
+	// a takeover from the baseline was due at the last row, but was delayed by one row because Debt is high
+	Due bool `json:"due,omitempty"`
+	// Since is the baseline's total loss since the newest version arrived. Between is its total loss between the last
+	// two versions.
 	Since   float64 `json:"since,omitempty"`
 	Between float64 `json:"between,omitempty"`
 	Units   nats    `json:"units"`
-	Means   means   `json:"means"` // since the last takeover
+	Means   means   `json:"means"` // mean losses since the last takeover
 	Label   labels  `json:"label"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
@@ -59,10 +62,10 @@ type LineState struct {
 
 // accounts has the fields of LineState that are kept apart for rows with and without live updates.
 type accounts struct {
-	Lost    [answerers]Account `json:"lost"`
-	Stretch [answerers]stretch `json:"stretch"`
-	Saved   Account            `json:"saved"`
-	High    [answerers]float64 `json:"high"`
+	Lost    [numPredictors]Account `json:"lost"`
+	Stretch [numPredictors]stretch `json:"stretch"`
+	Saved   Account                `json:"saved"`
+	High    [numPredictors]float64 `json:"high"`
 }
 
 // selectAccounts selects the accounts for rows with or without live updates.
@@ -94,15 +97,15 @@ func (s *stretch) add(weight, served, other float64) {
 	s.Other += weight / s.Weight * (other - s.Other)
 }
 
-// parts summarizes each version's lead over the baseline on rows from before the job, in nats.
+// parts summarizes each version's lead over the baseline on the initial backlog, in nats.
 type parts struct {
 	Open  float64    `json:"open,omitempty"` // the lead of the newest version so far
-	Won   int        `json:"won,omitempty"`  // earlier versions with a positive lead
-	Lost  int        `json:"lost,omitempty"` // earlier versions with a negative lead
+	Won   int        `json:"won,omitempty"`  // number of earlier versions with a positive lead
+	Lost  int        `json:"lost,omitempty"` // number of earlier versions with a negative lead
 	Worst [2]float64 `json:"worst,omitzero"` // the two lowest leads, ascending; at most 0
 }
 
-// close ends the part of the newest version.
+// close adds the newest version's lead to the summary, and resets it for the next version.
 func (p *parts) close() {
 	switch {
 	case p.Open > 0:
@@ -114,7 +117,7 @@ func (p *parts) close() {
 	p.Open = 0
 }
 
-// means are weighted mean losses, in the loss's own unit.
+// means holds the weighted mean losses of a predictor (Newest) and the baseline (Constant), in the loss's own unit.
 type means struct {
 	Rows     int64   `json:"rows,omitempty"`
 	Weight   float64 `json:"weight,omitempty"`
@@ -135,11 +138,11 @@ type labels struct {
 	Run     int64   `json:"run"`
 	Longest int64   `json:"longest"`
 	Changes int64   `json:"changes"`
-	Before  int64   `json:"before"` // head of the line when the label last changed
+	Before  int64   `json:"before"` // the line's newest version at the time the label last changed
 	Stands  bool    `json:"stands,omitempty"`
 }
 
-// Newer reports whether s is a later state of the same line.
+// Newer reports whether s is a later state than another state of the same line.
 func (s *LineState) Newer(than *LineState) bool {
 	if s.Judged != than.Judged {
 		return s.Judged > than.Judged

@@ -6,35 +6,35 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file words the reasons and evidence of a Line's decisions.
+// This file builds the reasons and evidence texts of a Line's decisions.
 
 // Names of a Line's checks.
 const (
-	CheckLine        = "line"           // the versions before it did better than a constant prediction
-	CheckPredecessor = "vs_predecessor" // on the newest rows it is not far behind the version before it
-	CheckServed      = "vs_served"      // a version from outside the line is better than what served
+	CheckLine        = "line"           // the job's earlier versions beat the constant baseline
+	CheckPredecessor = "vs_predecessor" // the version is not far behind its predecessor on the newest rows
+	CheckServed      = "vs_served"      // a version from outside the line is better than the champion
 )
 
-// stood returns the losses of the line's versions and of the baseline since the last takeover.
-func (l *Line) stood() string {
+// lossSummary describes the losses of the line's versions and of the baseline since the last takeover.
+func (l *Line) lossSummary() string {
 	m := &l.s.Means
 	if m.Rows == 0 {
 		return "no new rows have arrived yet"
 	}
-	return fmt.Sprintf("mean loss %.4g over %s rows, each predicted by the newest version at the time%s; a constant prediction had %.4g", m.Newest, number(m.Rows), l.undelayed(), m.Constant)
+	return fmt.Sprintf("mean loss %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g", m.Newest, number(m.Rows), l.delayNote(), m.Constant)
 }
 
-// undelayed returns words that mark a loss as measured without the job's label delay, or "" if the job has none.
-func (l *Line) undelayed() string {
+// delayNote returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
+func (l *Line) delayNote() string {
 	if l.cfg.Delay.IsZero() {
 		return ""
 	}
 	return ", without the label delay"
 }
 
-// joins returns the reason for a version that serves because its predecessors do.
-func (l *Line) joins() string {
-	return "newest version of a job whose versions have passed the gate: " + l.stood()
+// routineReason returns the reason for a version that serves because its predecessors have passed the gate.
+func (l *Line) routineReason() string {
+	return "the job has passed the gate: " + l.lossSummary()
 }
 
 // takeoverCheck returns the evidence for a takeover by predictor next: the rows in its account, and the losses on them. It is called before
@@ -45,15 +45,15 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 	champion, other := l.name(s.Serves), l.name(next)
 	c := tidemill.Check{Status: Passed, Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit}}
 	detail := func(first, verb, second string, loss, against float64) string {
-		return fmt.Sprintf("over the last %s rows %s %s %s: mean loss %.4g against %.4g, or %.1f nats where %.1f decide", number(r.Rows), first, verb, second, loss, against, lead, limit)
+		return fmt.Sprintf("over the last %s rows %s %s %s: mean loss %.4g against %.4g, a total difference of %.1f nats (threshold %.1f)", number(r.Rows), first, verb, second, loss, against, lead, limit)
 	}
 	switch next {
 	case byConstant:
 		c.Name, c.Status, c.Values["loss"], c.Values["constant_loss"] = CheckPrior, Failed, r.Served, r.Other
-		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". The constant serves until the newest versions do better"
+		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". The baseline serves until the newest versions do better"
 	case byKept:
 		c.Name, c.Values["loss"], c.Values["served_loss"] = "vs_newest", r.Other, r.Served
-		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". That version serves until the newest ones catch up"
+		c.Detail = detail(champion, "did worse than", other, r.Served, r.Other) + ". That version serves until the newest versions catch up"
 	default:
 		verb, against := "did better than", "constant_loss"
 		if s.Serves == byKept {
@@ -62,17 +62,17 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 			}
 		}
 		c.Name, c.Values["loss"], c.Values[against] = CheckLine, r.Other, r.Served
-		c.Detail = detail(other, verb, champion, r.Other, r.Served) + ". No version was trained on the rows that it predicted"
+		c.Detail = detail(other, verb, champion, r.Other, r.Served) + ". Each row was scored before the job trained on it"
 		if !l.cfg.Delay.IsZero() {
-			c.Detail += ", but these losses are without the label delay"
+			c.Detail += ", but without the label delay"
 		}
 	}
 	return c
 }
 
-// name returns the words for a predictor.
+// name returns the name of a predictor, for messages.
 func (l *Line) name(who int) string {
-	return [answerers]string{"a constant prediction", "version " + number(l.s.Kept), "the newest versions"}[who]
+	return [numPredictors]string{"the constant baseline", "version " + number(l.s.Kept), "the newest versions"}[who]
 }
 
 // wholeCheck returns the evidence of judgeWhole.
@@ -81,10 +81,10 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Che
 	if l.s.Serves == byKept {
 		than += " and " + l.name(byKept)
 	}
-	detail := fmt.Sprintf("over %s rows, each predicted by the newest version that was not trained on it, the job's versions did better than %s by %.1f nats, where %.1f decide",
+	detail := fmt.Sprintf("over %s rows, each scored before the job trained on it, the job's versions did better than %s by a total of %.1f nats (threshold %.1f)",
 		number(l.s.Judged), than, lead, l.baseLimit())
 	if withoutWorst {
-		detail += fmt.Sprintf(". %d of %d versions beat the constant; the worst %d, which lost %.1f nats, are left out", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), -p.Worst[0]-p.Worst[1])
+		detail += fmt.Sprintf(". %d of %d versions beat the baseline; the total leaves out the worst %d, which trailed it by %.1f nats", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), -p.Worst[0]-p.Worst[1])
 	}
 	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.baseLimit()}}
 }
@@ -93,26 +93,26 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Che
 func (l *Line) frozenCheck(lead float64, m means) tidemill.Check {
 	return tidemill.Check{
 		Name: CheckLine, Status: Passed,
-		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than the constant of the same age: mean loss %.4g against %.4g, or %.1f nats where %.1f decide",
+		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than a constant baseline computed from the same training rows: mean loss %.4g against %.4g, a total difference of %.1f nats (threshold %.1f)",
 			number(m.Rows), m.Newest, m.Constant, lead, l.baseLimit()),
 		Values: map[string]float64{"rows": float64(m.Rows), "nats": lead, "nats_needed": l.baseLimit(), "loss": m.Newest, "constant_loss": m.Constant},
 	}
 }
 
-// missing says why the newest version does not serve.
-func (l *Line) missing() string {
+// waitReason returns the reason why the newest version does not serve.
+func (l *Line) waitReason() string {
 	s := &l.s
 	switch {
 	case s.ByHand:
-		return fmt.Sprintf("version %d serves because it was chosen by hand; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
+		return fmt.Sprintf("version %d serves because an operator chose it; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
 	case s.Label.Stands:
-		return l.standingStill()
+		return l.stuckReason()
 	case s.vetoed(byNewest):
 		return l.vetoReason()
 	case s.Serves == byKept && l.incomparable:
-		return fmt.Sprintf("version %d, which serves, predicts another label or reads other columns, so the two cannot be compared", s.Kept)
-	case s.Judged < l.least():
-		return fmt.Sprintf("%s labelled rows have arrived to test versions on, %s are needed", number(s.Judged), number(l.least()))
+		return fmt.Sprintf("the serving version %d predicts another label or reads other columns, so the two cannot be compared", s.Kept)
+	case s.Judged < l.minJudged():
+		return fmt.Sprintf("%s labelled rows have arrived to test the job's versions on, and %s are needed", number(s.Judged), number(l.minJudged()))
 	}
 	limit, than := l.limit(byNewest), l.name(s.Serves)
 	if s.Serves == byKept {
@@ -120,50 +120,50 @@ func (l *Line) missing() string {
 	}
 	lead, rows := s.Lost[byNewest].Owed(), s.Stretch[byNewest].Rows
 	if lead < 1 {
-		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.stood())
+		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.lossSummary())
 	}
-	why := fmt.Sprintf("over the last %s rows the newest versions have gained %.1f nats on %s; %.1f are needed", number(rows), lead, than, limit)
+	why := fmt.Sprintf("over the last %s rows the newest versions have gained %.1f nats on %s; they need %.1f to serve", number(rows), lead, than, limit)
 	if lead < limit {
-		why += fmt.Sprintf(", at this pace about %s more rows", number(roughly(float64(rows)*(limit/lead-1))))
+		why += fmt.Sprintf(", which at this rate takes about %s more rows", number(roughly(float64(rows)*(limit/lead-1))))
 	}
-	return why + " (" + l.stood() + ")"
+	return why + " (" + l.lossSummary() + ")"
 }
 
-// trails returns the reason for rejecting a version that trails its predecessor by so many nats.
-func (l *Line) trails(e *Offer, nats float64) string {
-	return fmt.Sprintf("on the newest %s rows, which it may have been trained on, its mean loss is %.4g, while the previous version %d has %.4g; on the last of them it trails by %.0f nats, and %d are allowed: it is broken, or was trained on broken rows",
+// trailingReason returns the reason for rejecting a version that trails its predecessor by the given number of nats.
+func (l *Line) trailingReason(e *Offer, nats float64) string {
+	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its mean loss is %.4g, while version %d has %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
 		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before, nats, trailLimit)
 }
 
-func (l *Line) standingStill() string {
+func (l *Line) stuckReason() string {
 	b := &l.s.Label
-	who := "the constant"
+	who := "the constant baseline"
 	if v := l.version(); v != 0 {
 		who = "version " + number(v)
 	}
-	return fmt.Sprintf("the last %s labels are all %g, and the longest such run before was %s: the labels look stuck, so %s keeps serving", number(b.Run), b.Last, number(b.Longest), who)
+	return fmt.Sprintf("the labels look stuck: the last %s labels are all %g, and the longest earlier run of equal labels was %s. Until they change, %s keeps serving", number(b.Run), b.Last, number(b.Longest), who)
 }
 
-// lineCheck is how the line stands, as evidence.
+// lineCheck returns the line's losses since the last takeover, as evidence.
 func (l *Line) lineCheck(status string) tidemill.Check {
 	m := &l.s.Means
-	c := tidemill.Check{Name: CheckLine, Status: status, Detail: l.stood(), Values: map[string]float64{"rows": float64(m.Rows)}}
+	c := tidemill.Check{Name: CheckLine, Status: status, Detail: l.lossSummary(), Values: map[string]float64{"rows": float64(m.Rows)}}
 	if m.Rows > 0 {
 		c.Values["loss"], c.Values["constant_loss"] = m.Newest, m.Constant
 	}
 	return c
 }
 
-// beside returns the comparison of a version with the one before it, as evidence. Its text leaves out the losses, because they may be
-// on trained rows and say nothing about quality.
-func (l *Line) beside(e *Offer, status string) tidemill.Check {
+// predecessorCheck returns the comparison of a version with its predecessor, as evidence. The text omits the losses,
+// because they may be on trained rows and so do not measure quality.
+func (l *Line) predecessorCheck(e *Offer, status string) tidemill.Check {
 	c := tidemill.Check{
 		Name: CheckPredecessor, Status: status, Values: map[string]float64{"rows": float64(len(e.Worse))},
-		Detail: fmt.Sprintf("a sanity check on the newest %s rows, which this version may have been trained on: it trails the previous version by %.1f nats, and may trail by %d",
+		Detail: fmt.Sprintf("sanity check on the newest %s rows (which it may have been trained on): it trails the previous version by %.1f nats (limit %d)",
 			number(int64(len(e.Worse))), max(0, trailing(e.Worse)), trailLimit),
 	}
 	for name, x := range map[string]float64{"loss": e.Loss, "predecessor_loss": e.Before} {
-		if finite(x) { // evidence is JSON, which has no others
+		if finite(x) { // evidence is stored as JSON, which cannot hold NaN or Inf
 			c.Values[name] = x
 		}
 	}

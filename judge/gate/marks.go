@@ -13,14 +13,14 @@ import (
 
 const (
 	marksPerDelay = 4
-	// MaxMarks is the number of marked versions. They span more than one delay.
+	// MaxMarks is the maximum number of marked versions. Together they span more than one delay.
 	MaxMarks = marksPerDelay + 2
-	// A marked version scores rows that are between half a delay and maxAge delays newer than it. Where the delay is shorter than the
-	// gaps between rows there are no such rows, so it also scores the first nearRows rows after its cut.
+	// A marked version scores rows that are between half a delay and maxAge delays newer than it. If the delay is
+	// shorter than the gaps between rows, no such rows exist, so it also scores the first nearRows rows after its cut.
 	maxAge   = 1.5
 	nearRows = 100
-	// A marked version is not used once the newest one has learned more than maxGrowth times as many rows. The first versions of a job
-	// say little about its present ones.
+	// A marked version is no longer used once the newest version has trained on more than maxGrowth times as many rows.
+	// A job's first versions are not representative of its current ones.
 	maxGrowth = 4
 )
 
@@ -30,7 +30,7 @@ const NoTime = math.MinInt64
 // Mark is a version that scores rows at the label delay.
 type Mark struct {
 	Version int64 `json:"version"`
-	// At is its position: Offer.Time, or the number of rows before its cut if the delay is in rows.
+	// At is the version's position: Offer.Time, or the number of rows before its cut if the delay is in rows.
 	At       int64        `json:"at"`
 	Cut      tidemill.Cut `json:"cut"`
 	Examples int64        `json:"examples,omitempty"`
@@ -39,8 +39,8 @@ type Mark struct {
 // Lag returns a delay in the unit of positions: milliseconds or rows. It is 0 for no delay and for forever, which need no marks.
 func Lag(d tidemill.Delay) int64 { return max(d.Rows, d.Time.Milliseconds()) }
 
-// mark marks a version that has joined the line, unless a marked one is near it. Marks are dropped in the order of their versions, so
-// that one with a wrong time is dropped like any other.
+// mark marks a version that has joined the line, unless a marked version is within a quarter of the delay. Marks are
+// dropped in order of version, so a mark with a wrong time is dropped like any other.
 func (l *Line) mark(e *Offer) {
 	lag, d := Lag(l.cfg.Delay), &l.s.Delayed
 	m := Mark{Version: e.Version, At: e.Time, Cut: e.Cut, Examples: e.Examples}
@@ -77,21 +77,21 @@ func (l *Line) Marked(partition int, offset, at int64) int64 {
 	var age float64
 	for i := range d.Marks {
 		m := &d.Marks[i]
-		if a := distance(m.At, at); offset >= lower(m.Cut, partition) && (best == nil || math.Abs(a-lag) <= math.Abs(age-lag)) {
+		if a := distance(m.At, at); offset >= offsetAt(m.Cut, partition) && (best == nil || math.Abs(a-lag) <= math.Abs(age-lag)) {
 			best, age = m, a
 		}
 	}
 	switch {
 	case best == nil, age < lag/2, best.Examples*maxGrowth < d.Examples:
 		return 0
-	case age > maxAge*lag && offset-lower(best.Cut, partition) >= int64(max(1, nearRows/l.cfg.Partitions)):
+	case age > maxAge*lag && offset-offsetAt(best.Cut, partition) >= int64(max(1, nearRows/l.cfg.Partitions)):
 		return 0
 	}
 	return best.Version
 }
 
-// Scored returns how many rows after a version's cut Marked accepts, given that the next version is so many rows and positions later.
-// A caller that samples a backlog need not read the others.
+// Scored returns how many rows after a version's cut Marked accepts. rows and positions give the distance to the next
+// version. A caller that samples a backlog need not read the other rows.
 func Scored(d tidemill.Delay, rows int64, positions float64) int64 {
 	if reach := maxAge * float64(Lag(d)); reach > 0 && positions > reach {
 		return min(rows, max(nearRows, int64(float64(rows)*reach/positions)))
@@ -99,8 +99,9 @@ func Scored(d tidemill.Delay, rows int64, positions float64) int64 {
 	return rows
 }
 
-// VersionTime returns Offer.Time, given the event times of the last few dozen rows that a version was trained on. It is the newest of
-// them, apart from outliers: a watermark would not do, because one wrong time moves it for good. It sorts times.
+// VersionTime returns Offer.Time, given the event times of the last few dozen rows that a version was trained on. The
+// result is the newest time that is not an outlier. A watermark is unsuitable, because one wrong time advances it
+// permanently. VersionTime sorts times.
 func VersionTime(times []int64, d tidemill.Delay) int64 {
 	slices.Sort(times)
 	for len(times) > 0 && times[0] == NoTime {

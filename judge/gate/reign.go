@@ -6,52 +6,53 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// reign is the time of a champion: what serves is compared with the constant for as long as it does.
-type reign struct {
+// monitor is the state of the continuous comparison of the champion with the constant baseline.
+type monitor struct {
 	walk
-	provisional bool // it is not proven yet
-	byHand      bool // somebody chose it: it is watched, and not withdrawn
-	young       bool // this book has published it
-	proof       sample
-	watch       sample       // of the last rows alone
-	past        Reign        // the watch before, where it began afresh
-	since       tidemill.Cut // where those begin
-	lead        float64      // over the constant, when last looked at
+	provisional   bool // the champion is not proven yet
+	byHand        bool // an operator chose the champion, so it is monitored but never withdrawn
+	publishedHere bool // this Book published the champion
+	proof         sample
+	watch         sample       // losses on the recent rows only
+	past          Reign        // result of the previous value of watch, before it was restarted
+	since         tidemill.Cut // cut at which the rows in watch begin
+	lead          float64      // the champion's lead over the baseline at the last test, in standard errors
 }
 
-// Leads of the champion over the constant on the last rows below which it is lagging, and withdrawn.
+// The champion counts as lagging, or is withdrawn, when its lead over the baseline on recent rows falls below these
+// numbers of standard errors.
 const (
 	lagging   = -1
 	withdrawn = -2
 )
 
-// The watch starts afresh after so many rows that held so many events, unless there is doubt: where losses come in bursts, it takes
-// more to settle that.
+// The champion's sample of recent rows restarts once it has watchRows rows and watchEvents minority labels. It does not
+// restart while the champion is lagging, because bursty losses need more rows for a decision.
 const (
 	watchRows   = 1000
 	watchEvents = 40
 )
 
-// intact is what is known of a version that serves.
-var intact = Mechanics{Integrity: well, Finite: well, Loads: well, ParityRows: 1}
+// intact is the Mechanics assumed for a version that is already serving.
+var intact = Mechanics{Integrity: passedCheck, Finite: passedCheck, Loads: passedCheck, ParityRows: 1}
 
-// watches reports whether there is a champion to watch.
+// watches reports whether there is a champion to monitor.
 func (b *Book) watches() bool {
 	return b.champion.Version != 0 && b.cfg.Gate.Mode != tidemill.GateOff && !b.ended
 }
 
-// begin starts the reign of the champion at w.
+// begin starts to monitor the champion at the row that w points to.
 func (b *Book) begin(w walk, provisional, byHand bool) {
-	b.reign = reign{walk: w, provisional: provisional, byHand: byHand}
-	b.reign.since = b.position(&b.reign.walk)
+	b.monitor = monitor{walk: w, provisional: provisional, byHand: byHand}
+	b.monitor.since = b.position(&b.monitor.walk)
 }
 
-// observe takes the next row of what serves.
+// observe adds the next row to the champion's monitor, and withdraws the champion if it has fallen behind the baseline.
 func (b *Book) observe() {
-	r := &b.reign
+	r := &b.monitor
 	part, at := b.step(&r.walk)
 	p := &b.win.parts[part]
-	if p.offsets[at] < max(b.champion.Cut[part], lower(b.cfg.From, part)) {
+	if p.offsets[at] < max(b.champion.Cut[part], offsetAt(b.cfg.From, part)) {
 		return
 	}
 	x, ok := p.known(at)
@@ -75,7 +76,8 @@ func (b *Book) observe() {
 	if !r.watch.whole() || r.watch.events < leastEvents {
 		return
 	}
-	// Without the count of swings: that the constant is better in one burst is reason enough to doubt.
+	// The number of swings is ignored here: losing to the baseline in a single burst is enough to count against the
+	// champion.
 	if lead, _ := r.watch.vsPrior.Errors(); r.watch.rows >= provisionalRows {
 		r.lead = lead
 	}
@@ -84,9 +86,9 @@ func (b *Book) observe() {
 	}
 }
 
-// proven looks whether a version that serves provisionally has proven itself by now, and says so if it has.
+// proven reports whether a provisional champion has now been proven. If so, it emits that decision.
 func (b *Book) proven() bool {
-	r := &b.reign
+	r := &b.monitor
 	if !r.proof.whole() {
 		return false
 	}
@@ -109,17 +111,17 @@ func (b *Book) proven() bool {
 	return true
 }
 
-// withdraw has a constant answer in the place of a champion that has fallen behind it. Everybody under test begins
-// again against the constant alone.
+// withdraw replaces a champion that has fallen behind the constant baseline by that baseline. All candidates restart
+// their tests against the baseline alone.
 func (b *Book) withdraw() {
-	r := &b.reign
+	r := &b.monitor
 	w := &r.watch
 	f := Facts{Rows: w.rows, Events: w.events, Loss: w.own / w.weight}
 	f.Prior = w.against(0, w.prior, &w.vsPrior)
 	f.Prior.Swings = leastSwings
 	check := f.compare(b.cfg.Gate, CheckPrior, f.Prior)
 	check.Status = Failed
-	check.Detail = fmt.Sprintf("over the last %s rows its loss is %.4g and a constant's is %.4g: worse by %.1f standard errors, and the limit is %d", number(w.rows), f.Loss, f.Prior.Loss, -r.lead, -withdrawn)
+	check.Detail = fmt.Sprintf("over the last %s rows its loss is %.4g and the constant baseline's is %.4g: it is worse by %.1f standard errors (limit %d)", number(w.rows), f.Loss, f.Prior.Loss, -r.lead, -withdrawn)
 	version := b.champion.Version
 	o := Outcome{
 		Decision: tidemill.Decision{
@@ -128,29 +130,29 @@ func (b *Book) withdraw() {
 		},
 		Champion: &tidemill.Champion{
 			Model: b.cfg.Model, Version: version, Kind: KindWithdraw, By: byGate,
-			Why: fmt.Sprintf("over the last %s rows the loss of version %d is %.4g and a constant's is %.4g: the constant serves until a version does better", number(w.rows), version, f.Loss, f.Prior.Loss),
+			Why: fmt.Sprintf("over the last %s rows the loss of version %d is %.4g and the constant baseline's is %.4g, so the baseline serves until a version does better", number(w.rows), version, f.Loss, f.Prior.Loss),
 		},
 	}
 	for p, next := range b.position(&r.walk) {
 		o.Over = append(o.Over, tidemill.Range{First: min(r.since[p], next), Next: next})
 	}
 	b.out = append(b.out, o)
-	b.champion, b.anchor, b.reign = Serving{}, Serving{}, reign{}
+	b.champion, b.anchor, b.monitor = Serving{}, Serving{}, monitor{}
 	b.floor = max(b.floor, version)
 	b.restartAll()
 }
 
-// Watch says how what serves stands against the constant on the last rows; "" where there is nothing to say.
+// Watch returns a warning if the champion may be worse than the baseline on recent rows, and otherwise "".
 func (b *Book) Watch() string {
-	w := &b.reign.watch
-	if !b.watches() || w.rows < provisionalRows || w.events < leastEvents || b.reign.lead >= lagging {
+	w := &b.monitor.watch
+	if !b.watches() || w.rows < provisionalRows || w.events < leastEvents || b.monitor.lead >= lagging {
 		return ""
 	}
-	return fmt.Sprintf("version %d serves, but may be worse than a constant: over the last %s rows its loss is %.4g and the constant's is %.4g",
+	return fmt.Sprintf("version %d serves, but may be worse than the constant baseline: over the last %s rows its loss is %.4g and the baseline's is %.4g",
 		b.champion.Version, number(w.rows), w.own/w.weight, w.prior/w.weight)
 }
 
-// Reign is how what serves does on the newest rows, beside a constant prediction.
+// Reign holds the mean losses of the serving version and of the constant baseline on the newest rows.
 type Reign struct {
 	Version  int64   `json:"version"`
 	Rows     int64   `json:"rows"`
@@ -162,17 +164,17 @@ func (s *sample) standing(version int64) Reign {
 	return Reign{Version: version, Rows: s.rows, Loss: s.own / s.weight, Constant: s.prior / s.weight}
 }
 
-// leastTold is how many rows a Reign takes to say something.
-const leastTold = 100
+// minReportRows is the number of rows needed before the serving version's loss is reported.
+const minReportRows = 100
 
-// Live returns how what serves stands, and false where nothing does or too few rows have come since.
+// Live returns the champion's loss on recent rows. It returns false if no version serves, or too few rows have arrived.
 func (b *Book) Live() (Reign, bool) {
-	w := &b.reign.watch
+	w := &b.monitor.watch
 	switch {
 	case !b.watches():
 		return Reign{}, false
-	case w.rows >= leastTold && w.weight > 0:
+	case w.rows >= minReportRows && w.weight > 0:
 		return w.standing(b.champion.Version), true
 	}
-	return b.reign.past, b.reign.past.Rows > 0
+	return b.monitor.past, b.monitor.past.Rows > 0
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// What serves and falls behind the constant is withdrawn, unless somebody chose it, and whoever is under test goes on
-// against the constant.
+// A champion that falls behind the baseline is withdrawn, unless an operator chose it. The candidates are then tested
+// against the baseline.
 func TestWatch(t *testing.T) {
 	for _, byHand := range []bool{false, true} {
 		w := world{map[int64]float64{1: 0.4, 2: 0.404}, 0.6}
@@ -27,7 +27,7 @@ func TestWatch(t *testing.T) {
 					t.Fatalf("what somebody chose is replaced by %+v", o)
 				}
 			}
-			if !strings.Contains(b.Watch(), "version 1 serves, but may be worse than a constant") {
+			if !strings.Contains(b.Watch(), "version 1 serves, but may be worse than the constant baseline") {
 				t.Errorf("the watch says %q", b.Watch())
 			}
 			continue
@@ -42,7 +42,7 @@ func TestWatch(t *testing.T) {
 			t.Errorf("version %d serves", b.Champion().Version)
 		}
 		want(t, "an older one", brief(step(t, b, offer(1, 0))), "1 superseded")
-		// An earlier one that leads the constant on these rows serves again.
+		// An earlier champion that beats the baseline on these rows serves again.
 		want(t, "fallback", brief(step(t, b, Fallback{Version: 1, Cut: tidemill.Cut{0}, Why: "it leads", Mechanics: sound})), "1 published")
 		out = step(t, b, w.rowsOf(0, 6000, 9000, 1, 2))
 		if len(out) == 0 || !out[0].Decision.Withdrawn {
@@ -51,7 +51,7 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// A version that serves provisionally goes on being compared with the constant, and is proven once.
+// A provisional champion is still compared with the baseline, and is declared proven exactly once.
 func TestProvisionalThenProven(t *testing.T) {
 	b := newBook(t, Config{Gate: tidemill.GateSpec{Margin: 0.01, Alpha: 0.01}})
 	step(t, b, offer(1, 0))
@@ -71,7 +71,7 @@ func TestProvisionalThenProven(t *testing.T) {
 	}
 }
 
-// Files of few rows: no version has enough rows after it, and the line of all of them has.
+// In a small file no single version has enough rows after its cut, but the line of all versions does.
 func TestLineOfVersions(t *testing.T) {
 	for _, c := range []struct {
 		rows    int64

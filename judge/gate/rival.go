@@ -6,11 +6,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is about rivals: challengers that are the newest versions of another job. Those versions belong to the rival's own model, so one
-// can serve here only as a copy. Due says when a copy is wanted, and the copy is offered like any version.
+// This file handles rivals: challengers that are the newest versions of another job. These versions belong to the
+// rival's own model, so they can serve here only as copies. Due reports when a copy is needed, and the copy is offered
+// like any version.
 
-// setRivals sets the rivals that are compared. The last copy of a rival that leaves goes on serving if it does, and otherwise
-// stops being the anchor.
+// setRivals sets the list of rivals to compare. If a removed rival's last copy is serving, it keeps serving; otherwise
+// it stops being the anchor.
 func (l *Line) setRivals(names []string) {
 	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool {
 		left := c.Rival != "" && !slices.Contains(names, c.Rival)
@@ -26,7 +27,7 @@ func (l *Line) setRivals(names []string) {
 	}
 }
 
-// rival returns the challenger of a name, or nil.
+// rival returns the challenger for the named rival job, or nil.
 func (l *Line) rival(name string) *Challenger {
 	if at := slices.IndexFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == name }); at >= 0 {
 		return &l.s.Challengers[at]
@@ -48,26 +49,26 @@ func (l *Line) Due(rival string) bool {
 // copied decides on a copy of a rival's newest version that has passed the mechanical checks.
 func (l *Line) copied(e *Offer, checks []tidemill.Check) {
 	if !l.Due(e.Rival) {
-		l.decide(e.Version, tidemill.Superseded, "rival "+e.Rival+" is not proven better than the champion any more", checks)
+		l.decide(e.Version, tidemill.Superseded, "rival "+e.Rival+" is no longer proven better than the champion", checks)
 		return
 	}
 	c := l.rival(e.Rival)
 	first := !l.leads(c)
 	c.Version, c.Cut = e.Version, e.Cut
 	if first {
-		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.compared(c), checks)
+		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.comparisonSummary(c), checks)
 		return
 	}
-	// The accounts of the line against the rival go on.
+	// The rival already serves, so the line's accounts against it continue.
 	why := "rival " + e.Rival + " serves, and its own gate has published this version"
 	l.s.Kept, l.cuts[e.Version] = e.Version, e.Cut
 	l.decide(e.Version, tidemill.Published, why, checks)
-	l.crown(KindTakeover, e.Version, e.Version, why)
+	l.addChampionRecord(KindTakeover, e.Version, e.Version, why)
 	l.out[len(l.out)-1].Routine = true
 	l.forget()
 }
 
-// RivalStanding says whether a rival serves, and otherwise how its comparison stands.
+// RivalStanding reports whether a rival serves, and describes its state for users.
 func (l *Line) RivalStanding(rival string) (serves bool, state string) {
 	switch c := l.rival(rival); {
 	case c == nil:
@@ -75,6 +76,6 @@ func (l *Line) RivalStanding(rival string) (serves bool, state string) {
 	case l.leads(c):
 		return true, "serves as version " + number(c.Version)
 	default:
-		return false, l.compared(c)
+		return false, l.comparisonSummary(c)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// contest is a line whose newest version serves, with the rival "wide" beside it. Like the judge, it offers a copy whenever one is due.
+// contest is a line whose newest version serves and has the rival "wide". Like the judge, it offers a copy of the rival
+// whenever one is due.
 type contest struct {
 	t      *testing.T
 	l      *Line
@@ -49,7 +50,8 @@ func (c *contest) serves() bool {
 	return serves
 }
 
-// run counts rows until the rival begins or ceases to serve, at most n, and returns how many. line and rival are how far the log-odds of each are off.
+// run counts up to n rows, until the rival starts or stops serving, and returns the number of rows. line and rival are
+// the sizes of the errors in each side's log-odds.
 func (c *contest) run(n int, line, rival float64) int {
 	was := c.serves()
 	for i := range n {
@@ -61,7 +63,7 @@ func (c *contest) run(n int, line, rival float64) int {
 			return []float32{float32(math.Log1p(math.Exp((1 - 2*y) * (z + off*c.rng.NormFloat64()))))}
 		}
 		at := c.l.Counted()[0]
-		if at%500 == 0 { // as with a new version: the limit is at its lowest
+		if at%500 == 0 { // reset the limit to its minimum, as a new version would
 			c.l.s.Since = 0
 		}
 		e := Answered{
@@ -106,7 +108,8 @@ func TestRivalTakesOverOnlyIfBetter(t *testing.T) {
 	}
 }
 
-// A rival that begins badly is not rejected, serves with each of its next versions, and gives way when the line is better again.
+// A rival that starts badly is not rejected. Once it leads, each of its new versions serves, until the line is better
+// again.
 func TestRivalComesAndGoes(t *testing.T) {
 	c := newContest(t, 1)
 	serves := func(what string, want int64) {
@@ -121,7 +124,7 @@ func TestRivalComesAndGoes(t *testing.T) {
 	if c.copy(); c.out[len(c.out)-1].Decision.Decision != tidemill.Superseded {
 		t.Errorf("a copy that is not due: %+v", c.out)
 	}
-	c.run(5000, 1, 0.1) // far fewer rows than it would take to make up for the first
+	c.run(5000, 1, 0.1) // far fewer rows than the rival would need to make up for its bad start
 	serves("a better rival", 3)
 	serves("its next version", c.copy())
 

@@ -2,25 +2,28 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// Rule decides which versions of a model serve. It is a step function that belongs to one goroutine: feed it events, carry out the
-// outcomes in their order. Equal sequences of events give equal outcomes.
+// Rule decides which versions of a model serve. It is a step function that belongs to one goroutine: the caller passes
+// it events and carries out the outcomes in order. Equal sequences of events give equal outcomes.
 type Rule interface {
-	// Step takes one event. One that cannot be right is refused with ErrInvalid and changes nothing.
+	// Step applies one event. An invalid event is refused with ErrInvalid and changes nothing.
 	Step(e Event) ([]Outcome, error)
-	// Champion is the version that serves, Anchor the one that has to stay at hand with it; 0: none.
+	// Champion returns the serving version, and Anchor the reference version that must stay loaded with it. Version 0
+	// means that there is none.
 	Champion() Serving
 	Anchor() Serving
-	// Standings lists the versions that wait for a decision, in their order.
+	// Standings lists the versions that wait for a decision, in order.
 	Standings() []Standing
-	// Watch says what is wrong with what serves; "": nothing.
+	// Watch returns a warning about the champion, or "" if there is none.
 	Watch() string
-	// Live returns how what serves does on the newest rows, and false where nothing does or too few rows have come.
+	// Live returns the champion's loss on the newest rows. It returns false if no version serves, or too few rows have
+	// arrived.
 	Live() (Reign, bool)
-	// Tell returns how what served did since Tell was called last, and false where no row has come. A constant is version 0.
+	// Tell returns the loss of the served predictions since the last call of Tell, or false if no row has arrived.
+	// Version 0 stands for the constant baseline.
 	Tell() (Reign, bool)
 }
 
-// Served returns the headline figure of a Line or a Book, or nil.
+// Served returns the served loss of a Line or a Book, or nil if there is none.
 func Served(r Rule) *tidemill.ServedLoss {
 	if r, ok := r.(interface{ Served() *tidemill.ServedLoss }); ok {
 		return r.Served()

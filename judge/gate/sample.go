@@ -1,16 +1,17 @@
 package gate
 
-// sample adds up the rows on which a model is compared with its rivals.
+// sample accumulates the rows on which a model is compared with the baseline, the champion and the anchor.
 type sample struct {
 	rows, events int64
 	weight       float64
-	// Weighted losses: of the model itself, of the constant, of the champion and the anchor.
+	// Weighted sums of the losses of the model itself, the baseline, the champion and the anchor.
 	own, prior, champion, anchor float64
-	// The model's leads over them; superior is over the anchor (the champion where that is the anchor) without a margin.
+	// The model's leads over the baseline, the champion and the anchor. superior is its lead over the anchor without
+	// the margin.
 	vsPrior, vsChampion, vsAnchor, superior Lead
 }
 
-// row is one row's losses. Those of versions that are not there are the constant's.
+// row holds the losses on one row. If there is no champion or anchor, its field holds the baseline's loss.
 type row struct {
 	weight                       float64
 	event                        bool
@@ -33,26 +34,27 @@ func (s *sample) add(r row, margin float64) {
 	s.superior.Add(r.weight * (r.anchor - r.own))
 }
 
-// whole reports whether the last row has completed a block: the moments to look.
+// whole reports whether the last row completed a block. Leads are tested only at these points.
 func (s *sample) whole() bool { return s.vsPrior.Whole() }
 
-// against makes a Rival of the sum of its losses and the lead over it.
+// against returns the Rival for a version, given the sum of its losses and the model's lead over it.
 func (s *sample) against(version int64, loss float64, l *Lead) Rival {
 	r := Rival{There: true, Version: version, Loss: loss / s.weight}
 	r.Lead, r.Swings = l.Errors()
 	return r
 }
 
-// usual finds the value that more than half of the labels had so far.
-type usual struct {
-	seen map[float32]int64 // of the first values; one that most labels have is among them
+// majorityLabel tracks the label value that more than half of the rows so far have had.
+type majorityLabel struct {
+	seen map[float32]int64 // counts of the first mostValues distinct labels, which are assumed to include the majority label
 	n    int64
 }
 
 const mostValues = 64
 
-// event reports whether a label is not the usual one, and counts it. Where there is none every label is an event.
-func (u *usual) event(label float32) bool {
+// event counts a label, and reports whether it differs from the majority label. If there is no majority label, every
+// label is an event.
+func (u *majorityLabel) event(label float32) bool {
 	had := u.seen[label]
 	event := 2*had <= u.n
 	u.n++

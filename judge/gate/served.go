@@ -9,15 +9,16 @@ import (
 // This file computes a model's headline figure, tidemill.ServedLoss.
 
 const (
-	// The figure covers the newest third of the scored stream, which leaves out a job's weak first versions. It has at least leastTold
-	// rows if there are as many, and about maxFigureRows at most.
+	// The served loss covers the newest third of the scored stream, which leaves out a job's weak first versions. It
+	// covers at least minReportRows rows if that many exist, and at most about maxFigureRows.
 	figureShare   = 3
 	maxFigureRows = 50_000
-	// figureBlocks is the number of steps in which old rows leave the figure.
+	// figureBlocks is the number of blocks into which the rows of the served loss are divided. Old rows are dropped a
+	// block at a time.
 	figureBlocks = 12
 )
 
-// figures has the losses from which a Line takes the headline figure.
+// figures holds the losses from which a Line computes the served loss.
 type figures struct {
 	Fresh   newestRows `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
 	Delayed newestRows `json:"delayed,omitzero"` // losses of the marked versions
@@ -26,8 +27,9 @@ type figures struct {
 
 // newestRows has the mean losses of a predictor and the baseline on the newest rows.
 type newestRows struct {
-	Span   float64      `json:"span,omitempty"`   // the rows of the stream that all scored rows so far stand for
-	Closed []lossesPart `json:"closed,omitempty"` // oldest first; replaced and never changed, because earlier states share it
+	Span float64 `json:"span,omitempty"` // number of stream rows that the scored rows so far represent
+	// finished blocks, oldest first; never modified in place, because earlier states share the slice
+	Closed []lossesPart `json:"closed,omitempty"`
 	Open   lossesPart   `json:"open,omitzero"`
 }
 
@@ -41,13 +43,13 @@ type lossesPart struct {
 func (w *newestRows) add(weight, loss, constant, stride float64) {
 	w.Open.add(weight, loss, constant)
 	w.Span, w.Open.Span = w.Span+stride, w.Open.Span+stride
-	wanted := max(leastTold, w.Span/figureShare)
+	wanted := max(minReportRows, w.Span/figureShare)
 	if w.Open.Span*figureBlocks < wanted && w.Open.Rows*figureBlocks < maxFigureRows {
 		return
 	}
 	parts := slices.Concat(w.Closed, []lossesPart{w.Open})
 	first, rows, span := len(parts), int64(0), 0.0
-	for first > 0 && rows < maxFigureRows && (rows < leastTold || span+parts[first-1].Span/2 < wanted) {
+	for first > 0 && rows < maxFigureRows && (rows < minReportRows || span+parts[first-1].Span/2 < wanted) {
 		first--
 		rows, span = rows+parts[first].Rows, span+parts[first].Span
 	}
@@ -65,39 +67,42 @@ func (w *newestRows) means() means {
 	return m
 }
 
-// reported returns a row's loss for the headline figure. It is not clipped, but has to be finite.
+// reported returns a row's loss as it counts in the served loss. It is not clipped, but a non-finite loss is replaced.
 func reported(loss float32, prior, unit float64) float64 {
 	switch {
 	case finite(float64(loss)):
 		return float64(loss)
 	case unit > 0:
-		return prior + wild/unit
+		return prior + maxExcess/unit
 	}
 	return prior
 }
 
-// report adds a row of e to the figures. A job with a delay gets the rows from before the job in Delayed events, which are better spread.
+// report adds a row of e to the figures. For a job with a label delay it skips the initial backlog, which arrives as a
+// more even sample in Delayed events.
 func (l *Line) report(e *Answered, row int, weight, prior, unit float64) {
 	f := &l.s.Figures
 	if e.Live || l.cfg.Delay.IsZero() {
 		f.Fresh.add(weight, reported(e.Newest[row], prior, unit), prior, 1)
 	}
-	// With a delay, clients get no answers from the job's own anchor on the rows right after its cut.
+	// With a label delay, the job's own anchor never answers clients on the rows right after its cut, so these rows are
+	// skipped.
 	if s := &l.s; e.Kept != nil && (Lag(l.cfg.Delay) == 0 || s.Outside || s.Kept <= s.Delayed.By) {
 		f.Kept.add(weight, reported(e.Kept[row], prior, unit), prior, 1)
 	}
 }
 
-// Served returns the model's headline figure, or nil if no row has been scored. It is that of the line while the anchor serves and has
-// too few rows of its own: the anchor has taken over because it did well on its first rows.
+// Served returns the model's served loss, or nil if no row has been scored. While the anchor serves but has too few
+// rows of its own, the line's loss is returned. The anchor's first rows would be biased, because it took over by doing
+// well on them.
 func (l *Line) Served() *tidemill.ServedLoss {
 	s := &l.s
 	out := &tidemill.ServedLoss{Version: l.version(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0}
 	m, late, kept := s.Figures.Fresh.means(), s.Figures.Delayed.means(), s.Figures.Kept.means()
 	switch {
-	case s.Serves == byKept && (s.Outside || kept.Rows >= max(leastTold, late.Rows/figureShare)):
+	case s.Serves == byKept && (s.Outside || kept.Rows >= max(minReportRows, late.Rows/figureShare)):
 		m, out.Of, out.AtDelay = kept, tidemill.OfVersion, true
-	case late.Rows > 0 && late.Rows >= min(leastTold, m.Rows):
+	case late.Rows > 0 && late.Rows >= min(minReportRows, m.Rows):
 		m, out.AtDelay = late, true
 	}
 	if m.Rows == 0 {
@@ -109,11 +114,11 @@ func (l *Line) Served() *tidemill.ServedLoss {
 	return out
 }
 
-// Served returns the model's headline figure, or nil if no version serves or the champion was not scored. It is from the champion's
-// test, until the champion has been watched on enough later rows.
+// Served returns the model's served loss, or nil if no version serves or the champion was not scored. The loss comes
+// from the champion's test until the champion has been monitored on enough later rows.
 func (b *Book) Served() *tidemill.ServedLoss {
 	r, watched := b.Live()
-	if proof := &b.reign.proof; proof.weight > 0 && (!watched || r.Rows < min(watchRows, proof.rows) && b.reign.past.Rows == 0) {
+	if proof := &b.monitor.proof; proof.weight > 0 && (!watched || r.Rows < min(watchRows, proof.rows) && b.monitor.past.Rows == 0) {
 		r = proof.standing(b.champion.Version)
 	}
 	if r.Version == 0 || !finite(r.Loss) || !finite(r.Constant) {

@@ -1,6 +1,7 @@
 package gate
 
-// tally is how what served did since it was last told, a constant included. Each row counts once.
+// tally accumulates the losses of the served predictions, including the baseline's while it serves, between two calls
+// of Tell. Each row counts once.
 type tally struct{ sum means }
 
 func (t *tally) add(weight, own, constant float64) {

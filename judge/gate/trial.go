@@ -2,8 +2,8 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// Trial tests a candidate against a champion alone, row by row, as a Book does beside its other comparisons. Simulations ask it what
-// becomes of candidates whose true losses are known.
+// Trial tests one candidate against a champion, row by row, with the same test as a Book. Simulations use it to find
+// the decisions on candidates whose true losses are known.
 type Trial struct {
 	spec         tidemill.GateSpec
 	rows, events int64
@@ -11,13 +11,14 @@ type Trial struct {
 	lead         Lead
 }
 
-// NewTrial returns a Trial that goes on until it is decided, however many rows that takes.
+// NewTrial returns a Trial without a limit on the number of rows.
 func NewTrial(spec tidemill.GateSpec) *Trial {
 	spec.MaxExamples = 1 << 50
 	return &Trial{spec: withDefaults(spec)}
 }
 
-// Add takes the losses of a row, each times its weight, and returns Published or Rejected once that is decided, else Held.
+// Add adds the weighted losses on one row. It returns Published or Rejected once the test is decided, and otherwise
+// Held.
 func (t *Trial) Add(candidate, champion float64, event bool) string {
 	t.rows++
 	if event {
@@ -32,7 +33,7 @@ func (t *Trial) Add(candidate, champion float64, event bool) string {
 	n := float64(t.rows)
 	f := Facts{
 		Mechanics: intact, Rows: t.rows, Events: t.events, Loss: t.own / n,
-		Prior:    Rival{There: true, Lead: certain, Swings: leastSwings},
+		Prior:    Rival{There: true, Lead: maxLead, Swings: leastSwings},
 		Champion: Rival{There: true, Version: 1, Loss: t.rival / n},
 	}
 	f.Champion.Lead, f.Champion.Swings = t.lead.Errors()

@@ -13,16 +13,16 @@ const (
 	RoleAnchor    = "anchor"
 )
 
-// Want says that a version has to be scored on every row from From on, per partition.
+// Want requests that a version be scored on all rows from the cut From on.
 type Want struct {
 	Version int64
 	Role    string
 	From    tidemill.Cut
 }
 
-// Wants says what has to be scored next: candidates in order of version, then the champion, which is watched also
-// while there are none, then the anchor if it is another version and there are some.
-// The smallest From of a partition is where reading it has to begin.
+// Wants lists the versions to score next. The candidates come first, in order of version. The champion follows, even
+// without candidates, because it is monitored. The anchor comes last, if there are candidates and it is not the
+// champion. Reading of a partition must begin at the smallest From.
 func (b *Book) Wants() []Want {
 	if len(b.candidates) == 0 && !b.watches() {
 		return nil
@@ -35,8 +35,8 @@ func (b *Book) Wants() []Want {
 		}
 	}
 	if b.watches() {
-		for p, from := range b.position(&b.reign.walk) {
-			least[p] = min(least[p], max(from, lower(b.champion.Cut, p), lower(b.cfg.From, p)))
+		for p, from := range b.position(&b.monitor.walk) {
+			least[p] = min(least[p], max(from, offsetAt(b.champion.Cut, p), offsetAt(b.cfg.From, p)))
 		}
 	}
 	var wants []Want
@@ -59,8 +59,8 @@ func (b *Book) Wants() []Want {
 	return wants
 }
 
-// Waiting returns the candidate that waits for a place, if there is one: Wants does not name it
-// yet, and will want every row after its cut.
+// Waiting returns the candidate that waits for a test slot, if there is one. Wants does not list it yet, but will later
+// request every row after its cut.
 func (b *Book) Waiting() (Serving, bool) {
 	if b.waiting == nil {
 		return Serving{}, false
@@ -68,12 +68,12 @@ func (b *Book) Waiting() (Serving, bool) {
 	return Serving{Version: b.waiting.version, Cut: b.waiting.cut}, true
 }
 
-// Standing is how a candidate under test stands.
+// Standing is the state of a candidate's test.
 type Standing struct {
 	Version int64
-	Rows    int64  // fresh rows counted so far
-	Waiting bool   // for a place: as many as there may be are under test
-	Reason  string // what is missing
+	Rows    int64  // number of unseen rows counted so far
+	Waiting bool   // the candidate waits because all test slots are taken
+	Reason  string // description of the missing evidence
 	Checks  []tidemill.Check
 }
 
@@ -87,7 +87,7 @@ func (b *Book) Standings() []Standing {
 	if c := b.waiting; c != nil {
 		_, _, checks := Decide(b.cfg.Gate, b.facts(c))
 		s = append(s, Standing{Version: c.version, Waiting: true, Checks: checks,
-			Reason: some(b.places, "an older candidate is", "older candidates are") + " under test"})
+			Reason: countOf(b.slots, "an older candidate is", "older candidates are") + " under test"})
 	}
 	return s
 }

@@ -7,33 +7,32 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// unscored marks a row that a model has not been scored on. It is a NaN that no computation
-// gives; every NaN that comes in is stored as another one.
+// unscored marks a row on which a model has not been scored. It is a NaN with a bit pattern that no computation
+// produces. Incoming NaNs are stored with a different pattern.
 var unscored = math.Float32frombits(0x7fc0_7c0d)
 
 const unscoredBits = 0x7fc0_7c0d
 
 func isUnscored(x float32) bool { return math.Float32bits(x) == unscoredBits }
 
-// window is the memory of a Book: the last rows, in the order in which they first arrived, with
-// the loss of each model that was scored on them. Rows have an absolute index per partition
-// and a sequence number over all partitions; both only grow.
+// window holds a Book's most recent rows in order of arrival, with the loss of each model that was scored on them. Each
+// row has an absolute index within its partition, and a sequence number over all partitions. Both only grow.
 type window struct {
-	size  int // rows kept
+	size  int // maximum number of rows to keep
 	parts []partition
 	order []int32 // partition of each kept row, in arrival order
-	head  int     // dead entries at the front of order
+	head  int     // number of dropped entries at the front of order
 	first int64   // sequence number of order[head]
 }
 
-// partition is the kept rows of one partition, in offset order.
+// partition holds the window's rows of one partition, in offset order.
 type partition struct {
 	offsets []int64
 	prior   []float32
 	weight  []float32
-	event   []bool // the label was not the usual one
+	event   []bool // whether each row has a minority label
 	losses  map[int64]*column
-	head    int   // dead entries at the front of the slices above
+	head    int   // number of dropped entries at the front of the per-row slices
 	base    int64 // absolute index of the row at head
 	next    int64 // offset after the last row seen; -1 before the first
 }
@@ -41,8 +40,8 @@ type partition struct {
 // column is one model's losses, aligned with partition.offsets.
 type column struct {
 	loss   []float32
-	cut    int64 // rows below it are never counted for this model
-	scored int64 // absolute index: every kept row before it is scored or below cut
+	cut    int64 // rows below this offset never count for this model
+	scored int64 // absolute index before which every row in the window is scored or below cut
 }
 
 func newWindow(partitions, size int) *window {
@@ -59,14 +58,14 @@ func (w *window) end() int64 { return w.first + int64(len(w.order)-w.head) }
 // at returns the partition of the row with sequence number seq, which must be kept.
 func (w *window) at(seq int64) int { return int(w.order[w.head+int(seq-w.first)]) }
 
-// model makes room for the losses of a model with this cut.
+// model adds a column for the losses of a version with the given cut, unless it has one.
 func (w *window) model(version int64, cut tidemill.Cut) {
 	for i := range w.parts {
 		p := &w.parts[i]
 		if p.losses[version] != nil {
 			continue
 		}
-		c := &column{loss: make([]float32, len(p.offsets)), scored: p.base, cut: lower(cut, i)}
+		c := &column{loss: make([]float32, len(p.offsets)), scored: p.base, cut: offsetAt(cut, i)}
 		for j := range c.loss {
 			c.loss[j] = unscored
 		}
@@ -84,14 +83,15 @@ func (w *window) forget(version int64) {
 // end is the absolute index after the last row.
 func (p *partition) end() int64 { return p.base + int64(len(p.offsets)-p.head) }
 
-// known returns what is known of the row at a position beside the losses of versions; false where it does not count.
+// known returns the weight, event flag and baseline loss of the row at a position. It returns false if the row does not
+// count.
 func (p *partition) known(at int) (r row, ok bool) {
 	r = row{weight: float64(p.weight[at]), event: p.event[at], prior: float64(p.prior[at])}
 	return r, r.weight > 0 && finite(r.weight) && finite(r.prior)
 }
 
-// lossOr returns a version's loss on the row at a position, or the constant's where there is no such version or its loss is not
-// finite.
+// lossOr returns a version's loss on the row at a position. It returns constant if the window lacks that version or the
+// loss is not finite.
 func (p *partition) lossOr(constant float64, version int64, at int) float64 {
 	if c := p.losses[version]; c != nil {
 		if x := float64(c.loss[at]); finite(x) {
@@ -101,7 +101,7 @@ func (p *partition) lossOr(constant float64, version int64, at int) float64 {
 	return constant
 }
 
-// row is the position in p's slices of absolute index i.
+// row converts the absolute index i to a position in p's slices.
 func (p *partition) row(i int64) int { return p.head + int(i-p.base) }
 
 // find returns the position of the first kept row with an offset ≥ offset.
@@ -116,7 +116,7 @@ func (p *partition) unscoredFrom(version, from int64) int64 {
 	if c == nil {
 		return from
 	}
-	p.settle(c)
+	p.skipScored(c)
 	i := max(p.row(c.scored), p.find(max(from, c.cut)))
 	for i < len(p.offsets) && !isUnscored(c.loss[i]) {
 		i++
@@ -127,15 +127,15 @@ func (p *partition) unscoredFrom(version, from int64) int64 {
 	return max(from, c.cut, p.next)
 }
 
-// settle moves c's mark over the rows that need no scoring any more.
-func (p *partition) settle(c *column) {
+// skipScored advances c.scored past the rows that need no more scoring.
+func (p *partition) skipScored(c *column) {
 	c.scored = max(c.scored, p.base)
 	for i := p.row(c.scored); i < len(c.loss) && (p.offsets[i] < c.cut || !isUnscored(c.loss[i])); i++ {
 		c.scored++
 	}
 }
 
-// append takes a new row, unscored by every model, and returns its position.
+// append adds a new row, marked as unscored for every model, and returns its position.
 func (w *window) append(part int, offset int64, prior, weight float32, event bool) int {
 	p := &w.parts[part]
 	p.offsets = append(p.offsets, offset)
@@ -178,7 +178,7 @@ func (p *partition) compact() {
 	p.head = 0
 }
 
-// storable keeps a NaN that came in apart from unscored.
+// storable replaces any NaN by the standard NaN, so that it cannot be mistaken for unscored.
 func storable(x float32) float32 {
 	if x != x {
 		return float32(math.NaN())
@@ -186,8 +186,8 @@ func storable(x float32) float32 {
 	return x
 }
 
-// lower returns the offset of c in partition p, 0 beyond its length.
-func lower(c tidemill.Cut, p int) int64 {
+// offsetAt returns the offset of c in partition p, or 0 if c is shorter.
+func offsetAt(c tidemill.Cut, p int) int64 {
 	if p < len(c) {
 		return c[p]
 	}

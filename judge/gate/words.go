@@ -8,7 +8,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file puts findings into sentences: what was seen, and for what is missing, what would be enough.
+// This file builds the evidence texts of the checks. Each text states the measurement and, if evidence is missing, how
+// much is needed.
 
 func finding(name, good string, f Finding) tidemill.Check {
 	switch {
@@ -23,7 +24,7 @@ func finding(name, good string, f Finding) tidemill.Check {
 func (f *Facts) parity() tidemill.Check {
 	c := tidemill.Check{Name: CheckParity}
 	if f.ParityRows <= 0 {
-		c.Status, c.Detail = Missing, "no probe rows were compared"
+		c.Status, c.Detail = Missing, "no probe rows were available to compare its predictions with the trainer's; usually the topic had no usable rows yet when the version was made"
 		return c
 	}
 	c.Values = map[string]float64{"rows": float64(f.ParityRows), "tolerance": f.ParityTolerance}
@@ -32,10 +33,10 @@ func (f *Facts) parity() tidemill.Check {
 	}
 	if f.ParityDiff <= f.ParityTolerance {
 		c.Status = Passed
-		c.Detail = fmt.Sprintf("%d probe rows answered as in training (largest difference %.2g)", f.ParityRows, f.ParityDiff)
+		c.Detail = fmt.Sprintf("its predictions match the trainer's on %d probe rows (largest difference %.2g)", f.ParityRows, f.ParityDiff)
 	} else {
 		c.Status = Failed
-		c.Detail = fmt.Sprintf("served predictions differ from the trainer's by %.2g on %d probe rows, more than %.0e", f.ParityDiff, f.ParityRows, f.ParityTolerance)
+		c.Detail = fmt.Sprintf("served predictions differ from the trainer's by %.2g on %d probe rows (limit %.0e)", f.ParityDiff, f.ParityRows, f.ParityTolerance)
 	}
 	return c
 }
@@ -47,13 +48,13 @@ func (f *Facts) rows(spec tidemill.GateSpec) tidemill.Check {
 	}}
 	switch {
 	case f.Wild:
-		c.Status, c.Detail = Failed, fmt.Sprintf("its loss is not finite on one of %s fresh rows: the prediction was invalid or infinite", number(f.Rows+1))
-	case f.Rows < floor(spec):
-		c.Status, c.Detail = Missing, fmt.Sprintf("%s of at least %s fresh rows", number(f.Rows), number(floor(spec)))
+		c.Status, c.Detail = Failed, fmt.Sprintf("its loss is not finite on one of %s unseen rows: the prediction was invalid or infinite", number(f.Rows+1))
+	case f.Rows < minRows(spec):
+		c.Status, c.Detail = Missing, fmt.Sprintf("%s of at least %s unseen rows", number(f.Rows), number(minRows(spec)))
 	case !f.enough(spec):
-		c.Status, c.Detail = Missing, fmt.Sprintf("%s fresh rows, but only %d have a minority label, and the test needs %d", number(f.Rows), f.Events, leastEvents)
+		c.Status, c.Detail = Missing, fmt.Sprintf("%s unseen rows, but only %d have a minority label, and the test needs %d", number(f.Rows), f.Events, leastEvents)
 	default:
-		c.Detail = fmt.Sprintf("%s; at least %s are needed", f.sample(), number(floor(spec)))
+		c.Detail = fmt.Sprintf("%s; at least %s are needed", f.sample(), number(minRows(spec)))
 	}
 	return c
 }
@@ -67,7 +68,7 @@ func (f *Facts) compare(spec tidemill.GateSpec, name string, r Rival) tidemill.C
 		case name == CheckAnchor && f.Champion.There:
 			c.Detail = "the champion is the anchor"
 		default:
-			c.Detail = "nothing serves yet"
+			c.Detail = "no version serves yet"
 		}
 		return c
 	}
@@ -80,7 +81,7 @@ func (f *Facts) compare(spec tidemill.GateSpec, name string, r Rival) tidemill.C
 		"rows": float64(f.Rows), "loss": f.Loss, "rival_loss": r.Loss, "margin": margin, "lead": r.lead(), "lead_needed": z,
 	}
 	for k, v := range c.Values {
-		if !finite(v) { // evidence is JSON, which has no such numbers
+		if !finite(v) { // evidence is stored as JSON, which cannot hold NaN or Inf
 			delete(c.Values, k)
 		}
 	}
@@ -90,30 +91,31 @@ func (f *Facts) compare(spec tidemill.GateSpec, name string, r Rival) tidemill.C
 	c.Detail = f.difference(name, &r) + "; "
 	switch {
 	case c.Status == Failed:
-		c.Detail += fmt.Sprintf("behind by %.1f standard errors, %.1f needed", -r.lead(), z)
+		c.Detail += fmt.Sprintf("worse by %.1f standard errors (threshold %.1f)", -r.lead(), z)
 		if name == CheckPrior && f.Loss > 2*r.Loss {
 			c.Detail += "; a loss this high is often caused by numbers far from 0 (standardize features, scale a label) or too few steps (lower train.batch)"
 		}
 	case spec.Prove == tidemill.ProveHarm && c.Status == Passed:
 		c.Detail += "not proven worse, which is all that prove: harm requires"
 	case spec.Prove == tidemill.ProveHarm:
-		c.Detail += "its mean loss is not below the constant's"
+		c.Detail += "its mean loss is not below the baseline's"
 	case c.Status == Passed && margin > 0:
 		c.Detail += fmt.Sprintf("%.1f standard errors beyond the %g %% margin, %.1f needed", r.lead(), round(100*margin), z)
 	case c.Status == Passed:
 		c.Detail += fmt.Sprintf("%.1f standard errors, %.1f needed", r.lead(), z)
 	default:
-		c.Detail += f.pace(&r, z)
+		c.Detail += f.progress(&r, z)
 	}
 	return c
 }
 
-// difference says how a candidate's loss compares: "9 % lower loss than version 12 (0.0486, 0.0533) on 14,200 fresh rows, 142 of them …".
+// difference describes how a candidate's loss compares with a rival's: "9 % lower loss than version 12 (0.0486, 0.0533)
+// on 14,200 unseen rows, 142 of them …".
 func (f *Facts) difference(name string, r *Rival) string {
 	how := "the same loss as"
 	switch by := 100 * math.Abs(f.Loss-r.Loss) / math.Abs(r.Loss); {
 	case !finite(by):
-		how = "loss beside"
+		how = "a loss that cannot be expressed as a percentage of"
 	case by >= 0.05 && f.Loss < r.Loss:
 		how = percent(by) + " lower loss than"
 	case by >= 1000:
@@ -124,22 +126,22 @@ func (f *Facts) difference(name string, r *Rival) string {
 	return fmt.Sprintf("%s %s (%.4g, %.4g) on %s", how, rival(name, r), f.Loss, r.Loss, f.sample())
 }
 
-// pace says how far a lead is from proof, and how many more rows that takes if it goes on as it did.
-func (f *Facts) pace(r *Rival, z float64) string {
+// progress describes how far a lead is from the threshold z, and how many more rows it would need at the current rate.
+func (f *Facts) progress(r *Rival, z float64) string {
 	switch {
 	case r.Swings < leastSwings && math.Abs(r.Lead) >= 1:
-		return fmt.Sprintf("the lead rests on %d bursts of rows, at least %d are needed", max(1, r.Swings), leastSwings)
+		return fmt.Sprintf("the lead comes from only %d bursts of rows, and at least %d are needed", max(1, r.Swings), leastSwings)
 	case r.lead() < 0.3:
-		return fmt.Sprintf("lead %.1f of %.1f standard errors needed: no clear difference yet", r.lead(), z)
+		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed: no clear difference yet", r.lead(), z)
 	}
 	more := float64(f.Rows) * (z*z/(r.lead()*r.lead()) - 1)
 	if more <= 0 {
-		return fmt.Sprintf("lead %.1f of %.1f standard errors needed", r.lead(), z)
+		return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed", r.lead(), z)
 	}
-	return fmt.Sprintf("lead %.1f of %.1f standard errors needed; at this pace about %s more rows", r.lead(), z, number(roughly(more)))
+	return fmt.Sprintf("the lead is %.1f standard errors, %.1f needed; at this rate that takes about %s more rows", r.lead(), z, number(roughly(more)))
 }
 
-// reason puts a verdict into one sentence.
+// reason returns a one-sentence explanation of a verdict.
 func (f *Facts) reason(spec tidemill.GateSpec, v Verdict, checks []tidemill.Check) string {
 	detail := func(name string) string {
 		for _, c := range checks {
@@ -155,7 +157,7 @@ func (f *Facts) reason(spec tidemill.GateSpec, v Verdict, checks []tidemill.Chec
 	case v.Provisional:
 		first := "first version, provisional: "
 		if f.Champion.There {
-			first = fmt.Sprintf("provisional, replacing version %d, which does worse than a constant prediction: ", f.Champion.Version)
+			first = fmt.Sprintf("provisional, replacing version %d, which does worse than the constant baseline: ", f.Champion.Version)
 		}
 		return first + f.difference(CheckPrior, &f.Prior) + "; one in five models that are no better also passes this test, so proof needs more rows"
 	case v.Decision == tidemill.Published && spec.Prove == tidemill.ProveHarm && !f.Champion.There:
@@ -175,16 +177,16 @@ func (f *Facts) reason(spec tidemill.GateSpec, v Verdict, checks []tidemill.Chec
 		}
 		return fmt.Sprintf("undecided after %s rows (max_examples): %s", number(f.Rows), strings.Join(open, "; "))
 	case v.Decision == tidemill.Held && v.at == CheckRows && f.Rows > 0 && f.Prior.There && f.Rows >= provisionalRows:
-		return "evidence is missing: " + detail(CheckRows) + "; so far " + detail(CheckPrior)
+		return "more evidence is needed: " + detail(CheckRows) + "; so far " + detail(CheckPrior)
 	case v.Decision == tidemill.Held:
-		return "evidence is missing: " + detail(v.at)
+		return "more evidence is needed: " + detail(v.at)
 	}
 	return detail(v.at)
 }
 
-// sample says how many rows there were, and how many that matter most where those are few.
+// sample describes the number of unseen rows, and the number with a minority label if these are rare.
 func (f *Facts) sample() string {
-	s := number(f.Rows) + " fresh rows"
+	s := number(f.Rows) + " unseen rows"
 	if f.Events < f.Rows/4 {
 		s += fmt.Sprintf(", %s of them with a minority label", number(f.Events))
 	}
@@ -198,10 +200,10 @@ func percent(x float64) string {
 	return fmt.Sprintf("%.0f %%", x)
 }
 
-// round removes what binary fractions add: 1.0000000000000002.
+// round removes floating-point noise, as in 1.0000000000000002.
 func round(x float64) float64 { return math.Round(x*1e9) / 1e9 }
 
-// roughly rounds up to two digits.
+// roughly rounds x up to two significant digits.
 func roughly(x float64) int64 {
 	if !(x < 1e15) {
 		return 1e15
@@ -210,7 +212,7 @@ func roughly(x float64) int64 {
 	return int64(math.Ceil(x/unit) * unit)
 }
 
-// number writes n with commas.
+// number formats n with commas as thousands separators.
 func number(n int64) string {
 	s := fmt.Sprint(n)
 	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {

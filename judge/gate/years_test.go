@@ -20,7 +20,8 @@ func serving(t *testing.T) *Line {
 	return l
 }
 
-// rowsUntilWithdrawn counts rows on which each version loses one nat against the baseline.
+// rowsUntilWithdrawn feeds rows on which each version trails the baseline by one nat, and returns how many it takes
+// until a withdrawal.
 func rowsUntilWithdrawn(t *testing.T, l *Line) (n int, last Outcome) {
 	t.Helper()
 	for n = 1; n < 1000; n++ {
@@ -66,7 +67,7 @@ func TestKindsOfRowsAreKeptApart(t *testing.T) {
 		}
 		return outs
 	}
-	for i := 1; i <= updatedLimit+1; i++ { // each row costs one nat, and the heaviest is left out
+	for i := 1; i <= updatedLimit+1; i++ { // each row costs one nat, and the largest row is left out
 		if outs := step(true, 2); len(outs) > 0 != (i == updatedLimit+1) {
 			t.Fatalf("after %d bad rows with updates: %+v", i, outs)
 		}
@@ -100,8 +101,8 @@ func TestLiveUpdatesGetRoomToRecover(t *testing.T) {
 	}
 }
 
-// A state of an earlier release has no records. An import that serves in it is withdrawn at once if it fails, and is not replaced by an
-// equal version of the line.
+// A state stored by an earlier release has no account records. An import that serves in such a state is withdrawn at
+// once if it fails, and is not replaced by an equally good version of the line.
 func TestStateOfAnEarlierRelease(t *testing.T) {
 	load := func() *Line {
 		var s LineState
@@ -122,10 +123,11 @@ func TestStateOfAnEarlierRelease(t *testing.T) {
 	}
 }
 
-// The last version of a table serves despite two bursts, unless it is itself worse than the baseline or most versions were.
+// The last version of a table serves despite two bursts of high loss, unless it is itself worse than the baseline or
+// most versions were.
 func TestWholeRecord(t *testing.T) {
 	for name, c := range map[string]struct {
-		losses []float32 // of each version on the 100 rows after it; the baseline has 0.7
+		losses []float32 // each version's loss on the 100 rows after it; the baseline's is 0.7
 		last   float64   // the last version's loss on the newest rows
 		serves bool
 	}{

@@ -17,10 +17,11 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// MinBuffered is the least limit on the buffered rows of all partitions. The limit is twice gate.max_examples if that is more.
+// MinBuffered is the lowest limit on the number of buffered rows, over all partitions. The limit is twice
+// gate.max_examples if that is more.
 const MinBuffered = 1 << 16
 
-// Config has the parts that a Policy works with.
+// Config holds the dependencies of a Policy.
 type Config struct {
 	Gate    gate.Config
 	Rows    *rows.Reader
@@ -36,12 +37,12 @@ type Policy struct {
 	rows *rows.Reader
 	book *gate.Book
 
-	wants      []gate.Want // cached, because computing them takes time for each partition
+	wants      []gate.Want // cached result of Book.Wants, whose cost grows with the number of partitions
 	wantsKnown bool
 
-	buffer    [][]tidemill.Batch // by partition
+	buffer    [][]tidemill.Batch // batches that may still be scored, indexed by partition
 	buffered  int                // the number of rows in buffer
-	withdrawn []gate.Outcome     // withdrawals for which no replacement was sought yet
+	withdrawn []gate.Outcome     // withdrawals for which no former champion has been tried yet
 }
 
 // New returns the policy for a gate.
@@ -57,7 +58,7 @@ func (p *Policy) Rule() gate.Rule { return p.book }
 func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
 	if _, ok := e.(gate.Release); ok {
 		model := p.cfg.Gate.Model
-		return nil, tidemill.Invalid("promote needs a version: the gate of model %s has each version prove itself (gate.prove)", "name one of `tidemill versions "+model+"`", model)
+		return nil, tidemill.Invalid("promote needs a version number, because model %s tests each version separately (gate.prove)", "name one of `tidemill versions "+model+"`", model)
 	}
 	outs, refused := p.book.Step(e)
 	p.wantsKnown = false
@@ -75,7 +76,7 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 
 // Offer makes a version a candidate. isNew is false if it was in the store when judging began.
 func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool) error {
-	if isNew && len(p.wanted()) == 0 { // the baseline has not seen the recent rows
+	if isNew && len(p.wanted()) == 0 { // the reader was idle, so the baseline has not seen the recent rows
 		if err := p.rows.ResetBaseline(ctx, v); err != nil {
 			return err
 		}
@@ -88,18 +89,18 @@ func (p *Policy) Offer(ctx context.Context, v *snapshot.VersionFiles, isNew bool
 		}
 	}
 	if err == nil {
-		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.places(p.cfg.Models.Scorer(n))})
+		_, err = p.Step(ctx, gate.Offer{Version: n, Cut: cut.Max(p.rows.First), Mechanics: checks, Places: p.slots(p.cfg.Models.Scorer(n))})
 	}
 	return err
 }
 
-// places returns how many versions fit into memory for testing, if they are as large as the newest. It returns 0, which keeps the
-// previous number, if that version is not loaded.
-func (p *Policy) places(newest *predict.Scorer) int {
+// slots returns how many versions fit into memory for testing, if all are as large as the newest. If that version is
+// not loaded it returns 0, which keeps the previous number.
+func (p *Policy) slots(newest *predict.Scorer) int {
 	if newest == nil {
 		return 0
 	}
-	tested, need := 0, 2*newest.Model().Bytes() // once as files and once as lookup tables
+	tested, need := 0, 2*newest.Model().Bytes() // a version is held once as files and once as lookup tables
 	for _, s := range p.book.Standings() {
 		if !s.Waiting {
 			tested++
@@ -109,15 +110,15 @@ func (p *Policy) places(newest *predict.Scorer) int {
 	if enough {
 		return gate.MaxUnderTest
 	}
-	n := max(1, tested+int(free/need)) // the newest takes one place, and leaves room to read the next
-	p.cfg.Logger.Warn("versions are large for the memory that is free: fewer of them are tested at a time, and newer ones take the place of those that wait",
+	n := max(1, tested+int(free/need)) // the newest version takes one slot, and memory is left to read the next
+	p.cfg.Logger.Warn("free memory is low for versions of this size: fewer are tested at a time, and newer versions replace waiting ones",
 		"needs_mib", need>>20, "free_mib", free>>20, "at_a_time", n)
 	return n
 }
 
-// Rows takes over a batch from the reader and buffers it.
+// Rows takes ownership of a batch from the reader and buffers it.
 func (p *Policy) Rows(_ context.Context, b tidemill.Batch) error {
-	if p.rows.PastEnd(b.Partition) { // other partitions may still be read, however many rows this one gets meanwhile
+	if p.rows.PastEnd(b.Partition) { // discard rows after End, so that they do not fill the buffer while other partitions are read
 		b.Rows.Release()
 		return nil
 	}
@@ -150,8 +151,9 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 	}
 }
 
-// Demand returns the rows that the gate needs. While versions come, the champion is watched on all rows. After that, the last
-// candidates are judged on the existing rows. moreRows reports that many rows have arrived since the model was last judged.
+// Demand returns the rows that the gate needs. While the job makes versions, the champion is monitored on all rows.
+// After that, the last candidates are tested on the existing rows. moreRows is true if many rows have arrived since the
+// model was last judged.
 func (p *Policy) Demand(moreRows bool) rows.Demand {
 	r, from := p.rows, p.oldest()
 	return rows.Demand{
@@ -178,7 +180,7 @@ func (p *Policy) wanted() []gate.Want {
 
 // oldest returns the cut below which no row is needed any more.
 func (p *Policy) oldest() tidemill.Cut {
-	out := p.rows.Floor.Clone() // future versions need the rows after it
+	out := p.rows.Floor.Clone() // future versions need the rows after Floor
 	if p.rows.End != nil {
 		out = p.rows.End.Clone()
 	}
@@ -190,7 +192,7 @@ func (p *Policy) oldest() tidemill.Cut {
 	for _, w := range p.wanted() {
 		lower(w.From)
 	}
-	if w, ok := p.book.Waiting(); ok { // it will need all rows after its cut once it has a place
+	if w, ok := p.book.Waiting(); ok { // the waiting candidate will need all rows after its cut once it has a test slot
 		lower(w.Cut)
 	}
 	return out.Max(p.rows.First)
@@ -224,7 +226,7 @@ func (p *Policy) score(ctx context.Context) error {
 					return err
 				}
 				if now := p.wanted(); len(now) > 0 && slices.EqualFunc(wants, now, sameWant) {
-					return fmt.Errorf("rows before offset %d of partition %d are wanted and no longer kept: %w", first, b.Partition, tidemill.ErrCorrupt)
+					return fmt.Errorf("rows before offset %d of partition %d are needed but no longer buffered: %w", first, b.Partition, tidemill.ErrCorrupt)
 				}
 				again = true
 			}
@@ -235,7 +237,7 @@ func (p *Policy) score(ctx context.Context) error {
 
 func sameWant(a, b gate.Want) bool { return a.Version == b.Version && slices.Equal(a.From, b.From) }
 
-// scoreBatch scores a batch with every version that wants it, and releases it.
+// scoreBatch scores a batch with every version for which the gate wants it, and releases the batch.
 func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
 	p.rows.WatchInputs(b)
 	b = p.rows.Usable(b)

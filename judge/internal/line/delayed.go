@@ -17,25 +17,26 @@ import (
 // This file scores rows at the job's label delay, with the versions that the gate has marked.
 
 const (
-	// Two marked versions are loaded at most, because rows near the change from one to the next may come in any order. The one that was
-	// not used for idleRows rows is freed.
+	// At most maxLoaded marked versions are loaded. Two are needed, because rows near the switch from one to the next
+	// may arrive in any order. A version that was not used for idleRows rows is freed.
 	maxLoaded = 2
 	idleRows  = 20_000
 	// A version's time is taken from its last timeRows rows in each of at most timePartitions partitions.
 	timeRows       = 32
 	timePartitions = 4
-	// The rows that existed before the job are sampled at a rate that would give sampleRows of all. The first earlyShare of them are not
-	// part of the final headline figure, and are sampled at a tenth of that rate.
+	// The initial backlog is sampled at a rate that would give sampleRows rows in total. Its first earlyShare does not
+	// count in the final served loss, and is sampled at a tenth of that rate.
 	sampleRows = 120_000
 	earlyShare = 0.55
 )
 
 // delayed is the state of scoring at the label delay.
 type delayed struct {
-	loaded []loadedMark // the most recently used is last
-	rows   int64        // the rows scored so far
+	loaded []loadedMark // the loaded marked versions; the most recently used is last
+	rows   int64        // number of rows scored so far
 	lost   []int64      // marked versions that cannot be read
-	// tenth scores the existing rows for which no marked version is old enough. It is replaced after each tenth of them.
+	// tenth is the version that scores backlog rows for which no marked version is old enough. It is replaced after
+	// each tenth of the backlog.
 	tenth gate.Serving
 	// newest is the last version whose time was read, and time is that time.
 	newest, time int64
@@ -43,7 +44,7 @@ type delayed struct {
 
 type loadedMark struct {
 	version int64
-	usedAt  int64 // the value of delayed.rows at its last use
+	usedAt  int64 // the value of delayed.rows when the version was last used
 }
 
 // versions returns the versions that have to stay loaded.
@@ -109,8 +110,9 @@ func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidem
 	return v.Watermark, nil
 }
 
-// scoreDelayed scores usable rows with their marked versions. position returns a row's position if the delay is in rows. e has the fields
-// that all events share. Rows without a marked version are scored with fallback, unless that is 0.
+// scoreDelayed scores usable rows with their marked versions. position returns a row's position if the delay is in
+// rows. e holds the fields that all resulting events share. Rows without a marked version are scored with version
+// fallback, unless that is 0.
 func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
 	n := int(b.Rows.NumRows())
 	var at []int64
@@ -187,8 +189,8 @@ func (p *Policy) applyDelayed(ctx context.Context, events []gate.Delayed) error 
 	return nil
 }
 
-// sampleExisting scores a sample of the rows between a version's cut and the next one's that existed before the job. The sample is
-// spread over all of them, or over those that are near enough to the cut for the delay.
+// sampleExisting scores a sample of the initial backlog between a version's cut and the next version's. The sample is
+// spread over all these rows, or over those that are close enough to the cut for the delay.
 func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate.Offer) error {
 	d, delay, began := &p.delayed, p.cfg.Gate.Delay, p.line.Began()
 	if delay.IsZero() || by.Cut == nil || !p.rows.Readable() {
@@ -226,7 +228,7 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 	for i, r := range whole {
 		ranges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
 	}
-	var failed error // an error of scoring, as opposed to one of reading
+	var failed error // an error from scoring, as opposed to one from reading
 	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
 		defer b.Rows.Release()
 		sample := p.rows.Usable(rows.Select(b, func(i int) bool { return sampled(b.Offset(i), rate) }))
@@ -254,7 +256,7 @@ func sampled(offset int64, share float64) bool {
 	return float64(uint64(offset)*golden>>11) < share*(1<<53)
 }
 
-// unlessTransient returns an error of reading rows if another try may succeed. It logs any other with a message, and returns nil.
+// unlessTransient returns err if a retry may succeed. It logs any other error with the message, and returns nil.
 func (p *Policy) unlessTransient(ctx context.Context, err error, message string) error {
 	if err == nil || errors.Is(err, tidemill.ErrUnavailable) || ctx.Err() != nil {
 		return err

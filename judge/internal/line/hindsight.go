@@ -10,36 +10,39 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// When many rows arrive at once, the version that was newest then is too old to say how well the job does. The trainer makes versions
-// within such a backlog (trainer/core/backlog.go). The rows wait for them, and each counts for the newest one that was not trained on it.
+// This file scores backlogs in hindsight. When many rows arrive at once, the version that was newest then is too old to
+// represent the job. The trainer makes versions within such a backlog (trainer/core/backlog.go). The rows wait for
+// these versions, and each row is scored by the newest one that was not trained on it.
 
 const (
-	// existingRows is the number of rows after each version's cut that count, of those that existed before the job.
+	// existingRows is the number of rows of the initial backlog that are scored after each version's cut.
 	existingRows = 1000
-	// While the job has trained fewer than youngRows, rows wait for the next version if they exceed a quarter of those, and minWaiting.
+	// While the job has trained fewer than youngRows rows, untrained rows wait for the next version if they exceed both
+	// minWaiting and a quarter of the trained rows.
 	minWaiting = 20
 	youngRows  = 10_000
-	// minBacklog is the least number of untrained rows that make a backlog of an older job.
+	// minBacklog is the minimum number of untrained rows that count as a backlog once the job has trained youngRows.
 	minBacklog = 2500
 	// maxCaughtUp bounds the rows between two versions that are scored in hindsight.
 	maxCaughtUp = 20_000
-	// Rows wait for the next version for one snapshot interval, within these bounds. Those of a young job wait for leastWait.
+	// Rows wait for the next version for one snapshot interval, within these bounds. The rows of a young job wait for
+	// leastWait.
 	leastWait = 3 * time.Second
 	mostWait  = 30 * time.Second
 )
 
 // hold is the state of rows that wait for the next version.
 type hold struct {
-	batch *tidemill.Batch // the first of them; nil if none wait
-	since time.Time       // when rows first waited for the next version; zero if none have
+	batch *tidemill.Batch // the first waiting batch; nil if no rows wait
+	since time.Time       // when rows began to wait for the next version; zero if none have
 	// backlogEnd is the sum of the offsets at which the present backlog ends; 0 if there is none.
 	backlogEnd int64
-	passed     tidemill.Cut // catchUp has dealt with the rows before it
-	pace       int64        // the rows between the last two versions
-	paceAt     time.Time    // when the last of them came
+	passed     tidemill.Cut // catchUp has scored or skipped the rows before this cut
+	pace       int64        // number of rows between the last two versions
+	paceAt     time.Time    // when the last version arrived
 }
 
-// untrained returns the number of rows that are before cut and not before trained.
+// untrained returns the number of rows that lie before cut but not before trained.
 func untrained(cut, trained tidemill.Cut) (n int64) {
 	for p, next := range cut {
 		n += max(0, next-rows.At(trained, p))
@@ -104,7 +107,8 @@ func (p *Policy) resume(ctx context.Context) error {
 	return p.countLive(ctx, *b)
 }
 
-// countExisting counts rows that existed before the job: at most existingRows between a version's cut and the next one's.
+// countExisting scores rows of the initial backlog: at most existingRows between a version's cut and the next
+// version's.
 func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemill.Cut) error {
 	if by.Cut == nil {
 		return nil
@@ -117,8 +121,9 @@ func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemi
 	return p.read(ctx, ranges, func(b tidemill.Batch) error { return p.count(ctx, b, head{version: by.Version}, false) })
 }
 
-// catchUp prepares for the next version of the line. If the job or the judge is behind, it counts the rows before that version's cut
-// first, so that the gate gets the rows of all partitions roughly in the order of training. It reports whether it has skipped some.
+// catchUp prepares for the next version of the line. If the job or the judge is behind, it first scores the rows before
+// that version's cut, so that the gate gets the rows of all partitions roughly in training order. It reports whether it
+// skipped some rows.
 func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
 	h, newest := &p.hold, p.heads[len(p.heads)-1]
 	h.pace, h.paceAt = untrained(next.Cut, newest.cut), time.Now()
@@ -126,7 +131,7 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 		h.backlogEnd = max(h.backlogEnd, next.Ready.Rows())
 	}
 	behind := untrained(next.Cut, p.line.Counted())
-	// In a live topic even a few rows are counted first, because they may be history.
+	// In a live topic even a few rows are scored first, because they may be old events.
 	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.leastHistory()) {
 		return false, nil
 	}
@@ -134,7 +139,7 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 	for i := range ranges {
 		from := rows.At(p.line.Counted(), i)
 		n := max(0, next.Cut[i]-from)
-		if behind > maxCaughtUp { // each partition contributes in proportion
+		if behind > maxCaughtUp { // each partition contributes in proportion to its untrained rows
 			n = int64(float64(n) * maxCaughtUp / float64(behind))
 		}
 		ranges[i] = tidemill.Range{First: from, Next: from + n}
@@ -154,7 +159,7 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 	return skipped, nil
 }
 
-// read passes the rows of one range per partition to f, which takes them over.
+// read passes the rows of one range per partition to f, which takes ownership of them.
 func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	if !p.rows.Readable() {
 		return nil
@@ -162,7 +167,7 @@ func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidem
 	batches, err := p.rows.Read(ctx, ranges)
 	if err != nil {
 		rows.Release(batches)
-		return p.unlessTransient(ctx, err, "rows that came before the next version do not count")
+		return p.unlessTransient(ctx, err, "cannot read the rows before the next version, so they are not scored")
 	}
 	for i, b := range batches {
 		// The rows will be kept. Without a copy they would pin their whole message, which is fetched anew for each version.

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// Config has the parts that a Policy works with.
+// Config holds the dependencies of a Policy.
 type Config struct {
 	Gate    gate.Config
 	Lineage string // the lineage of the job whose versions form the line
@@ -39,27 +39,28 @@ type Policy struct {
 	line   *gate.Line
 
 	heads       []head    // the versions that answer the uncounted rows, oldest first
-	joining     int64     // the version that is being offered; 0 if none is
+	joining     int64     // the version that is being offered; 0 outside Offer
 	resumed     bool      // the gate continues from a stored state
-	shadowed    bool      // shadow was not 0 when the relay was last updated
-	wantedUntil time.Time // the judge asks for deltas until then
+	shadowed    bool      // Policy.shadow returned a version when the relay was last updated
+	wantedUntil time.Time // the judge requests deltas until this time
 	recent      recent
 	hold        hold
 	delayed     delayed
 
-	rivals  []*rival                 // sorted by name
-	windows map[string]*rows.Windows // for rivals, by the hash of their spec
+	rivals  []*rival                 // the model's rivals, sorted by name
+	windows map[string]*rows.Windows // window state of the rivals, by the hash of their spec
 	quality quality
 }
 
-// head is a version that was the newest of the line. It answers the rows from a cut on, up to the next head.
+// head is a version that was once the newest of the line. It answers the rows from its from cut up to the next head's.
 type head struct {
 	version int64
 	from    tidemill.Cut
-	cut     tidemill.Cut // it was trained on the rows before this cut
+	cut     tidemill.Cut // the version was trained on the rows before this cut
 }
 
-// maxHeads bounds the heads of a judge that is behind. Beyond it versions are left out, and their rows count for an older one.
+// maxHeads bounds the number of heads while the judge is behind. Further versions are dropped, and an older head scores
+// their rows.
 const maxHeads = 8
 
 // Rule returns the gate.
@@ -72,7 +73,7 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	case gate.ByHand, gate.Fallback:
 		p.classifyAnchor()
 	}
-	if len(outs) > 0 && p.shadow() != 0 { // before replicas stop following, so that the deltas go on without a gap
+	if len(outs) > 0 && p.shadow() != 0 { // update the relay before the replicas stop following, so that the deltas continue without a gap
 		p.updateRelay()
 	}
 	if err := p.cfg.Records.Store(ctx, p.line, outs, p.rows.Baseline); err != nil {
@@ -85,7 +86,7 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	return outs, refused
 }
 
-// classifyAnchor tells the gate whether its anchor is from outside the line.
+// classifyAnchor records in the gate whether its anchor is from outside the line.
 func (p *Policy) classifyAnchor() {
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil {
 		v := s.Model().Version()
@@ -101,10 +102,11 @@ func (p *Policy) shadow() int64 {
 	return p.line.Newest().Version
 }
 
-// wantLinger is how long the judge goes on asking for deltas after the newest version has begun to serve. Replicas subscribe meanwhile.
+// wantLinger is how long the judge keeps requesting deltas after the newest version has begun to serve. It gives the
+// replicas time to subscribe.
 const wantLinger = 5 * time.Second
 
-// updateRelay tells the relay which deltas the judge needs.
+// updateRelay informs the relay of the deltas that the judge needs.
 func (p *Policy) updateRelay() {
 	j := relay.Judging{Counted: p.line.Counted(), Shadow: p.shadow()}
 	if j.Shadow != 0 || p.shadowed {
@@ -182,7 +184,8 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		return err
 	}
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
-	if p.hold.since = (time.Time{}); p.hold.batch != nil || p.hold.backlogEnd > 0 { // the rows after its cut count for it in hindsight
+	// the new version scores the rows after its cut, in hindsight
+	if p.hold.since = (time.Time{}); p.hold.batch != nil || p.hold.backlogEnd > 0 {
 		e.Ready = e.Cut
 	}
 	if e.Cut.Rows() >= p.hold.backlogEnd {
@@ -217,7 +220,7 @@ func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e g
 	case v.Imported():
 		p.quality.addImport(v.Number)
 		newest := p.line.Newest().Version
-		e.Elsewhere = newest != 0 && newest != v.Number // otherwise the model begins with it
+		e.Elsewhere = newest != 0 && newest != v.Number // an import that is the model's first version starts the line instead
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
 	}
@@ -258,7 +261,7 @@ func (p *Policy) dropHeads() {
 	}
 }
 
-// Refresh brings the rivals up to date, and with thorough also the followed versions.
+// Refresh updates the rivals and, if thorough is true, the followed versions.
 func (p *Policy) Refresh(ctx context.Context, thorough bool) error {
 	if !p.rows.Readable() {
 		return nil
@@ -283,8 +286,9 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 	return false, nil
 }
 
-// Demand returns the rows that the gate needs: all rows while versions come or contenders exist, and after that the existing rows if the
-// newest version still waits. moreRows reports that many rows have arrived since the model was last judged.
+// Demand returns the rows that the gate needs. It needs all rows while versions are made or contenders exist. After
+// that it needs the existing rows if the newest version is undecided. moreRows is true if many rows have arrived since
+// the model was last judged.
 func (p *Policy) Demand(moreRows bool) rows.Demand {
 	r, counted := p.rows, p.line.Counted()
 	d := rows.Demand{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale}
@@ -295,13 +299,14 @@ func (p *Policy) Demand(moreRows bool) rows.Demand {
 		return d
 	}
 	d.Retain = r.Pad(counted)
-	if newest := p.line.Newest(); !p.line.Caught() && newest.Cut != nil { // the rows after its cut count when the next version comes
+	// the rows after the newest version's cut are scored when the next version arrives
+	if newest := p.line.Newest(); !p.line.Caught() && newest.Cut != nil {
 		for i := range d.Retain {
 			d.Retain[i] = min(d.Retain[i], rows.At(newest.Cut, i))
 		}
 	}
 	d.Retain, d.From = d.Retain.Max(r.First), r.Pad(counted)
-	if d.Lenient = true; p.resumed { // the recent rows are read again, to compare the next version on them
+	if d.Lenient = true; p.resumed { // read the recent rows again, so that the next version can be compared with its predecessor on them
 		for i := range d.From {
 			d.From[i] = max(0, d.From[i]-int64(maxRecent/r.Parts))
 		}

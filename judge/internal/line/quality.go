@@ -23,10 +23,11 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// quality has the figures of a model's contenders on the recent rows. They decide nothing and are not stored.
+// quality holds the metrics of a model's contenders on the recent rows. They are only reported: they affect no decision
+// and are not stored.
 type quality struct {
-	imports    []int64    // the newest imported versions, ascending
-	followed   []followed // ascending by version
+	imports    []int64    // numbers of the newest imported versions, ascending
+	followed   []followed // the followed versions, in ascending order
 	contenders []wire.Contender
 	stale      bool      // the contenders or the recent rows have changed since they were measured
 	next       time.Time // the earliest time of the next measurement
@@ -41,15 +42,15 @@ type contender struct {
 // followed is a version that is scored on new rows whether it serves or not.
 type followed struct {
 	version    int64
-	kind, name string       // as in wire.Contender
-	cut        tidemill.Cut // it was not trained on the rows after this cut; nil if it cannot be scored on this job's rows
+	kind, name string       // the Kind and Name of the version's wire.Contender
+	cut        tidemill.Cut // the version was not trained on the rows after this cut; nil if it cannot be scored on this job's rows
 }
 
 const (
 	// followedLabels is the number of labelled versions that are followed in addition to the imports. Each is held in memory.
 	followedLabels = 4
-	// The pause between measurements is measureShare times as long as one takes, and at least measureEvery. Followed versions are scored
-	// only then, so their cost does not grow with the rate of the stream.
+	// The pause between measurements is measureShare times the duration of one, and at least measureEvery. Followed
+	// versions are scored only during a measurement, so their cost does not grow with the rate of the stream.
 	measureShare = 10
 	measureEvery = 500 * time.Millisecond
 )
@@ -64,7 +65,7 @@ func (p *Policy) contested() bool {
 	return len(p.rivals)+len(p.quality.imports) > 0 && p.cfg.Lineage != tidemill.ImportLineage
 }
 
-// addImport follows an imported version, if necessary in place of the oldest one.
+// addImport starts to follow an imported version, and drops the oldest import if there are too many.
 func (q *quality) addImport(version int64) {
 	all := slices.Compact(slices.Sorted(slices.Values(append(q.imports, version))))
 	q.imports = all[max(0, len(all)-registry.FollowedImports):]
@@ -112,7 +113,8 @@ func (p *Policy) loadFollowed(ctx context.Context, n int64) (followed, error) {
 	}
 	if files.Version.Imported() {
 		f.kind, f.name = wire.ContenderImport, "exported"
-		if files.Version.Digest == snapshot.SumParts(nil).String() { // nothing was trained: it wraps one file of another library
+		// the version has no trained parameters, and only wraps another library's file
+		if files.Version.Digest == snapshot.SumParts(nil).String() {
 			for name := range files.Spec.Files {
 				f.name = name
 			}
@@ -157,7 +159,7 @@ func (p *Policy) measure() {
 		all = append(all, wire.Contender{Kind: wire.ContenderJob, Name: job, Version: newest, Serves: champion != 0 && champion == newest, Recent: p.figures(contender{job: job})})
 	}
 	for _, rv := range p.rivals {
-		c := wire.Contender{Kind: wire.ContenderRival, Name: rv.name, State: "waits for its first published version"}
+		c := wire.Contender{Kind: wire.ContenderRival, Name: rv.name, State: "waiting for the rival's first published version"}
 		if rv.scorer != nil {
 			c.Version, c.Recent = rv.scorer.Model().Version().Number, p.figures(contender{job: rv.name})
 			c.Serves, c.State = p.line.RivalStanding(rv.name)
@@ -180,7 +182,7 @@ func (p *Policy) measure() {
 	q.contenders, q.stale, q.next = all, false, time.Now().Add(max(measureEvery, measureShare*time.Since(began)))
 }
 
-// predictRecent has a followed version predict those recent rows that it was not trained on and has not predicted yet.
+// predictRecent makes a followed version predict the recent rows that it was not trained on and has not predicted yet.
 func (p *Policy) predictRecent(f followed) {
 	s, key := p.models.Scorer(f.version), contender{version: f.version}
 	for _, b := range p.recent.batches {
@@ -208,7 +210,7 @@ func predictions(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []flo
 // figures evaluates a contender on the recent rows that it has predicted. It returns nil if there are none.
 func (p *Policy) figures(c contender) *wire.Quality {
 	label := p.rows.Spec.Label
-	label.Offset = 0 // it was subtracted from the kept labels
+	label.Offset = 0 // the offset is already subtracted from the stored labels
 	sheet, outputs := evaluate.New(label), max(1, len(label.Classes))
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
@@ -223,7 +225,7 @@ func (p *Policy) figures(c contender) *wire.Quality {
 	if label.Type == tidemill.Regression {
 		loss, baseline = res.RMSE, res.ConstantRMSE
 	}
-	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON has finite numbers only
+	if loss == nil || baseline == nil || math.IsNaN(*loss-*loss) { // JSON cannot hold NaN or Inf
 		return nil
 	}
 	return &wire.Quality{Rows: res.Rows, Loss: *loss, Baseline: *baseline, Accuracy: res.Accuracy, AUC: res.AUC}

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// A version is compared with its predecessor on the newest compareRows rows, or on as many as have compareEvents events.
+	// A version is compared with its predecessor on the newest compareRows rows, or on more if that is needed to
+	// include compareEvents minority labels.
 	compareRows   = 500
 	compareEvents = 20
 	// maxRecent and maxRecentBytes bound the recent rows.
@@ -21,7 +22,7 @@ const (
 
 // recent holds the newest counted rows.
 type recent struct {
-	batches     []scored // oldest first
+	batches     []scored // the recent batches, oldest first
 	rows, bytes int
 }
 
@@ -30,7 +31,7 @@ type scored struct {
 	tidemill.Batch
 	labels, weights []float32 // weights is empty if all rows weigh 1
 	baseline        []float32 // the baseline's loss on each row
-	events          int       // the number of rows whose label is not the usual one
+	events          int       // number of rows with a minority label
 	// answers has each contender's predictions, for all rows or for the last ones.
 	answers map[contender][]float32
 }
@@ -54,7 +55,8 @@ func (r *recent) add(s scored, regression bool) {
 	r.trim(maxRecent)
 }
 
-// trim releases the oldest batches as long as keep rows remain, or the bound in bytes is exceeded. trim(0) releases all.
+// trim releases the oldest batches while at least keep rows would remain, or while maxRecentBytes is exceeded. trim(0)
+// releases all.
 func (r *recent) trim(keep int) {
 	for len(r.batches) > 0 && (keep == 0 || r.rows-len(r.batches[0].labels) >= keep || r.bytes > maxRecentBytes) {
 		r.rows -= len(r.batches[0].labels)

@@ -19,10 +19,10 @@ import (
 type rival struct {
 	name   string
 	scorer *predict.Scorer // the version that answers the next rows; nil if there is none yet
-	copied bool            // that version was copied, or cannot be
+	copied bool            // the version in scorer has been copied into this model, or cannot be
 
 	next int64        // the rival's newest known champion
-	from tidemill.Cut // the first rows that version next answers; nil once it is loaded or passed over
+	from tidemill.Cut // the cut from which version next answers rows; nil once that version is loaded or skipped
 }
 
 // refreshRivals updates the list of rivals, and finds the champion of each.
@@ -43,7 +43,7 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 	p.quality.stale = p.quality.stale || len(left) > 0
 	closeRivals(left)
 	for _, rv := range p.rivals {
-		if rv.from != nil { // a judge that is behind would never reach the rows of the very newest version
+		if rv.from != nil { // keep the pending version, because a judge that is behind would never reach the rows of the very newest one
 			continue
 		}
 		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.findChampion(ctx, rv, lineages[rv.name]) })
@@ -54,7 +54,7 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 	return p.apply(ctx, gate.Rivals{Names: names})
 }
 
-// findChampion notes a rival's champion if it is new and was made by the rival's present job.
+// findChampion records a rival's champion if it is new and was made by the rival's current job.
 func (p *Policy) findChampion(ctx context.Context, rv *rival, lineage string) error {
 	b := p.cfg.Records.Bucket
 	rec, err := registry.Serving(ctx, b, rv.name)
@@ -127,7 +127,7 @@ func (p *Policy) copyRival(ctx context.Context, rv *rival) (bool, error) {
 	number, champion := rv.scorer.Model().Version().Number, p.line.Champion().Version
 	rv.copied = true
 	if s := p.models.Scorer(champion); s != nil && s.Model().Version().Job == rv.name && s.Model().Version().CopyOf == number {
-		return false, nil // it serves already, as after a restart
+		return false, nil // a copy of this version already serves, for example after a restart
 	}
 	files, err := p.readRival(ctx, rv, number)
 	if files == nil {

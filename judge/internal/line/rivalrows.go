@@ -14,17 +14,18 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// inputs is the usable rows of a batch, in the form that each scored model reads.
+// inputs holds the usable rows of a batch, in the form that each scored model reads.
 type inputs struct {
-	tidemill.Batch // has the windowed columns of the model's own job
+	tidemill.Batch // the rows with the windowed aggregates of the model's own job
 	// rivals has the same rows with a rival's windowed columns, by the hash of its spec. An entry is nil if the rival cannot use all rows.
 	rivals map[string]arrow.RecordBatch
 	reader *rows.Reader
 }
 
-// inputsOf takes over the rows of b. The caller releases the result, also after an error.
+// inputsOf returns the inputs for a batch, and takes ownership of its rows. The caller releases the result, also after
+// an error.
 func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*inputs, error) {
-	b.Rows.Retain() // windows count unusable rows too
+	b.Rows.Retain() // keep all rows, because windows include unusable ones
 	defer b.Rows.Release()
 	in := &inputs{Batch: p.rows.Usable(b), rivals: map[string]arrow.RecordBatch{}, reader: p.rows}
 	for _, m := range p.windowedRivals() {
@@ -54,8 +55,8 @@ func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*in
 	return in, nil
 }
 
-// windowedRivals returns the scored versions of rivals that have windowed columns. The anchor is among them if it is a rival's copy.
-// So are the results of windowedImports.
+// windowedRivals returns the scored models from other jobs that have windowed aggregates: the rivals, the anchor if it
+// is a rival's copy, and the results of windowedImports.
 func (p *Policy) windowedRivals() []*predict.Model {
 	var out []*predict.Model
 	for _, s := range p.windowedImports() {
@@ -90,7 +91,8 @@ func (p *Policy) windowedImports() []*predict.Scorer {
 	return out
 }
 
-// sameRows returns the rows of b that want has too, or nil if b lacks some of these. It takes over the rows of b.
+// sameRows returns the rows of b that are also in want, or nil if b lacks some rows of want. It takes ownership of the
+// rows of b.
 func sameRows(b, want tidemill.Batch) arrow.RecordBatch {
 	var extra []feature.BadRow
 	found := 0

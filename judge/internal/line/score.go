@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// Rows takes over a batch from the reader. It is counted at once, or held until the next version.
+// Rows takes ownership of a batch from the reader. The batch is scored at once, or held until the next version.
 func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 	b, err := p.rows.Take(b)
 	if err != nil {
@@ -18,7 +18,7 @@ func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 	}
 	p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
 	p.hold.batch = &b
-	if err := p.findHistory(ctx, b); err != nil { // at once, so that live updates stop
+	if err := p.findHistory(ctx, b); err != nil { // checked before the batch waits, so that live updates stop at once
 		return err
 	}
 	return p.resume(ctx)
@@ -28,7 +28,7 @@ func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 // delivers a few old events does not stop the updates of a large job.
 func (p *Policy) leastHistory() int64 { return min(2000, max(100, p.rows.Present.Cut.Rows()/1000)) }
 
-// findHistory tells the gate if a batch shows that history is being appended.
+// findHistory sends the gate a History event if a batch shows that old events are being appended.
 func (p *Policy) findHistory(ctx context.Context, b tidemill.Batch) error {
 	if e, found := p.rows.FindHistory(b, p.line.Counted(), p.leastHistory()); found {
 		return p.apply(ctx, e)
@@ -88,7 +88,8 @@ func (p *Policy) keep(s scored) {
 	p.quality.stale = p.quality.stale || p.watches()
 }
 
-// score returns the losses on rows that a head answers. live is false for rows that existed before the first version.
+// score returns the losses on the rows that a head answers. live is false for rows that existed before the first
+// version.
 func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err error) {
 	b := in.Batch
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
@@ -109,7 +110,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 		}
 	}
 	e.Updated = live && p.cfg.Relay.WithState(p.cfg.Lineage, b.Partition, b.Range.First, func(state *predict.Scorer, cut tidemill.Cut) {
-		if rows.Covers(cut, by.cut) { // otherwise the version is newer than the last update, and has replaced it
+		if rows.Covers(cut, by.cut) { // otherwise the stored version is newer than the last live update, and has replaced it
 			scoreNewest(state)
 		}
 	})
@@ -159,10 +160,10 @@ func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool
 	if err := p.apply(ctx, e); err != nil {
 		return err
 	}
-	if err := p.applyDelayed(ctx, delayed); err != nil { // after e, so that a restart cannot count them twice
+	if err := p.applyDelayed(ctx, delayed); err != nil { // applied after e, so that a restart cannot count the rows twice
 		return err
 	}
-	if p.line.Stuck() { // stuck labels say nothing about the next version
+	if p.line.Stuck() { // rows with stuck labels are useless for checking the next version
 		p.recent.trim(0)
 	}
 	if p.line.Newest().Version != newest { // the gate has gone back to the version from before the labels got stuck
@@ -195,7 +196,7 @@ func (p *Policy) scoreChallengers(in *inputs, e *gate.Answered, answers map[cont
 			}
 		}
 	}
-	for _, s := range p.windowedImports() { // the recent rows lack their windows, so predictRecent cannot score them later
+	for _, s := range p.windowedImports() { // the recent rows lack these imports' windows, so predictRecent cannot score them later
 		if v := s.Model().Version(); in.Range.First >= rows.At(v.Cut, in.Partition) {
 			answers[contender{version: v.Number}] = in.predict(s)
 		}

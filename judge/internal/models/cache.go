@@ -16,7 +16,7 @@ import (
 )
 
 // ErrOtherJob means that a new version belongs to another job than the earlier ones, so judging has to start again from the store.
-var ErrOtherJob = errors.New("a version of another job has come")
+var ErrOtherJob = errors.New("a new version belongs to another job")
 
 // Cache holds the loaded versions of a model. It belongs to one goroutine.
 type Cache struct {

@@ -24,7 +24,7 @@ import (
 type Log struct {
 	Bucket *blob.Bucket
 	Model  string
-	Member string // the id of this process
+	Member string // ID of this process
 	Logger *slog.Logger
 	// Decided and Crowned are called after a decision or a champion record is stored. Either may be nil.
 	Decided func(tidemill.Decision)
@@ -35,17 +35,17 @@ type Log struct {
 
 // Champions returns the model's chain of champion records.
 func (l *Log) Champions() *snapshot.Chain {
-	c, _ := registry.Champions(l.Bucket, l.Model) // the judge has checked the name
+	c, _ := registry.Champions(l.Bucket, l.Model) // cannot fail, because the judge has validated the model's name
 	return c
 }
 
-// Store writes the outcomes of one step of rule. baseline supplies the predictions of a withdrawal.
+// Store writes the outcomes of one step of rule. baseline supplies the constant that serves after a withdrawal.
 func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, baseline *predict.Constant) error {
 	for _, o := range outs {
 		if o.Decision.Decision == tidemill.Held {
 			was, err := registry.ReadDecision(ctx, l.Bucket, l.Model, o.Decision.Version)
 			if err == nil && was.Decision == tidemill.Held && was.Reason == o.Decision.Reason {
-				continue // it is stored already
+				continue // the same decision is already stored
 			}
 		}
 		if err := l.storeDecision(ctx, rule, &o); err != nil {
@@ -59,7 +59,7 @@ func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, ba
 				return err
 			}
 			if c.Kind == gate.KindWithdraw {
-				l.Logger.Warn("a constant answers in the place of the version that served", "version", c.Version, "why", c.Why)
+				l.Logger.Warn("the serving version was withdrawn; the constant baseline serves instead", "version", c.Version, "why", c.Why)
 			}
 		}
 		if l.Decided != nil {
@@ -89,7 +89,7 @@ func (l *Log) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome
 	if o.Routine {
 		level = slog.LevelDebug
 	}
-	l.Logger.Log(ctx, level, "version is decided on", "version", d.Version, "decision", d.Decision, "by", d.By, "why", d.Reason)
+	l.Logger.Log(ctx, level, "decided on a version", "version", d.Version, "decision", d.Decision, "by", d.By, "why", d.Reason)
 	return nil
 }
 
@@ -125,7 +125,7 @@ func withServed(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
 	}
 	return append(slices.Clip(evidence), tidemill.Check{
 		Name: history.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the previous decision, served predictions had a mean loss of %.4g over %d rows; a constant prediction had %.4g", l.Loss, l.Rows, l.Constant),
+		Detail: fmt.Sprintf("since the previous decision, served predictions had a mean loss of %.4g over %d rows; the constant baseline had %.4g", l.Loss, l.Rows, l.Constant),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
 }
@@ -139,7 +139,7 @@ func (l *Log) appendChampion(ctx context.Context, rec *tidemill.Champion) error 
 	if errors.Is(err, tidemill.ErrExists) {
 		was, rerr := registry.ReadChampion(ctx, chain, rec.Seq)
 		if rerr != nil || was.Version != rec.Version || !was.At.Equal(rec.At) {
-			return fmt.Errorf("another judge publishes model %s: %w", l.Model, tidemill.ErrFenced)
+			return fmt.Errorf("another judge has written a champion record of model %s: %w", l.Model, tidemill.ErrFenced)
 		}
 	} else if err != nil {
 		return err
@@ -150,9 +150,9 @@ func (l *Log) appendChampion(ctx context.Context, rec *tidemill.Champion) error 
 	return nil
 }
 
-// Fence takes the next number of the champion chain, so that an earlier judge can no longer publish. It writes nothing if the last
-// record is this process's own. It returns the record of the serving version, or nil. If the last record is damaged, the new one
-// restores it from the decisions.
+// Fence appends a fence record to the champion chain, so that an earlier judge can no longer publish. It writes nothing
+// if this process wrote the last record. It returns the record of the serving version, or nil. If the last record is
+// damaged, the new one restores it from the decisions.
 func (l *Log) Fence(ctx context.Context) (*tidemill.Champion, error) {
 	for chain := l.Champions(); ; {
 		last, rec, err := registry.LastChampion(ctx, chain)
@@ -167,7 +167,7 @@ func (l *Log) Fence(ctx context.Context) (*tidemill.Champion, error) {
 				return nil, derr
 			}
 			if version != 0 {
-				next = tidemill.Champion{Version: version, Anchor: version, Kind: gate.KindGate, Why: fmt.Sprintf("it served, and the record of that is damaged: %v", err)}
+				next = tidemill.Champion{Version: version, Anchor: version, Kind: gate.KindGate, Why: fmt.Sprintf("restored as the serving version, because its champion record is damaged: %v", err)}
 				rec = &next
 			}
 		}
@@ -182,8 +182,8 @@ func (l *Log) Fence(ctx context.Context) (*tidemill.Champion, error) {
 	}
 }
 
-// lastPublished returns the version with the newest decision to publish after rec. If there is none, it returns the version of rec,
-// or 0 if rec is nil.
+// lastPublished returns the version with the newest decision to publish after rec. If there is none, it returns the
+// version of rec, or 0 if rec is nil.
 func (l *Log) lastPublished(ctx context.Context, rec *tidemill.Champion) (version int64, err error) {
 	var at time.Time
 	if rec != nil {
@@ -213,7 +213,7 @@ func (l *Log) Retire(ctx context.Context, keep int) {
 	}
 	err = errors.Join(err, registry.NewFiles(l.Bucket, l.Model).CollectLayers(ctx))
 	if err = errors.Join(err, registry.Compact(ctx, l.Bucket, l.Model, l.Member, time.Now())); err != nil && ctx.Err() == nil {
-		l.Logger.Warn("old versions could not be retired", "err", err)
+		l.Logger.Warn("cannot delete the files of old versions", "err", err)
 	}
 }
 

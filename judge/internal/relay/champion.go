@@ -13,8 +13,9 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// readChampion returns a model's champion record, and whether deltas may serve on top of it. They may if the gate chose the version and did
-// not freeze it, the job does not have each version proven, and no newer version was turned down. seen is as for registry.ServingFrom.
+// readChampion returns a model's champion record, and whether deltas may serve on top of it. They may if the gate chose
+// the version and did not freeze it, the job does not test each version separately, and no newer version was refused.
+// seen is as for registry.ServingFrom.
 func readChampion(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, bool, error) {
 	rec, err := registry.ServingFrom(ctx, b, model, seen)
 	if err != nil || rec == nil {

@@ -13,10 +13,10 @@ import (
 // followCheck is how often Follow checks that the job still trains, and that the deltas it has sent are still current.
 const followCheck = time.Second
 
-// signal wakes Wanted and Follow. mu is held.
+// signal wakes Wanted and Follow. The caller holds mu.
 func (r *Relay) signal() {
-	close(r.news)
-	r.news = make(chan struct{})
+	close(r.wakeup)
+	r.wakeup = make(chan struct{})
 }
 
 // wanted reports whether deltas have a receiver. mu is held.
@@ -26,7 +26,7 @@ func (r *Relay) wanted() bool { return r.followers > 0 || r.judging.Wanted }
 func (r *Relay) Wanted(ctx context.Context) error {
 	for {
 		r.mu.Lock()
-		wanted, news := r.wanted(), r.news
+		wanted, news := r.wanted(), r.wakeup
 		r.mu.Unlock()
 		if wanted {
 			return nil
@@ -39,8 +39,9 @@ func (r *Relay) Wanted(ctx context.Context) error {
 	}
 }
 
-// Follow calls f with each delta that may serve, until f or trained returns an error, or ctx ends. The first delta merges all that are
-// buffered. Follow returns tidemill.ErrConflict once a new follower could not get the state that f has.
+// Follow calls f with each delta that may serve, until f or trained returns an error, or ctx ends. The first delta
+// merges all buffered ones. Follow returns tidemill.ErrConflict once the deltas sent to f are discarded, so that a new
+// follower could not reach the same state.
 func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.Delta) error) error {
 	r.mu.Lock()
 	r.followers++
@@ -53,7 +54,7 @@ func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.
 		r.passWithheld(ctx)
 		r.mu.Lock()
 		next, err := r.since(sent)
-		passed, news := r.passed, r.news
+		passed, news := r.passed, r.wakeup
 		r.mu.Unlock()
 		if err != nil {
 			return err
@@ -98,7 +99,7 @@ func (r *Relay) leave() {
 // since merges the deltas after number sent that may serve. It returns nil if there are none. mu is held.
 func (r *Relay) since(sent int64) (*delta.Delta, error) {
 	var all *delta.Delta
-	for _, p := range slices.Backward(r.pieces) { // the older ones are larger, and are copied less often in this order
+	for _, p := range slices.Backward(r.pieces) { // older pieces are larger, and merging newest first copies them less often
 		if p.last <= sent || p.last > r.passed {
 			continue
 		}

@@ -14,29 +14,30 @@ import (
 // This file closes gaps. There is a gap if the buffered deltas begin after the base version: the first replica came late, a delta was
 // missed, or the job has a new leader. The deltas then begin at a snapshot, which has the missing rows.
 
-// limit returns the bound on the changes since a version that its live updates carry, in bytes.
+// limit returns the maximum size in bytes of the changes that live updates carry on top of a version.
 func limit(m *snapshot.VersionManifest) int64 {
 	switch size := m.Weights(); {
 	case m.Format != snapshot.ThinFormat || m.Spec.Gate.Every > 0:
 		return delta.MaxBytes
-	case size <= delta.MaxThinBytes: // its versions do not hurry, and the pieces may hold each row more than once
+	// changes do not trigger an early version of a small model, and the pieces may hold each row more than once
+	case size <= delta.MaxThinBytes:
 		return max(delta.MaxThinBytes, 3*size)
 	}
 	return delta.MaxThinBytes
 }
 
 func (b *base) tooLarge() error {
-	return fmt.Errorf("more than %d MiB of weights have changed since, so they resume with the next version", b.limit>>20)
+	return fmt.Errorf("more than %d MiB of weights have changed since that version; live updates resume with the next one", b.limit>>20)
 }
 
-// Gap returns why replicas get no live updates although they may, or "".
+// Gap returns the reason why replicas get no live updates although the gate allows them, or "" if they get them.
 func (r *Relay) Gap() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.gap
 }
 
-// setGap records that there is a gap and why or, if err is nil, that there is none. work is held.
+// setGap records err as the reason for a gap, or clears the gap if err is nil. The caller holds work.
 func (r *Relay) setGap(err error) error {
 	r.mu.Lock()
 	began := err != nil && r.gap == ""
@@ -51,7 +52,8 @@ func (r *Relay) setGap(err error) error {
 	return err
 }
 
-// closeGap makes the buffered deltas begin at the base version, if they may serve on top of it. d is the newest. work is held.
+// closeGap makes the buffered deltas begin at the base version, if they may serve on top of it. d is the newest delta.
+// The caller holds work.
 func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	r.mu.Lock()
 	pieces := r.pieces
@@ -77,7 +79,7 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	}
 	stored, err := r.loadBase(ctx)
 	if errors.Is(err, errIsolated) {
-		return r.setGap(nil) // it takes no deltas
+		return r.setGap(nil) // a version that runs in a child process takes no deltas
 	} else if err != nil {
 		return r.setGap(err)
 	}
@@ -99,7 +101,7 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	return r.setGap(nil)
 }
 
-// snapshotWithin returns the newest snapshot that one of the pieces follows, and the position of that piece.
+// snapshotWithin returns the newest snapshot at which one of the pieces starts, and the index of that piece.
 func (r *Relay) snapshotWithin(ctx context.Context, pieces []piece) (*snapshot.Manifest, int, error) {
 	newest := pieces[len(pieces)-1]
 	chain, err := snapshot.Snapshots(r.cfg.Bucket, newest.Job)
@@ -115,7 +117,7 @@ func (r *Relay) snapshotWithin(ctx context.Context, pieces []piece) (*snapshot.M
 		if at := slices.IndexFunc(pieces, func(p piece) bool { return p.Follows(0, m.Cut) }); at >= 0 {
 			return m, at, nil
 		}
-		if delta.Between(nil, m.Cut, newest.Cut) { // it is before all pieces
+		if delta.Between(nil, m.Cut, newest.Cut) { // this snapshot and all older ones lie before all pieces
 			break
 		}
 	}

@@ -19,12 +19,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Config of a Relay.
+// Config configures a Relay.
 type Config struct {
 	Bucket   *blob.Bucket
 	Model    string
-	Tables   *snapshot.Cache // may be nil
-	Isolator engine.Isolator // may be nil
+	Tables   *snapshot.Cache // cache of tables shared within the process; may be nil
+	Isolator engine.Isolator // runs engines that may crash in a child process; may be nil
 	Logger   *slog.Logger
 	GapBegan func() // called when the deltas no longer reach back to the base version; may be nil
 }
@@ -35,70 +35,70 @@ type Relay struct {
 
 	changed atomic.Bool // the champion record or the shadow version has changed since base was read
 
-	work       sync.Mutex // guards the next fields, and is taken before mu
+	work       sync.Mutex // guards the fields up to mu, and is locked before mu
 	base       base
-	stored     *predict.Model // the base version or an earlier one, as loadBase left it; may be nil
+	stored     *predict.Model // the version that loadBase loaded last: the base version or an earlier one; may be nil
 	state      *predict.Model // the base version with all deltas applied; nil if it has to be loaded
 	generation uint64         // the job's generation in state
 	answers    []float32      // the predictions of state for its probe rows
 	states     []liveState    // recent values of state, oldest first
 	unreadable int64          // the last version that newerBase could not load
-	trouble    string         // the last error that was logged
+	lastErr    string         // the last error that was logged
 
 	mu        sync.Mutex // guards the remaining fields
 	judging   Judging
-	trained   tidemill.Cut  // the cut of state in the topic
-	read      tidemill.Cut  // the judge has read the rows before it
+	trained   tidemill.Cut  // the cut of state, indexed by the topic's partitions
+	read      tidemill.Cut  // the judge has read the rows before this cut
 	followers int           // the number of running calls of Follow
-	pieces    []piece       // the buffered deltas; each follows the one before
+	pieces    []piece       // the buffered deltas; each continues the previous one
 	seq       int64         // the number of the newest delta
 	passed    int64         // the number of the newest delta that may serve
-	expected  []float32     // the predictions for the probe rows after that delta
+	expected  []float32     // the predictions for the probe rows after delta number passed
 	gap       string        // the result of Gap
-	news      chan struct{} // closed and replaced to wake Wanted and Follow
+	wakeup    chan struct{} // closed and replaced to wake Wanted and Follow
 }
 
 // piece is one or more merged deltas.
 type piece struct {
 	*delta.Delta
-	last int64 // the number of the newest of them
-	over int64 // the base version when they arrived
+	last int64 // the number of the newest delta in the piece
+	over int64 // the base version at the time the deltas arrived
 }
 
 // base is the stored version that deltas are applied to.
 type base struct {
 	record   int64 // the number of the champion record
 	version  int64
-	snapshot int64  // the snapshot that the version was made of
+	snapshot int64  // the snapshot from which the version was made
 	limit    int64  // the bound on the buffered deltas, in bytes
-	lineage  string // empty if the version is an import or a rival's copy
-	classes  int    // the length of its label.classes
+	lineage  string // the version's lineage; empty for an import or a rival's copy
+	classes  int    // the length of the version's label.classes
 	shadow   bool   // the version is Judging.Shadow
 	cut      tidemill.Cut
 	before   tidemill.Cut // the cut of the previous base
-	serves   bool         // deltas may serve
+	serves   bool         // deltas on top of the version may serve
 	read     time.Time
 }
 
-// baseLasts is how long base is trusted if another process judges the model. Replicas read the champion record themselves, so a
-// stale base does not replace a constant or a version that was chosen by hand.
+// baseLasts is how long base is cached, in case another process judges the model. Replicas read the champion record
+// themselves, so a stale base cannot override a withdrawal or an operator's choice.
 const baseLasts = 500 * time.Millisecond
 
 // New returns the relay of a model.
 func New(cfg Config) *Relay {
-	return &Relay{cfg: cfg, base: base{limit: delta.MaxThinBytes}, news: make(chan struct{})}
+	return &Relay{cfg: cfg, base: base{limit: delta.MaxThinBytes}, wakeup: make(chan struct{})}
 }
 
-// ChampionChanged reports that this process has written a champion record.
+// ChampionChanged notifies the relay that this process has written a champion record.
 func (r *Relay) ChampionChanged() {
 	r.changed.Store(true)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.gap = "" // the next delta finds it again, if the new version has not closed it
+	r.gap = "" // the next delta detects the gap again if the new version has not closed it
 	r.signal()
 }
 
-// Add takes a delta from the trainer, checks it, and passes it on if it may serve.
+// Add receives a delta from the trainer, checks it, and forwards it if it may serve.
 func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	r.work.Lock()
 	defer r.work.Unlock()
@@ -107,11 +107,11 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	err = errors.Join(err, r.closeGap(ctx, d), r.forward(ctx, d))
 	trouble := ""
 	if err != nil && ctx.Err() == nil {
-		if trouble = err.Error(); trouble != r.trouble {
-			r.cfg.Logger.Warn("live updates are not passed on; versions are", "err", err)
+		if trouble = err.Error(); trouble != r.lastErr {
+			r.cfg.Logger.Warn("live updates are not reaching the replicas, which get only whole versions", "err", err)
 		}
 	}
-	r.trouble = trouble
+	r.lastErr = trouble
 }
 
 // refreshBase reads the champion record if it may have changed. work is held.
@@ -168,14 +168,14 @@ func (r *Relay) buffer(d *delta.Delta) {
 	}
 	r.pieces = append(r.pieces, piece{d, r.seq, r.base.version})
 	for len(r.pieces) > 0 && bytesOf(r.pieces) > r.base.limit {
-		if delta.Between(nil, r.pieces[0].Cut, r.base.cut) { // only replicas with the previous base need it
+		if delta.Between(nil, r.pieces[0].Cut, r.base.cut) { // only replicas with the previous base need this piece
 			r.pieces = r.pieces[1:]
 			continue
 		}
 		r.pieces = nil
 		r.dropStates()
 	}
-	r.pieces = slices.Clone(r.pieces) // lets the dropped pieces be collected
+	r.pieces = slices.Clone(r.pieces) // the copy lets the garbage collector free the dropped pieces
 }
 
 // bytesOf returns the size of the table rows in pieces.
@@ -188,8 +188,8 @@ func bytesOf(pieces []piece) (n int64) {
 	return n
 }
 
-// merge joins pieces of similar size, so that each delta is copied only a few times. Pieces over different bases stay apart, because
-// the older one is dropped sooner. mu is held.
+// merge joins pieces of similar size, so that each delta is copied only a few times. Pieces with different bases stay
+// separate, because the older one is dropped sooner. The caller holds mu.
 func (r *Relay) merge() {
 	for n := len(r.pieces); n > 2; n-- {
 		a, b := r.pieces[n-3], r.pieces[n-2]
@@ -233,7 +233,8 @@ func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 	return err
 }
 
-// pass lets the newest state answer rows, and gives followers its delta if that may serve. work and mu are held.
+// pass lets the newest state answer rows, and releases its delta to the followers if it may serve. The caller holds
+// work and mu.
 func (r *Relay) pass() {
 	if r.state == nil {
 		return
@@ -247,8 +248,8 @@ func (r *Relay) pass() {
 	}
 }
 
-// passWithheld passes on the buffered deltas if a new champion record lets them serve. Otherwise they would wait for the next delta,
-// which a quiet stream does not bring.
+// passWithheld forwards the buffered deltas if a new champion record lets them serve. Otherwise they would wait for the
+// next delta, which may never come on a quiet stream.
 func (r *Relay) passWithheld(ctx context.Context) {
 	if !r.changed.Load() {
 		return
@@ -262,8 +263,8 @@ func (r *Relay) passWithheld(ctx context.Context) {
 	}
 }
 
-// errIsolated means that a version takes no deltas.
-var errIsolated = fmt.Errorf("it computes in another process: %w", tidemill.ErrInvalid)
+// errIsolated means that a version cannot take deltas, because it runs in a child process.
+var errIsolated = fmt.Errorf("its engine runs in a child process, which takes no live updates: %w", tidemill.ErrInvalid)
 
 // loadBase returns the base version. The relay keeps it loaded, and closes it. work is held.
 func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
@@ -295,10 +296,11 @@ func (r *Relay) closeBase() {
 	}
 }
 
-// smallTables is the size in bytes up to which state stays on its first base version, which saves loading each later one.
+// smallTables is the table size in bytes up to which Relay.state stays on its first base version. That avoids loading
+// each later version.
 const smallTables = 1 << 20
 
-// newerBase returns the base version for state to move onto, or nil. work is held.
+// newerBase returns the base version onto which r.state should be rebased, or nil. The caller holds work.
 func (r *Relay) newerBase(ctx context.Context) *predict.Model {
 	var bytes int64
 	for _, t := range r.state.Tables() {
@@ -308,7 +310,7 @@ func (r *Relay) newerBase(ctx context.Context) *predict.Model {
 		return nil
 	}
 	m, err := r.loadBase(ctx)
-	if err != nil { // state is complete without it
+	if err != nil { // r.state is complete without the newer base
 		r.unreadable = r.base.version
 	}
 	return m
@@ -319,7 +321,7 @@ func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 	r.mu.Lock()
 	pieces := r.pieces
 	r.mu.Unlock()
-	for len(pieces) > 0 && delta.Between(nil, pieces[0].Cut, r.base.cut) { // the version includes it
+	for len(pieces) > 0 && delta.Between(nil, pieces[0].Cut, r.base.cut) { // the base version already includes this piece
 		pieces = pieces[1:]
 	}
 	if len(pieces) == 0 || !pieces[0].Follows(0, r.base.cut) {
@@ -352,7 +354,7 @@ func probe(m *predict.Model) ([]float32, error) {
 	answers, err := m.NewScorer().Predict(nil, rows)
 	for _, a := range answers {
 		if a-a != 0 {
-			return nil, fmt.Errorf("%w: its answers to the probe rows are not finite", tidemill.ErrCorrupt)
+			return nil, fmt.Errorf("%w: its predictions for the probe rows are not finite", tidemill.ErrCorrupt)
 		}
 	}
 	return answers, err

@@ -8,7 +8,7 @@ func TestEndOfShadowWakesFollowers(t *testing.T) {
 	r := New(Config{Model: "m"})
 	r.SetJudging(Judging{Shadow: 3, Wanted: true})
 	r.changed.Store(false)
-	news := r.news
+	news := r.wakeup
 	r.SetJudging(Judging{Wanted: true})
 	select {
 	case <-news:

@@ -13,18 +13,18 @@ import (
 // liveState is a model with deltas applied.
 type liveState struct {
 	scorer *predict.Scorer
-	cut    tidemill.Cut // it was trained on the rows before this cut of the topic
-	// from is the cut from which it answers rows. They lie after cut, and the judge had not read them when the state was passed on.
-	// It is nil while the state is withheld from replicas that have an earlier one.
+	cut    tidemill.Cut // the state was trained on the rows before this cut of the topic
+	// from is the cut from which the state answers rows. These rows lie after cut, and the judge had not read them when
+	// the state was forwarded. from is nil while the state is withheld from the replicas.
 	from tidemill.Cut
 }
 
-// maxStates bounds the states that wait for a judge that is behind.
+// maxStates bounds the number of states that are kept for a judge that has fallen behind.
 const maxStates = 8
 
 // Judging describes the judge of the model in this process. The zero value means that there is none.
 type Judging struct {
-	Counted tidemill.Cut // the judge has scored the rows before it
+	Counted tidemill.Cut // the judge has scored the rows before this cut
 	// Shadow is the newest version of the job if it does not serve, and otherwise 0. Deltas are then applied to this version and scored as
 	// if they served, so that the job's versions can prove themselves.
 	Shadow int64
@@ -52,7 +52,7 @@ func (r *Relay) SetJudging(j Judging) {
 	}
 }
 
-// freeIfUnwanted frees the states if no more deltas will be asked for.
+// freeIfUnwanted frees the states if deltas no longer have a receiver.
 func (r *Relay) freeIfUnwanted() {
 	r.work.Lock()
 	defer r.work.Unlock()
@@ -65,7 +65,7 @@ func (r *Relay) freeIfUnwanted() {
 	}
 }
 
-// SetReadOffset reports that the judge has read a partition up to an offset. Later states do not answer these rows.
+// SetReadOffset records that the judge has read a partition up to an offset. Later states do not answer these rows.
 func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +86,7 @@ func (r *Relay) pushState() {
 	for len(r.states) > 2 && (r.judging.Counted == nil || rows.Covers(r.judging.Counted, r.states[1].from)) {
 		r.dropState(0)
 	}
-	if len(r.states) > maxStates { // the remaining states stay about evenly spaced
+	if len(r.states) > maxStates { // drop a state such that the remaining ones stay about evenly spaced
 		gap := func(i int) int64 { return r.states[i+1].cut.Rows() - r.states[i-1].cut.Rows() }
 		least := 1
 		for i := 2; i < len(r.states)-1; i++ {
@@ -105,7 +105,7 @@ func (r *Relay) dropState(i int) {
 
 // dropStates frees all states. work and mu are held.
 func (r *Relay) dropStates() {
-	for len(r.states) > 0 { // the last one is r.state
+	for len(r.states) > 0 { // the last state is r.state
 		r.dropState(0)
 	}
 	r.state, r.generation, r.trained = nil, 0, nil
@@ -118,7 +118,7 @@ func (r *Relay) Trained() tidemill.Cut {
 	return r.trained
 }
 
-// SameStateUntil returns the end of the first part of rng whose rows were all answered by the same state.
+// SameStateUntil returns the end of the longest prefix of rng whose rows were all answered by the same state.
 func (r *Relay) SameStateUntil(partition int, rng tidemill.Range) int64 {
 	r.work.Lock()
 	defer r.work.Unlock()

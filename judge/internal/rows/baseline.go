@@ -56,8 +56,9 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	return nil
 }
 
-// RewindBaseline is ResetBaseline for a version whose following rows are counted in hindsight. It takes the version's own baseline. That
-// of the newest snapshot has learned these rows, and as many of them as the job happens to have trained.
+// RewindBaseline is like ResetBaseline, for a version whose following rows are scored in hindsight. It uses the
+// baseline stored in the version. The newest snapshot's baseline would be unfair, because it has already learned a
+// varying number of these rows.
 func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) error {
 	if err := r.ResetBaseline(ctx, v); err != nil {
 		return err
@@ -66,7 +67,7 @@ func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) e
 	if len(own) != max(1, len(r.Spec.Label.Classes)) {
 		return nil
 	}
-	if r.Spec.Weight != "" { // a version does not record the weight of its rows
+	if r.Spec.Weight != "" { // a version does not record the total weight of its rows
 		m, err := r.snapshotOf(ctx, &v.Version)
 		if err != nil || m == nil || m.Examples == 0 {
 			return err
@@ -81,7 +82,8 @@ func (r *Reader) RewindBaseline(ctx context.Context, v *snapshot.VersionFiles) e
 // Learned returns the cut up to which the baseline has learned.
 func (r *Reader) Learned() tidemill.Cut { return r.learned.Clone() }
 
-// BaselineLosses returns the baseline's loss on each row of b. The baseline learns those rows that are new to it.
+// BaselineLosses returns the baseline's loss on each row of b. It also updates the baseline with the rows that it has
+// not seen yet.
 func (r *Reader) BaselineLosses(b tidemill.Batch, labels, weights []float32) []float32 {
 	learned := &r.learned[b.Partition]
 	known := sort.Search(len(labels), func(i int) bool { return b.Offset(i) >= *learned })

@@ -11,17 +11,17 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
-// This file scores versions that have fewer or more classes than the job, because classes were added in between. A version is given the
-// baseline's probability for each class that it lacks, and its own probabilities share the rest. It then neither gains from leaving a
-// class out, nor has an infinite loss on the rows of that class.
+// This file scores versions that have fewer or more classes than the job, because classes were added in between. A
+// version gets the baseline's probability for each class that it lacks, and its own probabilities are scaled to the
+// remainder. So it neither gains from omitting a class, nor has an infinite loss on the rows of that class.
 
-// otherClasses reports whether the classes of s are the first ones of the job's, or the job's with further ones.
+// otherClasses reports whether the classes of s are a proper prefix of the job's classes, or the reverse.
 func (r *Reader) otherClasses(s *predict.Scorer) bool {
 	own, job := &s.Model().Spec().Label, &r.Spec.Label
 	return r.plan != nil && own.Column == job.Column && (classes.Extends(job.Classes, own.Classes) || classes.Extends(own.Classes, job.Classes))
 }
 
-// Truth is s.Truth for rows that are usable for the job.
+// Truth returns the labels and weights of rows that are usable for the job. Unlike s.Truth, it uses the job's classes.
 func (r *Reader) Truth(s *predict.Scorer, rec arrow.RecordBatch) (labels, weights []float32, err error) {
 	if !r.otherClasses(s) {
 		return s.Truth(rec)
@@ -42,7 +42,7 @@ func (r *Reader) Predict(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, e
 	return fitClasses(own, s.Model().Outputs(), r.Baseline.Values()), nil
 }
 
-// Losses returns the loss of s on each of some rows that are usable for the job.
+// Losses returns the loss of s on each row of rec. The rows must be usable for the job.
 func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, error) {
 	if !r.otherClasses(s) {
 		return s.Losses(nil, rec)

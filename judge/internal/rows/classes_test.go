@@ -6,7 +6,7 @@ import (
 )
 
 func TestFitClasses(t *testing.T) {
-	// The baseline predicts the third class, and the version's own two share the rest.
+	// The third class gets the baseline's probability, and the version's own two classes share the rest.
 	if got := fitClasses([]float32{0.5, 0.5, 1, 0}, 2, []float32{0.5, 0.25, 0.25}); !slices.Equal(got, []float32{0.375, 0.375, 0.25, 0.75, 0, 0.25}) {
 		t.Errorf("with a class less: %v", got)
 	}

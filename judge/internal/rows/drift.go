@@ -22,14 +22,14 @@ import (
 // inputs are monitored on the topic of events, so that an alarm does not wait for the labels.
 type drift struct {
 	inputs, labels, events monitor
-	// The monitors have had the rows of the job's topic before these cuts.
+	// The input and label monitors have processed the rows of the job's topic before these cuts.
 	inputsSeen, labelsSeen tidemill.Cut
 }
 
-// monitor is a detector that any goroutine may use.
+// monitor is a drift detector that is safe for concurrent use.
 type monitor struct {
 	mu      sync.Mutex
-	watch   *detector.Watch // nil before the first rows
+	watch   *detector.Watch // the detector; nil before the first rows
 	columns []string
 	label   string
 }
@@ -42,7 +42,7 @@ func (m *monitor) add(cfg *Config, columns []string, label string, partitions in
 		m.watch, m.columns, m.label = detector.New(columns, label, partitions), columns, label
 	}
 	for _, a := range m.watch.Add(rows, losses) {
-		cfg.Logger.Warn("new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)
+		cfg.Logger.Warn("drift detected: new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)
 		cfg.Alarmed()
 	}
 }
@@ -70,7 +70,7 @@ func (r *Reader) inputColumns() (columns []string) {
 	return columns
 }
 
-// advance moves seen past b, and reports whether b is new. Rows come again when judging restarts.
+// advance moves seen past b, and reports whether b is new. Rows are read again when judging restarts.
 func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
 	if *seen = r.Pad(*seen); b.Range.First < (*seen)[b.Partition] {
 		return false
@@ -79,7 +79,7 @@ func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
 	return true
 }
 
-// WatchInputs monitors the model's inputs in new rows of the job's topic, as they were read.
+// WatchInputs monitors the model's inputs for drift. b holds rows of the job's topic, before unusable ones are removed.
 func (r *Reader) WatchInputs(b tidemill.Batch) {
 	d := &r.drift
 	if !r.advance(&d.inputsSeen, b) {
@@ -98,7 +98,7 @@ func (r *Reader) WatchInputs(b tidemill.Batch) {
 	d.inputs.add(&r.cfg, columns, "", r.Parts, rows, nil)
 }
 
-// WatchLabels monitors the label of new usable rows, and the newest version's loss on each.
+// WatchLabels monitors the labels of new usable rows for drift, along with the newest version's loss on each row.
 func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
 	if d := &r.drift; r.advance(&d.labelsSeen, b) {
 		d.labels.add(&r.cfg, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
@@ -124,7 +124,8 @@ func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {
 	})
 }
 
-// readEvents monitors a topic from its present end, until reading fails. It runs beside the Reader's own goroutine.
+// readEvents monitors a topic from its current end until reading fails. It runs concurrently with the Reader's own
+// goroutine.
 func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, plan *feature.Plan, columns []string) error {
 	topic, err := source.OpenSpec(ctx, r.cfg.Source, stream)
 	if err != nil {

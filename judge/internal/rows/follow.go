@@ -11,17 +11,18 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// ErrDropped means that retention has dropped rows which Follow was asked for. First then says where the topic begins.
-var ErrDropped = errors.New("rows that are wanted have been dropped; candidates are judged on those after them")
+// ErrDropped means that retention has dropped rows that Follow was asked to read. Reader.First then holds the topic's
+// new beginning.
+var ErrDropped = errors.New("retention has dropped rows that the gate needs; candidates are tested on the later rows")
 
 // Demand describes the rows that a gate needs at the moment.
 type Demand struct {
-	Wanted  bool         // the topic has to be followed
-	From    tidemill.Cut // Follow starts here
-	Lenient bool         // if rows from there on were dropped, Follow starts later and does not fail
-	Retain  tidemill.Cut // the stream has to keep the rows from here on
-	Full    bool         // no further batch is accepted for now
-	Soon    bool         // there is work that depends on the time, not on new rows or versions
+	Wanted  bool         // the gate needs rows, so the topic must be read
+	From    tidemill.Cut // cut at which Follow starts
+	Lenient bool         // if rows after From were dropped, Follow starts later instead of failing
+	Retain  tidemill.Cut // the stream must retain the rows from this cut on
+	Full    bool         // the gate accepts no further batch for now
+	Soon    bool         // some work depends on the time, so the caller must poll soon even without new rows or versions
 	// Watched is 0 if the gate needs no rows once all versions are decided. Otherwise it is the newest version of the model's job.
 	Watched int64
 }
@@ -29,8 +30,8 @@ type Demand struct {
 // tail is the state of Follow.
 type tail struct {
 	begin    tidemill.Cut
-	position tidemill.Cut      // Take has returned the rows before it
-	pages    []*windowed.Pages // by partition; nil if there are no windowed columns or the batches have them already
+	position tidemill.Cut      // Take has returned the rows before this cut
+	pages    []*windowed.Pages // window state, indexed by partition; nil if there are no windowed aggregates or the batches already have them
 	batches  chan tidemill.Batch
 	failed   chan error
 	stop     context.CancelFunc

@@ -10,29 +10,30 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// This file recognizes history in a live topic. Rows are compared with the event time that a version has reached, and not with each other,
-// because the judge reads the partitions in no particular order.
+// This file detects history: old events that are appended to a live topic. Rows are compared with the event time that a
+// version has reached, and not with each other, because the judge reads the partitions in no particular order.
 
 const (
 	// A row is history if it is older than the present by historyAge plus time.max_out_of_order.
 	historyAge = 24 * time.Hour
 	// A topic is live if a version's last rows are at most liveAge old, apart from the label delay. That includes nightly loads.
 	liveAge = 48 * time.Hour
-	// The present is the lower quartile of the times of presentRows rows. A few wrong times do not move it, nor do shuffled rows.
+	// The topic's current event time (Present) is the lower quartile of the times of presentRows rows. A few wrong
+	// times or shuffled rows do not move it.
 	presentRows = 16
 	// presentEvery is the time between two measurements of the present, once the topic is known to be live.
 	presentEvery = 10 * time.Minute
 )
 
-// history is the state of the detector.
+// history is the state of the detector of old events.
 type history struct {
-	measured time.Time    // when the version was made that last showed the topic to be live
+	measured time.Time    // creation time of the last version that showed the topic to be live
 	previous tidemill.Cut // the cut of the last version
-	seen     tidemill.Cut // FindHistory has had the rows before it
-	excess   int64        // rows of history minus current rows, never below 0
+	seen     tidemill.Cut // FindHistory has processed the rows before this cut
+	excess   int64        // number of rows of history minus number of current rows; never below 0
 }
 
-// holdsHistory reports whether the gate of a job sets history aside.
+// holdsHistory reports whether a job's gate excludes old events from its evidence.
 func holdsHistory(s *tidemill.Spec) bool {
 	return s.Rules >= tidemill.RulesLanes && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
 }
@@ -59,7 +60,7 @@ func (r *Reader) MeasurePresent(ctx context.Context, v *tidemill.Version, cut ti
 		return err
 	}
 	slices.Sort(times)
-	// Times without their zone may be some hours ahead. Later ones are from a wrong clock.
+	// Times without a zone may be some hours ahead. Times further ahead come from a wrong clock.
 	if at := times[len(times)/4]; at >= max(oldest, r.Present.Time) && at < v.Created.Add(historyAge).UnixMilli() {
 		expected := v.Created.Add(-r.Spec.Label.Delay.Time).UnixMilli()
 		r.Present, h.measured = gate.Present{Time: min(at, expected), Cut: cut.Clone()}, v.Created
@@ -84,7 +85,8 @@ func (r *Reader) historical(b tidemill.Batch) (old []bool) {
 	return old
 }
 
-// FindHistory counts the rows of b after a cut, each once. It returns an event whenever the rows of history outnumber the current ones by least.
+// FindHistory counts each row of b after a cut once. It returns an event whenever the rows of history outnumber the
+// current rows by least.
 func (r *Reader) FindHistory(b tidemill.Batch, after tidemill.Cut, least int64) (e gate.History, found bool) {
 	if r.Present.Time == 0 {
 		return e, false
@@ -94,7 +96,7 @@ func (r *Reader) FindHistory(b tidemill.Batch, after tidemill.Cut, least int64) 
 		h.seen = r.Pad(h.seen)
 	}
 	if old != nil {
-		for _, bad := range r.plan.Check(b.Rows, true) { // the job does not train on these
+		for _, bad := range r.plan.Check(b.Rows, true) { // the job does not train on bad rows
 			old[bad.Row] = false
 		}
 	}

@@ -25,19 +25,19 @@ type mergedReader struct {
 	plan    *feature.Plan
 	windows *windowed.Plan
 	pages   *windowed.Pages
-	from    tidemill.Cut // rows before it count in the windows, and are not returned
+	from    tidemill.Cut // rows before this cut only fill the windows, and are not returned
 	// waiting holds, by partition, the rows that take has read and not yet returned.
 	waiting [][]tidemill.Batch
 }
 
-// merges reports whether the windowed columns of a job have to be computed on the merged log.
-// windows is nil if it has none, or finds them in the topic.
+// merges reports whether a job's windowed aggregates must be computed on the merged log. windows is nil if the job has
+// none, or reads them from the topic.
 func (r *Reader) merges(s *tidemill.Spec, windows *windowed.Plan) bool {
 	return windows != nil && s.Train.Lanes > 0 && r.Parts > 1
 }
 
-// openMerged begins to read the rows from a cut on, with the windowed columns of a job. bounded ends at the topic's present end.
-// The caller closes the result.
+// openMerged starts to read the rows from a cut on, with the windowed aggregates of a job. If bounded is true, reading
+// stops at the topic's current end. The caller closes the result.
 func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, plan *feature.Plan, windows *windowed.Plan, from tidemill.Cut, bounded bool) (_ *mergedReader, err error) {
 	w := &mergedReader{plan: plan, windows: windows, from: from, waiting: make([][]tidemill.Batch, len(from))}
 	var info source.Info
@@ -94,8 +94,8 @@ func (w *mergedReader) next(ctx context.Context) (out []tidemill.Batch, err erro
 	return out, err
 }
 
-// take returns the rows rng of a partition, which must not lie before the rows of an earlier call. The caller releases them.
-// At the end of a bounded log it returns those that there are.
+// take returns the rows in rng of a partition. The range must not lie before that of an earlier call. At the end of a
+// bounded log, take returns only the rows that exist. The caller releases them.
 func (w *mergedReader) take(ctx context.Context, p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
 	for w.reader.Cut()[p] < rng.Next {
 		more, err := w.next(ctx)
@@ -124,8 +124,8 @@ func (w *mergedReader) take(ctx context.Context, p int, rng tidemill.Range) (out
 	return out, nil
 }
 
-// mostMerged is the number of rows after which scanMerged leaves out the rest of its ranges.
-// The few rows of a quiet partition may lie far apart in the merged log.
+// mostMerged is the number of unwanted rows after which scanMerged skips the rest of its ranges. The few rows of a
+// quiet partition may lie far apart in the merged log.
 const mostMerged = 1 << 17
 
 // scanMerged is Scan for a job whose windows need the merged log.

@@ -26,34 +26,36 @@ type Config struct {
 	Source source.Stream
 	Bucket *blob.Bucket // holds the job's snapshots and score files
 	Logger *slog.Logger
-	Batch  int // the most rows of one batch
-	// Alarmed is called by any goroutine when Notices has a new alarm. It must not block.
+	Batch  int // maximum number of rows in one batch
+	// Alarmed is called when Notices has a new alarm. Any goroutine may call it, and it must not block.
 	Alarmed func()
 }
 
 // Reader reads one model's topic. It belongs to one goroutine, except for Notices.
 type Reader struct {
-	Spec  tidemill.Spec // the spec of the model's newest own version
-	Job   string        // the job that trained this version
-	Parts int           // the number of partitions
+	Spec  tidemill.Spec // the spec of the newest version made by the model's own job
+	Job   string        // the name of the job that trained the version with Spec
+	Parts int           // number of partitions of the topic
 
-	// Floor is a cut that no future version lies before.
+	// Floor is a lower bound on the cuts of future versions.
 	Floor tidemill.Cut
-	// End is where the topic ended when it became known that no more versions will come. It is nil while they may come.
+	// End is the end of the topic at the time it became known that no more versions will be made. It is nil until then.
 	End tidemill.Cut
-	// First is where the topic began when wanted rows were found to be dropped; nil if that has not happened.
+	// First is the beginning of the topic at the time needed rows were found to be dropped; nil if that has not
+	// happened.
 	First tidemill.Cut
-	// Baseline is the constant prediction that versions have to beat.
+	// Baseline is the constant baseline that versions have to beat.
 	Baseline *predict.Constant
-	// Present is the event time that the topic has reached, if it is live and the job sets history aside.
+	// Present is the event time that the topic has reached. It is set only if the topic is live and the gate excludes
+	// old events.
 	Present gate.Present
 
 	cfg     Config
-	plan    *feature.Plan  // nil if the topic cannot be read
+	plan    *feature.Plan  // the job's feature plan; nil if the topic cannot be read
 	windows *windowed.Plan // the job's windowed columns; nil if it has none
-	length  tidemill.Cut   // the topic has at least these rows
-	learned tidemill.Cut   // Baseline has learned the rows before it
-	tail    *tail          // nil unless Follow was called
+	length  tidemill.Cut   // lower bound on the topic's end offsets
+	learned tidemill.Cut   // Baseline has learned the rows before this cut
+	tail    *tail          // state of Follow; nil unless the reader is following
 	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
 	drift   drift
 	history history
@@ -62,7 +64,8 @@ type Reader struct {
 // New returns a reader that is not open yet.
 func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 
-// Open prepares to read the topic of a version. A missing topic is no error, because promote and rollback work without it.
+// Open prepares to read the topic of a version. A missing topic is not an error, because promote and rollback work
+// without it.
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	r.Spec, r.Job, r.plan = v.Spec, v.Version.Job, nil
 	r.Present, r.history, r.clock = gate.Present{}, history{}, nil
@@ -84,7 +87,7 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 		return err
 	}
 	if r.plan, r.windows, err = model.Plans(&r.Spec, info.Schema); err != nil {
-		r.cfg.Logger.Error("versions cannot be judged: the topic does not fit their spec any more", "topic", info.Name, "err", err)
+		r.cfg.Logger.Error("versions cannot be judged: the topic's schema no longer matches their spec", "topic", info.Name, "err", err)
 		r.plan = nil
 		return nil
 	}
@@ -122,7 +125,7 @@ func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
 		return r.Pad(nil), nil
 	}
 	var info source.Info
-	err := retry.Read(ctx, r.cfg.Logger, "ask the topic for its end", func() (err error) {
+	err := retry.Read(ctx, r.cfg.Logger, "read the topic's end offsets", func() (err error) {
 		info, err = r.info(ctx)
 		return err
 	})
@@ -150,7 +153,7 @@ func (r *Reader) OfTopic(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
 	return v.Cut.OfTopic(r.Spec.Stream.Topic, s.Stream.Topic, v.Origins)
 }
 
-// CutOf is OfTopic with Parts components.
+// CutOf is like OfTopic, but pads or truncates the result to Parts offsets.
 func (r *Reader) CutOf(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
 	return r.Pad(r.OfTopic(v, s))
 }
@@ -173,7 +176,8 @@ func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidem
 	return cut, nil
 }
 
-// Usable returns b without the rows that the job cannot train on, and without history. It takes over the rows of b.
+// Usable returns b without the rows that the job cannot train on, and without old events. It takes ownership of the
+// rows of b.
 func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
 	if old := r.historical(b); old != nil {
 		defer b.Rows.Release()
@@ -196,7 +200,7 @@ func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
 	return out
 }
 
-// Select returns the rows of b for whose index keep is true. The caller releases the result, and still owns b.
+// Select returns the rows of b whose index satisfies keep. The caller releases the result, and still owns b.
 func Select(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
 	out := b
 	out.Offsets = []int64{}
@@ -222,7 +226,7 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 	return out, err
 }
 
-// Scan is Read for ranges of any length. It passes each batch to f, which takes it over.
+// Scan is like Read, for ranges of any length. It passes each batch to f, which takes ownership of it.
 func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {
@@ -269,8 +273,8 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 	return nil
 }
 
-// scan passes the rows of partition p between the first and the last of some ascending offsets to f, which takes them over. No batch
-// crosses one of the offsets.
+// scan passes the rows of partition p between the first and the last of the ascending offsets to f, which takes
+// ownership of them. No batch crosses one of the offsets.
 func (r *Reader) scan(ctx context.Context, topic source.Topic, p int, offsets []int64, f func(tidemill.Batch) error) error {
 	reader, err := topic.Reader(ctx, p, offsets[0])
 	if err != nil {

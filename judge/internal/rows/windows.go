@@ -27,8 +27,9 @@ func (r *Reader) ownWindows(ctx context.Context, from, first tidemill.Cut) (tide
 	return r.windowsOf(ctx, r.Job, r.windows, false, from, first)
 }
 
-// windowsOf returns the cut at which reading must start so that the rows after from get a job's windowed columns, and the windows at
-// that cut. first is where the topic begins. With merged, the first pages cover all partitions.
+// windowsOf returns the cut at which reading must start so that the rows after from get a job's windowed aggregates,
+// and the window state at that cut. first is the beginning of the topic. If merged is true, the first Pages covers all
+// partitions.
 func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan, merged bool, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	start := from.Clone()
 	past, err := model.ReadPast(ctx, r.cfg.Bucket, job, plan, merged, from)
@@ -46,7 +47,7 @@ func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan,
 			pages[p] = plan.Pages(1 << 26)
 		}
 		if start[p] < first[p] {
-			r.cfg.Logger.Warn("rows that windowed columns need have been dropped", "partition", p, "from", start[p], "to", first[p])
+			r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates need", "partition", p, "from", start[p], "to", first[p])
 			start[p] = first[p]
 		}
 	}
@@ -55,12 +56,12 @@ func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan,
 
 // Windows computes the windowed columns of another job on the same topic. The zero value is ready to use.
 type Windows struct {
-	pages  []*windowed.Pages // by partition
-	next   tidemill.Cut      // pages hold the rows before it
-	merged *mergedReader     // replaces both if the job reads the topic as one log
+	pages  []*windowed.Pages // window state, indexed by partition
+	next   tidemill.Cut      // pages has processed the rows before this cut
+	merged *mergedReader     // used instead of pages and next if the job reads the topic as one log
 }
 
-// Close ends any reading.
+// Close stops reading the topic and resets w.
 func (w *Windows) Close() {
 	if w.merged != nil {
 		w.merged.close()
@@ -106,7 +107,7 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 		return b, err
 	}
 	defer Release(pieces)
-	if b.Offsets = []int64{}; len(pieces) == 0 { // retention has dropped them
+	if b.Offsets = []int64{}; len(pieces) == 0 { // retention has dropped the rows
 		b.Rows = b.Rows.NewSlice(0, 0)
 		return b, nil
 	}
@@ -124,7 +125,8 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 	return b, err
 }
 
-// catchUp adds the rows of partition p before offset to to the windows. They start at a snapshot of the job.
+// catchUp adds the rows of partition p before offset to to the windows. If necessary, it first restores the windows
+// from a snapshot of the job.
 func (w *Windows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, p int, to int64) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {

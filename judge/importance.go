@@ -18,17 +18,17 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// This file measures what each column is worth to a model, on rows that came after the version that is asked.
+// This file measures the importance of a model's columns, on rows that the measured version was not trained on.
 
 const (
-	enoughRows    = 500  // after a version's cut, for it to be the one that is asked
-	mostBack      = 128  // versions, to look for it
-	mostMeasured  = 2500 // rows
-	mostImportant = 100  // columns, beyond which it would take long
+	enoughRows    = 500  // minimum number of rows after the cut of the version to measure
+	mostBack      = 128  // maximum number of versions to search back for one with enough rows
+	mostMeasured  = 2500 // maximum number of rows in the sample
+	mostImportant = 100  // maximum number of columns; more would take too long
 )
 
-// matters answers history.VerbMatters.
-func (j *Judge) matters(ctx context.Context, model string) (*history.Matters, error) {
+// importance answers history.VerbMatters.
+func (j *Judge) importance(ctx context.Context, model string) (*history.Matters, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
 		return nil, err
@@ -38,17 +38,17 @@ func (j *Judge) matters(ctx context.Context, model string) (*history.Matters, er
 		if err != nil {
 			return nil, err
 		}
-		out, err := j.mattersTo(ctx, m)
+		out, err := j.importanceFor(ctx, m)
 		if !errors.Is(err, errFewRows) {
 			return out, err
 		}
 	}
-	return nil, fmt.Errorf("fewer than %d rows came after the last versions of model %s: %w", enoughRows, model, tidemill.ErrNotFound)
+	return nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", enoughRows, model, tidemill.ErrNotFound)
 }
 
-var errFewRows = errors.New("too few rows came after the version")
+var errFewRows = errors.New("too few rows arrived after the version")
 
-func (j *Judge) mattersTo(ctx context.Context, v *snapshot.VersionManifest) (*history.Matters, error) {
+func (j *Judge) importanceFor(ctx context.Context, v *snapshot.VersionManifest) (*history.Matters, error) {
 	topic, err := source.OpenSpec(ctx, j.cfg.Source, &v.Spec.Stream)
 	if err != nil {
 		return nil, err
@@ -79,13 +79,13 @@ func (j *Judge) mattersTo(ctx context.Context, v *snapshot.VersionManifest) (*hi
 		columns = append(columns, c.Name)
 	}
 	if m.Memory().Aggregates() || len(columns) > mostImportant {
-		return nil, tidemill.Invalid("a model with windows, or with more than %d columns, is not measured here", "ask tidemill evaluate MODEL ROWS --importance", mostImportant)
+		return nil, tidemill.Invalid("column importance is not measured here for a model with windowed aggregates or more than %d columns", "run tidemill evaluate MODEL ROWS --importance", mostImportant)
 	}
 	sample := attribution.NewSample(mostMeasured)
 	defer sample.Release()
 	for p := range from {
 		rows := tidemill.Range{First: max(from[p], info.Next[p]-int64(mostMeasured/info.Partitions)), Next: info.Next[p]}
-		if err := measured(ctx, topic, p, rows, m, columns, sample); err != nil {
+		if err := addToSample(ctx, topic, p, rows, m, columns, sample); err != nil {
 			return nil, err
 		}
 	}
@@ -95,8 +95,8 @@ func (j *Judge) mattersTo(ctx context.Context, v *snapshot.VersionManifest) (*hi
 	return &history.Matters{Version: v.Version.Number, Importance: i}, err
 }
 
-// measured adds the usable rows of a partition to a sample.
-func measured(ctx context.Context, topic source.Topic, partition int, rows tidemill.Range, m *predict.Model, columns []string, sample *attribution.Sample) error {
+// addToSample adds the usable rows in a range of a partition to a sample.
+func addToSample(ctx context.Context, topic source.Topic, partition int, rows tidemill.Range, m *predict.Model, columns []string, sample *attribution.Sample) error {
 	if rows.First >= rows.Next {
 		return nil
 	}

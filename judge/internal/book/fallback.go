@@ -20,11 +20,11 @@ const (
 	minLead = 2
 )
 
-// replace looks for a former champion that beats the baseline on the rows for which rec withdrew a version. The newest such champion
-// serves again. If there is none, the baseline keeps serving.
+// replace searches for a former champion that beats the baseline on the rows that caused the withdrawal rec. The newest
+// such champion serves again. If there is none, the baseline keeps serving.
 func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tidemill.Range) error {
 	if p.book.Champion().Version != 0 {
-		return nil // a better version has come meanwhile
+		return nil // a better version has been published meanwhile
 	}
 	batches, err := p.rows.Read(ctx, over)
 	defer rows.Release(batches)
@@ -46,7 +46,7 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 		} else if err != nil {
 			return err
 		}
-		cache.Retain(p.book) // frees the one that was tried before
+		cache.Retain(p.book) // frees the previously tried version
 		checks := cache.Admit(files)
 		s := cache.Scorer(was.Version)
 		if s == nil {
@@ -57,7 +57,7 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 			return err
 		}
 		if lead > minLead {
-			why := fmt.Sprintf("version %d was withdrawn, and on the same rows this one leads a constant prediction by %.1f standard errors", rec.Version, lead)
+			why := fmt.Sprintf("version %d was withdrawn, and on the same rows this version beats the constant baseline by %.1f standard errors", rec.Version, lead)
 			_, err = p.Step(ctx, gate.Fallback{Version: was.Version, Cut: p.rows.CutOf(&files.Version, &files.Spec), Why: why, Mechanics: checks})
 			if !errors.Is(err, tidemill.ErrInvalid) {
 				return err
