@@ -530,7 +530,7 @@ const (
 	ReduceSum  = "sum"
 )
 
-// TrainSpec says how a job is run.
+// TrainSpec configures how a job is trained.
 type TrainSpec struct {
 	// Batch is the maximum number of rows in a batch; default 512. Each batch makes one push.
 	Batch int `json:"batch,omitempty" yaml:"batch"`
@@ -655,7 +655,7 @@ const (
 	ProveHarm     = "harm" // publish unless proven worse, once MinExamples are seen
 )
 
-// GateSpec says what a candidate has to prove (judge/gate).
+// GateSpec configures the tests that a candidate must pass (judge/gate).
 type GateSpec struct {
 	Mode   string  `json:"mode,omitempty" yaml:"mode"`
 	Prove  string  `json:"prove,omitempty" yaml:"prove"`
@@ -675,7 +675,7 @@ type GateSpec struct {
 	History string `json:"history,omitempty" yaml:"history"`
 }
 
-// Values of GateSpec.History, which says how the gate treats old events that are appended to a live topic.
+// Values of GateSpec.History, which selects how the gate treats old events that are appended to a live topic.
 const (
 	HistoryHold  = "hold"  // old events do not count as evidence, and a version that was trained on them must prove itself on current rows
 	HistoryServe = "serve" // old events count like any other rows
@@ -684,7 +684,7 @@ const (
 // Lined reports whether the gate evaluates the job's line of versions as a whole, instead of each version separately.
 func (g *GateSpec) Lined() bool { return g.Mode != GateOff && g.Prove == ProveLine }
 
-// ServeSpec says how a model is served.
+// ServeSpec configures how a model is served.
 type ServeSpec struct {
 	MaxBatch int `json:"max_batch,omitempty" yaml:"max_batch"` // maximum number of rows per request; default 1024
 	Keep     int `json:"keep,omitempty" yaml:"keep"`           // older versions kept loaded for explicit requests; default 2

@@ -21,8 +21,8 @@ import (
 // This file adds classes to a running job (docs/design/rows.md#new-classes). A snapshot that lacks rows of a new class is not committed.
 // The job rewinds instead, and its last snapshot is converted for the longer list.
 
-// addsClasses is called instead of commit if it returns true: the rows that snapshot m has set aside, bad, show new classes. Otherwise
-// it notes the values that wait for more rows in m.
+// addsClasses checks whether bad, the bad rows of snapshot m, reveal new classes. If so it starts a rewind and returns
+// true, and m must not be committed. Otherwise it records in m the label values that need more rows to become classes.
 func (r *run) addsClasses(ctx context.Context, m *snapshot.Manifest, bad []snapshot.BadRow) bool {
 	label := &m.Spec.Label
 	if label.MaxClasses == 0 {
@@ -36,17 +36,18 @@ func (r *run) addsClasses(ctx context.Context, m *snapshot.Manifest, bad []snaps
 			values = append(values, v)
 		}
 	}
-	// A bounded job could end before the rows that had to wait are replayed.
+	// New values wait for more rows only in an unbounded job. A bounded job could end before the waiting rows are
+	// replayed.
 	added, waiting := classes.Admit(label, values, r.waitingLabels, m.Spec.Train.End == nil)
 	if m.WaitingLabels = waiting; len(added) == 0 {
 		return false
 	}
 	err := r.use(ctx, autospec.WithClasses(&m.Spec, added))
-	if errors.Is(err, tidemill.ErrInvalid) { // two of them may be the same number, written differently
+	if errors.Is(err, tidemill.ErrInvalid) { // two of the new classes may be different spellings of the same number
 		err = r.use(ctx, autospec.WithClasses(&m.Spec, added[:1]))
 	}
 	if err != nil && ctx.Err() == nil {
-		r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("the classes %q cannot be added: %v", added, err)})
+		r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: fmt.Sprintf("cannot add the classes %q: %v", added, err)})
 		return true
 	}
 	r.reply(core.Event{Kind: core.Repeat, Number: m.Number})
@@ -62,9 +63,10 @@ func (r *run) use(ctx context.Context, s *tidemill.Spec) error {
 	return err
 }
 
-// matchClasses makes the run's model agree with m, the snapshot that the job rewinds to. If m lacks the model's last classes, it commits
-// a conversion of m under name, and returns tidemill.ErrExists so that the chain is read again. If their classes differ otherwise, those
-// of m count: a trainer has converted it, and has failed before it wrote the job's record.
+// matchClasses makes the classes of the run's model agree with m, the snapshot that the job rewinds to. If m lacks the
+// model's last classes, it commits a conversion of m under name, and returns tidemill.ErrExists so that the chain is
+// read again. If the classes differ in another way, those of m win: an earlier trainer converted the snapshot, but
+// failed before it wrote the job's record.
 func (r *run) matchClasses(ctx context.Context, m *snapshot.Manifest, name snapshot.PartName) error {
 	to := r.model.Load()
 	if m == nil || r.spec.Label.MaxClasses == 0 || slices.Equal(m.Spec.Label.Classes, to.Spec.Label.Classes) {
@@ -86,7 +88,7 @@ func (r *run) matchClasses(ctx context.Context, m *snapshot.Manifest, name snaps
 // logClasses logs the classes that a job's record has gained.
 func (r *run) logClasses(ctx context.Context, was, now *tidemill.Assignment) {
 	if l := &now.Spec.Label; classes.Extends(l.Classes, was.Spec.Label.Classes) {
-		r.t.happened(ctx, r.job, "classes", fmt.Sprintf("added %q at %d examples; the job has %d of at most %d classes",
+		r.t.logEvent(ctx, r.job, "classes", fmt.Sprintf("added %q at %d examples; the job has %d of at most %d classes",
 			l.Classes[len(was.Spec.Label.Classes):], now.Examples, len(l.Classes), l.MaxClasses))
 	}
 }
@@ -96,8 +98,8 @@ func mayHoldRowsBack(m *snapshot.Manifest) bool {
 	return m.Ancestor != nil && m.Ancestor.Lineage == m.Lineage && m.BadCounts[tidemill.BadLabel] > 0 && m.Spec.Train.End == nil
 }
 
-// replayClasses has those rows trained after each signal on r.rewound, until ctx ends. A replay trains no row twice, so it is repeated
-// after every rewind and needs no state of its own.
+// replayClasses replays the dead letters of newly added classes after each signal on r.rewound, until ctx ends. A
+// replay never trains a row twice, so it is simply repeated after every rewind and needs no state.
 func (r *run) replayClasses(ctx context.Context) {
 	for replay := r.t.cfg.ReplayClasses; replay != nil; {
 		select {

@@ -18,47 +18,46 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// keeper removes what of a job's snapshots and of its model's versions nobody needs any more.
-// What may go is decided by snapshot.Decide and registry.RetireVersions; a keeper knows what
-// this process is using.
-type keeper struct {
+// cleaner deletes a job's snapshots and its model's versions once they are no longer needed. snapshot.Decide and
+// registry.RetireVersions hold the retention rules; the cleaner adds the items that this process is using.
+type cleaner struct {
 	r    *run
 	log  *slog.Logger
-	kick chan struct{} // capacity 1
+	kick chan struct{} // requests a collection; capacity 1
 	over chan struct{} // closed once the job makes no more snapshots
 
 	mu sync.Mutex
-	// offering holds the snapshots of which versions may be made.
+	// offering holds the numbers of the snapshots that may still become versions.
 	offering map[int64]bool
 
 	large  atomic.Bool  // the job has had a version of at least snapshot.LargeTables bytes
 	shared atomic.Int64 // the version whose layers the next one will share, or 0
 
-	// Of the goroutine of run.
-	files     *registry.Files
-	collector *snapshot.Collector
-	trouble   string          // of its last run
-	parents   map[int64]int64 // of snapshots
-	of        map[int64]int64 // the snapshots of versions; 0: of another job
+	// The following fields belong to the goroutine of run.
+	files      *registry.Files
+	collector  *snapshot.Collector
+	trouble    string          // the warning of the collector's last run, so that it is logged only once
+	parents    map[int64]int64 // cache of each snapshot's parent
+	snapshotOf map[int64]int64 // cache of each version's snapshot; 0 for a version of another job
 }
 
-func newKeeper(r *run) (*keeper, error) {
+func newCleaner(r *run) (*cleaner, error) {
 	c, err := snapshot.NewCollector(r.t.cfg.Bucket, r.job, r.t.cfg.Member.ID)
-	return &keeper{
+	return &cleaner{
 		r: r, log: r.log, kick: make(chan struct{}, 1), over: make(chan struct{}), offering: map[int64]bool{},
-		collector: c, files: registry.NewFiles(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, of: map[int64]int64{},
+		collector: c, files: registry.NewFiles(r.t.cfg.Bucket, r.spec.Model), parents: map[int64]int64{}, snapshotOf: map[int64]int64{},
 	}, err
 }
 
-// offer notes that a snapshot may be made a version.
-func (k *keeper) offer(n int64) {
+// offer protects a snapshot that may become a version.
+func (k *cleaner) offer(n int64) {
 	k.mu.Lock()
 	k.offering[n] = true
 	k.mu.Unlock()
 }
 
-// offered notes that it was, or will not be, and that some snapshots may go now.
-func (k *keeper) offered(n int64) {
+// offered ends the protection of a snapshot that has become a version or never will, and requests a collection.
+func (k *cleaner) offered(n int64) {
 	k.mu.Lock()
 	delete(k.offering, n)
 	k.mu.Unlock()
@@ -73,11 +72,11 @@ func newCollectionLimiter() *rate.Limiter {
 	return rate.NewLimiter(collectionsPerSecond, 2*collectionsPerSecond)
 }
 
-// finish tells that the job makes no more snapshots.
-func (k *keeper) finish() { close(k.over) }
+// finish signals that the job makes no more snapshots.
+func (k *cleaner) finish() { close(k.over) }
 
-// run collects whenever something may have become garbage, until ctx ends. After finish it does the collection that is due, and returns.
-func (k *keeper) run(ctx context.Context) {
+// run collects garbage whenever requested, until ctx ends. After finish it does any pending collection, and returns.
+func (k *cleaner) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -95,7 +94,7 @@ func (k *keeper) run(ctx context.Context) {
 }
 
 // awaitTurn waits for the trainer's limit on collections, unless the store is short of space or the job is over.
-func (k *keeper) awaitTurn(ctx context.Context) {
+func (k *cleaner) awaitTurn(ctx context.Context) {
 	if diskspace.IsCrowded(k.r.t.cfg.Bucket) {
 		return
 	}
@@ -107,38 +106,38 @@ func (k *keeper) awaitTurn(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	select {
-	case <-k.kick: // the collection that follows covers it
+	case <-k.kick: // the coming collection also serves this request
 	default:
 	}
 }
 
-// collect removes what is garbage now. What fails is tried again with the next snapshot.
-func (k *keeper) collect(ctx context.Context) {
+// collect deletes the current garbage. Failed deletions are retried after the next snapshot.
+func (k *cleaner) collect(ctx context.Context) {
 	keep := k.r.spec.Train.Snapshot.Keep
-	if keep == 0 { // submitted before there was a default
+	if keep == 0 { // the job was submitted before Keep had a default
 		keep = tidemill.DefaultKeep
 	}
 	done, err := k.collector.Run(ctx, keep, k.needed, time.Now())
 	if err == nil && done.Trouble != k.trouble {
 		if k.trouble = done.Trouble; k.trouble != "" {
-			k.log.Warn("more snapshots are kept than have to be", "why", k.trouble)
+			k.log.Warn("more snapshots are kept than the retention setting requires", "why", k.trouble)
 		}
 	}
 	if err == nil && done.Snapshots+done.Records+done.Blobs > 0 {
-		k.log.Debug("snapshots were collected", "snapshots", done.Snapshots, "records", done.Records, "blobs", done.Blobs)
+		k.log.Debug("deleted old snapshots", "snapshots", done.Snapshots, "records", done.Records, "blobs", done.Blobs)
 	}
 	if err == nil {
 		err = k.retire(ctx, keep)
 	}
 	if err != nil && ctx.Err() == nil {
-		k.log.Warn("what nobody needs could not be removed", "err", err)
+		k.log.Warn("cannot delete old snapshots or versions", "err", err)
 	}
 }
 
-// needed returns the snapshots that this process needs: the one that training began from, those
-// that are being made versions, and those of the versions that count, with their parents, from
-// which such a version can be trained again.
-func (k *keeper) needed(ctx context.Context) (map[int64]bool, error) {
+// needed returns the snapshots that this process needs: the one that the generation started from, those that may become
+// versions, and those of the versions in use. For the latter it adds the parent snapshots, from which the versions can
+// be rebuilt.
+func (k *cleaner) needed(ctx context.Context) (map[int64]bool, error) {
 	out := map[int64]bool{}
 	k.r.t.mu.Lock()
 	out[k.r.asg.Snapshot] = true
@@ -148,7 +147,7 @@ func (k *keeper) needed(ctx context.Context) (map[int64]bool, error) {
 		out[n] = true
 	}
 	k.mu.Unlock()
-	tested, err := k.tested(ctx)
+	tested, err := k.snapshotsInUse(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -172,8 +171,8 @@ func (k *keeper) needed(ctx context.Context) (map[int64]bool, error) {
 	return out, nil
 }
 
-// tested returns the snapshots of the job's versions that count: which serve, are measured against or can still be published.
-func (k *keeper) tested(ctx context.Context) ([]int64, error) {
+// snapshotsInUse returns the snapshots of the job's versions that serve, are the anchor, or can still be published.
+func (k *cleaner) snapshotsInUse(ctx context.Context) ([]int64, error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
 	versions, err := registry.InPlay(ctx, b, model)
 	if err != nil {
@@ -181,7 +180,7 @@ func (k *keeper) tested(ctx context.Context) ([]int64, error) {
 	}
 	var out []int64
 	for _, n := range versions {
-		of, known := k.of[n]
+		of, known := k.snapshotOf[n]
 		if !known {
 			v, err := registry.ReadVersionRecord(ctx, b, model, n)
 			if err != nil && !retry.Lost(err) {
@@ -190,7 +189,7 @@ func (k *keeper) tested(ctx context.Context) ([]int64, error) {
 			if err == nil && v.Job == k.r.job {
 				of = v.Snapshot
 			}
-			k.of[n] = of
+			k.snapshotOf[n] = of
 		}
 		if of != 0 {
 			out = append(out, of)
@@ -200,24 +199,24 @@ func (k *keeper) tested(ctx context.Context) ([]int64, error) {
 		return out, nil
 	}
 	serves, err := registry.Serving(ctx, b, model)
-	if err == nil && serves != nil && k.of[serves.Version] != out[0] {
+	if err == nil && serves != nil && k.snapshotOf[serves.Version] != out[0] {
 		out = out[1:]
 	}
 	return out, err
 }
 
-// mostRecords is how many records of snapshots stay for a version that answers only where the newer ones fall behind it, and may be days old.
-// After that it cannot be trained again from the topic; its files stay.
+// mostRecords is the maximum number of snapshot records that are kept for the sake of an anchor, which may be days old.
+// Beyond that the anchor can no longer be rebuilt from the topic, but its files stay.
 const mostRecords = 1000
 
 // retire removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
-func (k *keeper) retire(ctx context.Context, keep int) (err error) {
+func (k *cleaner) retire(ctx context.Context, keep int) (err error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
 	most, crowded := max(keep, tidemill.KeepVersions), diskspace.IsCrowded(b)
 	if crowded {
 		most = keep
 	}
-	// Smaller versions cannot reach the bound on bytes, and have no layers.
+	// Small versions cannot reach the limit on bytes, and have no layers.
 	large := k.r.spec.Rules >= tidemill.RulesLanes && k.large.Load()
 	if large {
 		if most, err = k.files.Fitting(ctx, most); err != nil {
@@ -230,7 +229,7 @@ func (k *keeper) retire(ctx context.Context, keep int) (err error) {
 	}
 	gone = slices.DeleteFunc(gone, func(n int64) bool { return n == k.shared.Load() })
 	if len(gone) > 0 && crowded && most < tidemill.KeepVersions {
-		k.log.Warn("the store's disk has little room: the files of old versions go", "model", model, "versions", len(gone), "newest_that_stay", most)
+		k.log.Warn("the object store is low on disk space: deleting the files of old versions", "model", model, "versions", len(gone), "newest_that_stay", most)
 	}
 	for _, n := range gone {
 		if err := registry.RetireVersion(ctx, b, model, n, k.r.t.cfg.Member.ID, time.Now()); err != nil {

@@ -20,7 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// Versions that are kept only to look things up go once the store's disk has little room; those to go back to stay.
+// Versions that are kept only for reference are deleted when the store's disk is nearly full. Versions that a rollback
+// needs stay.
 func TestOldVersionsMakeRoom(t *testing.T) {
 	var crowded atomic.Bool
 	b, err := fileblob.Open(t.TempDir(), fileblob.Options{Crowded: crowded.Load})
@@ -35,7 +36,7 @@ func TestOldVersionsMakeRoom(t *testing.T) {
 		must(t, snapshot.WriteVersion(t.Context(), b, files))
 		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: n, Version: n, Kind: "gate"}))
 	}
-	k := &keeper{files: registry.NewFiles(b, "m"), r: &run{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m"}}, log: slog.New(slog.DiscardHandler)}
+	k := &cleaner{files: registry.NewFiles(b, "m"), r: &run{t: &Trainer{cfg: Config{Bucket: b}}, spec: tidemill.Spec{Model: "m"}}, log: slog.New(slog.DiscardHandler)}
 	for _, want := range []int{made, 4} {
 		must(t, k.retire(t.Context(), 4))
 		whole := 0
@@ -51,7 +52,7 @@ func TestOldVersionsMakeRoom(t *testing.T) {
 	}
 }
 
-// A version that the newest ones are measured against keeps the records of snapshots since then, but not for ever.
+// The snapshot records since the anchor are kept, but only up to a limit.
 func TestRecordsOfSnapshotsGo(t *testing.T) {
 	for _, test := range []struct {
 		newest, serves int64
@@ -59,7 +60,7 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 	}{
 		{1000, 2, []int64{5, 1000}},
 		{2000, 2, []int64{2000}},
-		{2000, 1, []int64{5, 2000}}, // chosen by hand
+		{2000, 1, []int64{5, 2000}}, // an operator has chosen the old version
 	} {
 		b, err := fileblob.Open(t.TempDir(), fileblob.Options{})
 		must(t, err)
@@ -72,8 +73,8 @@ func TestRecordsOfSnapshotsGo(t *testing.T) {
 		champions, err := registry.Champions(b, "m")
 		must(t, err)
 		must(t, registry.AppendChampion(t.Context(), champions, tidemill.Champion{Model: "m", Seq: 1, Version: test.serves, Anchor: 1, Kind: "gate"}))
-		k := &keeper{files: registry.NewFiles(b, "m"), r: &run{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", spec: tidemill.Spec{Model: "m"}}, of: map[int64]int64{}}
-		got, err := k.tested(t.Context())
+		k := &cleaner{files: registry.NewFiles(b, "m"), r: &run{t: &Trainer{cfg: Config{Bucket: b}}, job: "m", spec: tidemill.Spec{Model: "m"}}, snapshotOf: map[int64]int64{}}
+		got, err := k.snapshotsInUse(t.Context())
 		must(t, err)
 		if !slices.Equal(got, test.want) {
 			t.Errorf("version %d serves, the newest is of snapshot %d: snapshots %v are kept, want %v", test.serves, test.newest, got, test.want)
@@ -89,20 +90,20 @@ func TestCollectionsTakeTurns(t *testing.T) {
 		defer b.Close()
 		tr := New(Config{Bucket: b, Logger: slog.New(slog.DiscardHandler)})
 		var running sync.WaitGroup
-		keepers := make([]*keeper, jobs)
+		keepers := make([]*cleaner, jobs)
 		for i := range keepers {
 			name := fmt.Sprint("job-", i)
 			r := newRun(tr, tidemill.Assignment{Job: name, Spec: tidemill.Spec{Model: name}}, 0)
 			var err error
 			r.chain, err = snapshot.Snapshots(b, name)
 			must(t, err)
-			// Fence records are enough for a collection to ask which snapshots are needed.
+			// A fence record is enough to make a collection compute the needed snapshots.
 			must(t, snapshot.Commit(t.Context(), r.chain, &snapshot.Manifest{
 				Format: snapshot.Format, Job: name, Number: 1, Created: time.Now().UTC(), Fence: &snapshot.Fence{Generation: 1, Holder: "t", Since: 1},
 			}))
 			files := predicttest.Files(t, name, 1)
 			must(t, snapshot.WriteVersion(t.Context(), b, files))
-			k, err := newKeeper(r)
+			k, err := newCleaner(r)
 			must(t, err)
 			keepers[i] = k
 			running.Go(func() { k.run(t.Context()) })
@@ -111,8 +112,8 @@ func TestCollectionsTakeTurns(t *testing.T) {
 		collected := func() (n int) {
 			synctest.Wait()
 			for _, k := range keepers {
-				k.mu.Lock()    // orders this read before the next collection, which takes mu first
-				n += len(k.of) // a collection has looked at the version
+				k.mu.Lock()            // orders this read before the next collection, which takes mu first
+				n += len(k.snapshotOf) // the cache has an entry once a collection has run
 				k.mu.Unlock()
 			}
 			return n

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// snapshot asks one ps for its part. Until all have captured the cut nothing is granted beyond
-// it, so that asking again gives the same state.
+// snapshot requests one parameter server's part of a snapshot. No rows beyond the cut are granted until all servers
+// have captured it, so a repeated request gives the same state.
 func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.SnapshotRequest) {
 	ps, err := r.t.cfg.PS(ctx, m)
 	var w wire.Written
@@ -28,10 +28,10 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 			break
 		}
 		if _, alive := r.t.members.get(m.ID); !alive {
-			break // its shards go to others, in another generation
+			break // the server is dead, and the next generation reassigns its shards
 		}
 		if time.Since(began) > stallAfter && ctx.Err() == nil {
-			r.log.Warn("will try again", "what", "have a snapshot written", "ps", m.ID, "err", err)
+			r.log.Warn("will try again", "what", "write a snapshot", "ps", m.ID, "err", err)
 		}
 		err = nil
 		if !wait.Wait(ctx) {
@@ -43,20 +43,21 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 	}
 	if err != nil {
 		r.log.Warn("snapshot failed", "number", req.Number, "ps", m.ID, "err", err)
-		// A pause, so that a full disk is not hammered.
+		// Pause, so that a full disk is not retried in a tight loop.
 		retry.Sleep(ctx, time.Second)
 		r.post(ctx.Done(), core.Event{Kind: core.Lost, Number: req.Number, Member: m.ID})
 		return
 	}
 	if w.Home != nil && r.spec.Time.Column != "" && r.spec.Train.Lanes == 0 && r.spec.Train.End == nil {
 		brief, cancel := context.WithTimeout(ctx, time.Second)
-		_, _ = r.cachedInfo(brief) // watermark needs the partitions' ends, and can do with older ones
+		_, _ = r.cachedInfo(brief) // refresh the partitions' ends for watermark, which can also use older ones
 		cancel()
 	}
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
 }
 
-// manifest composes the record of a snapshot from what was written for it. It also returns all bad rows, of which the record may list a part.
+// manifest builds a snapshot's manifest from the parts that the servers wrote. It also returns all bad rows, since the
+// manifest may list only some of them.
 func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 	a, compiled := r.core.Assignment(), r.model.Load()
 	m := &snapshot.Manifest{
@@ -92,7 +93,7 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 		return m, nil
 	}
 	m.BadRows, m.BadCounts = home.Bad, home.BadCounts
-	if len(m.BadRows) > maxDead { // the home shard's notes have them all
+	if len(m.BadRows) > maxDead { // the home shard keeps the full list
 		m.BadRows = m.BadRows[:maxDead]
 	}
 	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
@@ -103,12 +104,13 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 			"no_change_accuracy": rep.NoChangeAccuracy, "normalized_entropy": rep.NE, "bad_rows": float64(m.Bad()),
 		}
 		m.SetPrior(s.Prior(compiled.Engine.Outputs()), s.Weight())
-		r.ails(s, m.BadCounts)
+		r.checkLearning(s, m.BadCounts)
 	}
 	return m, home.Bad
 }
 
-// watermark returns up to when every event lies before cut, given the newest event times by part; 0: it is not known.
+// watermark returns the event time up to which all events lie before cut, or 0 if that is unknown. newest holds the
+// newest event time of each lane or partition.
 func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut) (at int64) {
 	if lanes := min(len(a.Lanes), len(newest)); lanes > 0 { // rows are trained in time order, so the newest one counts
 		return max(0, slices.Max(newest[:lanes])-r.spec.Time.MaxOutOfOrder.Milliseconds())
@@ -119,12 +121,12 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 	}
 	first, idle := true, int64(0)
 	for p, t := range newest {
-		// Rows that are replayed are late by nature; they do not hold the watermark back.
+		// Replayed rows are always late, so they do not hold the watermark back.
 		o := a.Origin(p)
 		if p >= len(cut) || cut[p] == o.First || o.Topic != r.spec.Stream.Topic {
 			continue
 		}
-		// Nor does a partition that is trained to its end.
+		// A partition that is trained to its end does not hold the watermark back either.
 		if t -= r.spec.Time.MaxOutOfOrder.Milliseconds(); o.Partition < len(end) && cut[p] >= end[o.Partition] {
 			idle = max(idle, t)
 		} else if first || t < at {
@@ -137,7 +139,7 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 	return at
 }
 
-// setParent notes the snapshot that the next one follows; nil: there is none.
+// setParent records m as the parent of the next snapshot. m is nil if there is no snapshot yet.
 func (r *run) setParent(m *snapshot.Manifest) {
 	var number int64
 	var summary *wire.SnapshotSummary
@@ -155,7 +157,8 @@ func (r *run) setParent(m *snapshot.Manifest) {
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
 	m.Format, m.Parent = r.format(), r.parent.Load()
 	err := retry.Do(ctx, r.log, "commit a snapshot", func() error {
-		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 { // at any other nothing can be rebuilt
+		// only versions trained at staleness 0 can be rebuilt from the order
+		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 {
 			if err := snapshot.WriteOrder(ctx, r.t.cfg.Bucket, m, span); err != nil {
 				return err
 			}
@@ -163,7 +166,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 		return snapshot.Commit(ctx, r.chain, m)
 	})
 	if errors.Is(err, tidemill.ErrExists) {
-		// An earlier try may have arrived although its answer did not.
+		// An earlier attempt may have succeeded although its response was lost.
 		if was, rerr := snapshot.ReadManifest(ctx, r.chain, m.Number); rerr == nil && was.Fence == nil && was.Generation == m.Generation {
 			err = nil
 		} else {
@@ -176,7 +179,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 			r.log.Error("cannot commit a snapshot", "number", m.Number, "err", err)
 			reason := fmt.Sprintf("snapshot %d: %v", m.Number, err)
 			if errors.Is(err, tidemill.ErrCorrupt) {
-				reason += "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)
+				reason += "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)
 			}
 			if !wire.Transient(err) { // the record is invalid, or the chain is damaged
 				r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: reason})

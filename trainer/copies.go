@@ -19,9 +19,9 @@ type copiesCheck struct {
 	notices []wire.Notice
 }
 
-// checkCopies repeats the check if it is due. The caller has seen new rows.
+// checkCopies repeats the check for duplicates if it is due. It is called after new rows have arrived.
 func (r *run) checkCopies(ctx context.Context, last *copiesCheck) error {
-	if r.spec.Dedup.Column != "" || r.spec.Train.End != nil { // submit has checked the rows of a job with an end
+	if r.spec.Dedup.Column != "" || r.spec.Train.End != nil { // submit has already checked the rows of a bounded job
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

@@ -13,22 +13,22 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// damage keeps a report back when it is that a stored snapshot is damaged, until there is advice to go
-// with it; it reports whether it did. Looking for an intact snapshot reads much, so the queue does it,
-// once for all that is reported meanwhile: some of the reports may be out of date by then.
+// damage holds back a report of a damaged snapshot until recovery advice is available, and reports whether it did.
+// Finding an intact snapshot reads much data, so the queue does it once for all reports that arrive meanwhile. Some of
+// them may be out of date by then.
 func (r *run) damage(ctx context.Context, ev *core.Event) bool {
 	if ev.Kind != core.ReportIn || !strings.Contains(ev.Report.Fault, tidemill.ErrCorrupt.Error()) {
 		return false
 	}
 	r.damaged = append(r.damaged, *ev)
 	if len(r.damaged) == 1 {
-		r.queue(ctx, func(ctx context.Context) { r.advice <- goOnFrom(ctx, r.t.cfg.Bucket, r.job) })
+		r.queue(ctx, func(ctx context.Context) { r.advice <- recoveryAdvice(ctx, r.t.cfg.Bucket, r.job) })
 	}
 	return true
 }
 
-// advise lets the reports of damage take their course, which is the end of the job unless all of them
-// are out of date.
+// advise adds the advice to the held reports of damage, and passes them to the core. The job then fails, unless all
+// reports are out of date.
 func (r *run) advise(ctx context.Context, advice string) {
 	for _, ev := range r.damaged {
 		if tidemill.JobOver(r.core.Assignment().State) {
@@ -40,15 +40,15 @@ func (r *run) advise(ctx context.Context, advice string) {
 	r.damaged = nil
 }
 
-// goOnFrom says which snapshot of a job is the newest that is intact, and how to go on from it.
-func goOnFrom(ctx context.Context, b *blob.Bucket, job string) string {
+// recoveryAdvice returns a message that names a job's newest intact snapshot and the command to resume from it.
+func recoveryAdvice(ctx context.Context, b *blob.Bucket, job string) string {
 	m, _, err := snapshot.NewestIntact(ctx, b, job)
 	switch {
 	case err == nil:
-		return fmt.Sprintf("the newest intact snapshot is %d, with %d examples: go on from it with \"tidemill submit JOB.yaml --from %s/%d\"", m.Number, m.Examples, job, m.Number)
+		return fmt.Sprintf("the newest intact snapshot is %d, with %d examples: resume from it with \"tidemill submit JOB.yaml --from %s/%d\"", m.Number, m.Examples, job, m.Number)
 	case errors.Is(err, tidemill.ErrNotFound):
 		return "no snapshot is intact: submit the job again without --from, and it trains from the beginning of the stream"
 	default:
-		return fmt.Sprintf("which snapshot is intact could not be found out: %v", err)
+		return fmt.Sprintf("cannot determine which snapshot is intact: %v", err)
 	}
 }

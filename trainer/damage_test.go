@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A report of damage that is out of date hides none that comes after it, whether or not there is advice yet.
+// An outdated report of damage does not hide a later one, whether or not the recovery advice is ready.
 func TestDamageIsReportedAgain(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Second} {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,31 +18,30 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// deadLetters appends the rows that a job put aside to its dead-letter topic, after the
-// manifest that lists them is committed. It needs the newest manifest alone: a row is listed
-// again until a snapshot is told that it is in the topic. Appends are keyed by lineage, the
-// job's partition and offset, so that one that is repeated, by this trainer or by another after
-// it, adds nothing.
+// deadLetters appends a job's bad rows to its dead-letter topic, after the manifest that lists them is committed. Only
+// the newest manifest is needed, because each manifest lists a row again until a snapshot request confirms that the row
+// is in the topic. Appends are keyed by lineage, partition and offset, so a repeated append, by this trainer or its
+// successor, adds nothing.
 type deadLetters struct {
 	r    *run
 	log  *slog.Logger
-	kick chan struct{} // capacity 1
+	kick chan struct{} // wakes run; capacity 1
 
 	mu      sync.Mutex
-	todo    *snapshot.Manifest // guarded by mu; the newest that is not dealt with
-	settled tidemill.Cut       // guarded by mu; what is put aside below is in the topic
-	final   bool               // guarded by mu; no further manifest will come
-	trouble string             // guarded by mu; why the topic cannot be written
+	todo    *snapshot.Manifest // the newest manifest whose rows are not all appended yet; guarded by mu
+	settled tidemill.Cut       // the bad rows before this cut are in the topic; guarded by mu
+	final   bool               // no further manifest will come; guarded by mu
+	trouble string             // the error of the last failed append, or ""; guarded by mu
 }
 
-// maxDead is how many rows put aside a manifest lists at most; the next ones list the others.
+// maxDead is the maximum number of bad rows that a manifest lists. Later manifests list the rest.
 const maxDead = 1 << 16
 
 func newDeadLetters(r *run) *deadLetters {
 	return &deadLetters{r: r, log: r.log, kick: make(chan struct{}, 1)}
 }
 
-// committed hands over a committed manifest.
+// committed queues the bad rows of a committed manifest.
 func (d *deadLetters) committed(m *snapshot.Manifest) {
 	d.mu.Lock()
 	d.todo = m
@@ -50,7 +49,7 @@ func (d *deadLetters) committed(m *snapshot.Manifest) {
 	wake(d.kick)
 }
 
-// finish tells that no further manifest will come.
+// finish signals that no further manifest will come.
 func (d *deadLetters) finish() {
 	d.mu.Lock()
 	d.final = true
@@ -58,14 +57,14 @@ func (d *deadLetters) finish() {
 	wake(d.kick)
 }
 
-// below returns the cut below which whatever was put aside is in the topic; it may be nil.
+// below returns the cut before which all bad rows are in the dead-letter topic. It may be nil.
 func (d *deadLetters) below() tidemill.Cut {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.settled.Clone()
 }
 
-// waiting returns how many rows are still to be appended, and why that does not succeed.
+// waiting returns the number of rows that still have to be appended, and the last error if appending fails.
 func (d *deadLetters) waiting() (rows int, trouble string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,7 +78,7 @@ func (d *deadLetters) waiting() (rows int, trouble string) {
 	return rows, d.trouble
 }
 
-// needs lowers cut to the first row of each partition that is still to be appended.
+// needs lowers cut, in each partition, to the first row that still has to be appended.
 func (d *deadLetters) needs(cut tidemill.Cut) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,7 +92,7 @@ func (d *deadLetters) needs(cut tidemill.Cut) {
 	}
 }
 
-// run appends until ctx ends, or until all is appended after finish.
+// run appends dead letters until ctx ends, or until all are appended after finish.
 func (d *deadLetters) run(ctx context.Context) {
 	wait := retry.Backoff{First: 50 * time.Millisecond, Most: 10 * time.Second}
 	for ctx.Err() == nil {
@@ -128,21 +127,21 @@ func (d *deadLetters) run(ctx context.Context) {
 			wait.Reset()
 			continue
 		}
-		d.log.Warn("rows put aside are not in the dead-letter topic yet", "topic", deadletter.Topic(d.r.job), "err", err)
+		d.log.Warn("cannot append bad rows to the dead-letter topic yet", "topic", deadletter.Topic(d.r.job), "err", err)
 		if final && errors.Is(err, tidemill.ErrInvalid) {
-			return // trying again changes nothing; the manifest lists them
+			return // a retry cannot succeed, and the manifest still lists the rows
 		}
 		wait.Wait(ctx)
 	}
 }
 
-// reached returns the cut that is settled once m's rows are appended. mu is held.
+// reached returns the value of d.settled after m's rows have been appended. The caller holds mu.
 func (d *deadLetters) reached(m *snapshot.Manifest) tidemill.Cut {
 	cut := m.Cut.Clone()
 	if len(m.BadRows) < maxDead {
 		return cut
 	}
-	// The list was cut short, in the order of partitions.
+	// The list, which is sorted by partition, was truncated.
 	last := m.BadRows[len(m.BadRows)-1]
 	for p := range cut {
 		switch {
@@ -161,7 +160,7 @@ func (d *deadLetters) reached(m *snapshot.Manifest) tidemill.Cut {
 func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 	own := m.BadRows
 	if a := m.Ancestor; a != nil && len(a.Lines) > 0 {
-		// What was put aside before this lineage began is the letter of the one before.
+		// Bad rows from before this lineage began are dead letters of the previous lineage.
 		before := a.Lines[len(a.Lines)-1].Cut
 		own = slices.DeleteFunc(slices.Clone(own), func(b snapshot.BadRow) bool { return before.Covers(b.Partition, b.Offset) })
 	}
@@ -187,7 +186,7 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 		rest = rest[n:]
 	}
 	if added > 0 {
-		d.log.Info("rows put aside are in the dead-letter topic", "topic", deadletter.Topic(d.r.job), "rows", added)
+		d.log.Info("appended bad rows to the dead-letter topic", "topic", deadletter.Topic(d.r.job), "rows", added)
 		if f := d.r.t.cfg.Events.DeadLettered; f != nil {
 			f(d.r.job, added)
 		}
@@ -195,7 +194,7 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 	return nil
 }
 
-// partition adds the rows of one of the job's partitions and returns how many are new.
+// partition appends the bad rows of one of the job's partitions, and returns how many were new.
 func (d *deadLetters) partition(ctx context.Context, t *deadletter.Box, p int, bad []snapshot.BadRow, at time.Time) (added int, err error) {
 	prefix := fmt.Sprintf("%s/%d", d.r.line, p)
 	key, err := t.LastKey(ctx, prefix)
@@ -243,12 +242,12 @@ func (d *deadLetters) partition(ctx context.Context, t *deadletter.Box, p int, b
 	return out.Sent, err
 }
 
-// open opens the dead-letter topic, which it makes when there is none.
+// open opens the dead-letter topic, and creates it if necessary.
 func (d *deadLetters) open(ctx context.Context) (*deadletter.Box, error) {
 	return deadletter.Open(ctx, d.r.t.cfg.Source, deadletter.Topic(d.r.job), d.r.schema)
 }
 
-// tooMany says, for people, why a job pauses that put aside what m counts.
+// tooMany returns the message for a job that pauses because m counts too many bad rows.
 func (d *deadLetters) tooMany(m *snapshot.Manifest) string {
 	budget := d.r.spec.Train.MaxBadRows
 	d.r.t.mu.Lock()
@@ -267,10 +266,10 @@ func (d *deadLetters) tooMany(m *snapshot.Manifest) string {
 		b := m.BadRows[i]
 		newest = append(newest, fmt.Sprintf("offset %d of partition %d (%s)", b.Offset, b.Partition, b.Reason))
 	}
-	if progress.Diverged(m.BadCounts) { // no fault of the rows
+	if progress.Diverged(m.BadCounts) { // the model has diverged, and the rows are not at fault
 		return fmt.Sprintf("%s. The rows are in topic %s", progress.Ailing(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.Topic(d.r.job))
 	}
-	return fmt.Sprintf("%d rows were put aside (%s), more than train.max_bad_rows: %s allows; the newest: %s. They are in topic %s. Accept them with `tidemill job %s resume`, "+
-		"raise the budget with `resume --max-bad-rows N`, or mend the cause and train them with `replay-dead`",
+	return fmt.Sprintf("%d rows were put aside as bad (%s), more than train.max_bad_rows: %s allows; the newest: %s. They are in topic %s. Accept them with `tidemill job %s resume`, "+
+		"raise the limit with `resume --max-bad-rows N`, or fix the cause and train them with `replay-dead`",
 		m.Bad(), strings.Join(causes, ", "), budget, strings.Join(newest, "; "), deadletter.Topic(d.r.job), d.r.job)
 }

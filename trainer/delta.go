@@ -16,50 +16,52 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// Deltas is who checks what changes between numbered versions, and passes it on to those who serve.
+// Deltas receives the parameter changes between versions, checks them, and forwards them to the serving replicas.
 type Deltas interface {
-	// Followed waits until somebody wants to know what changes of a model, or ctx ends.
+	// Followed waits until a model's deltas have a receiver, or ctx ends.
 	Followed(ctx context.Context, model string) error
-	// Delta takes what has changed. It returns once that is checked; nothing may change d any more.
+	// Delta takes ownership of d, and returns once it has been checked. The caller must not change d afterwards.
 	Delta(ctx context.Context, model string, d *delta.Delta)
 }
 
 const (
-	// deltaLimit bounds how long parameter servers are waited for.
+	// deltaLimit is the timeout for fetching a delta from the parameter servers.
 	deltaLimit = 5 * time.Second
-	// deltaShare is how many times as long as a delta takes on all processors the next one waits at least: making and checking them, and
-	// loading them in a replica, which takes as long again, is a twentieth of the processors' time. deltaLeast is for deltas of next to nothing.
+	// The pause between deltas is at least deltaShare times the cost of one, spread over all processors. Making and
+	// checking a delta, and loading it in a replica at the same cost, then use a twentieth of the CPU time. deltaLeast
+	// is the minimum pause, for tiny deltas.
 	deltaShare = 2 * 20
 	deltaLeast = 20 * time.Millisecond
-	// deltaSeen is how many of the last deltas tell what one takes: the quickest, since the others were kept waiting for a processor.
+	// deltaSeen is the number of recent deltas from which the cost of one is estimated. The fastest counts, since the
+	// others waited for a processor.
 	deltaSeen = 4
-	// deltaRest is how long none is asked for after one could not be had.
+	// deltaRest is the pause after a failed delta.
 	deltaRest = time.Second
 )
 
-// errNoDeltas: the job's parameters change in a way that deltas cannot tell.
+// errNoDeltas means that the job's parameters change in a way that deltas cannot express.
 var errNoDeltas = errors.New("the job's deltas would be as large as its versions")
 
-// followDeltas asks for one delta after the other while somebody follows the model, as often as their cost and the job allow.
+// followDeltas requests deltas while the model has followers, as often as their cost and the job's spec allow.
 func (r *run) followDeltas(ctx context.Context) {
-	desk := r.t.cfg.Deltas
-	if desk == nil {
+	receiver := r.t.cfg.Deltas
+	if receiver == nil {
 		return
 	}
 	retry.Sleep(ctx, r.spec.Serve.Every)
 	works := make([]time.Duration, deltaSeen) // the cost of the last deltas; the first one may load a whole version, and delays nothing
 	made, failing := time.Now(), false        // when a delta last succeeded or first failed, and whether the last one failed
-	for ctx.Err() == nil && desk.Followed(ctx, r.spec.Model) == nil {
+	for ctx.Err() == nil && receiver.Followed(ctx, r.spec.Model) == nil {
 		began := time.Now()
 		r.post(ctx.Done(), core.Event{Kind: core.DeltaDue})
-		var took deltaTook
+		var took deltaResult
 		select {
 		case took = <-r.deltas:
 		case <-ctx.Done():
 			return
 		}
 		if errors.Is(took.err, errNoDeltas) {
-			r.log.Info("only whole versions are served", "why", took.err)
+			r.log.Info("live updates are off; only whole versions are served", "why", took.err)
 			return
 		}
 		trouble := ""
@@ -95,13 +97,13 @@ func (r *run) gapNotices() []wire.Notice {
 	return []wire.Notice{{Kind: wire.NoticeGap, What: what}}
 }
 
-// deltaTook is how one delta went.
-type deltaTook struct {
-	work time.Duration // that it took, without the wait for its cut
+// deltaResult is the outcome of one delta.
+type deltaResult struct {
+	work time.Duration // time spent on the delta, excluding the wait for its cut
 	err  error
 }
 
-// takeDelta has all servers tell what has changed, and passes it on. It returns at once.
+// takeDelta fetches the changes from all servers and forwards them, in a new goroutine.
 func (r *run) takeDelta(ctx context.Context, e core.Effect) {
 	a := r.core.Assignment()
 	r.t.mu.Lock()
@@ -112,21 +114,22 @@ func (r *run) takeDelta(ctx context.Context, e core.Effect) {
 		over := core.Event{Kind: core.DeltaTaken, Number: e.Number}
 		if err != nil {
 			over.Kind = core.DeltaMissed
-			r.log.Debug("a delta was left out", "cut", e.Cut, "err", err)
+			r.log.Debug("skipped a delta", "cut", e.Cut, "err", err)
 		}
 		r.post(ctx.Done(), over)
 		if err == nil {
 			r.t.cfg.Deltas.Delta(ctx, r.spec.Model, d)
 		}
 		select {
-		case r.deltas <- deltaTook{time.Since(began), err}:
+		case r.deltas <- deltaResult{time.Since(began), err}:
 		case <-ctx.Done():
 		case <-r.done:
 		}
 	}()
 }
 
-// changes joins what the servers say. It returns also when the last of them had captured its state.
+// changes fetches each server's changes and joins them into one delta. It also returns the time at which the last
+// server captured its state.
 func (r *run) changes(ctx context.Context, a *tidemill.Assignment, members map[string]tidemill.Member, e *core.Effect) (*delta.Delta, time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, deltaLimit)
 	defer cancel()

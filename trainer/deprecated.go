@@ -88,9 +88,8 @@ type (
 	Submission = jobs.Submission
 )
 
-// SubmitStatus is the answer to a submission. It and the next two types are not aliases, because their embedded field has another name now.
-//
-// Deprecated: Use jobs.SubmitStatus.
+// SubmitStatus is the answer to a submission. SubmitStatus, SavepointStatus and ReplayStatus are not aliases, because
+// the embedded field has another name in package jobs.
 type SubmitStatus struct {
 	JobStatus
 	From    *snapshot.Ancestor `json:"from,omitempty"`

@@ -14,12 +14,12 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// need is what a job's spec asks of the members that train it.
+// need lists the capabilities that a job requires of the members that train it.
 type need struct {
 	engine string
-	gpus   bool // may compute its gradients
-	only   bool // nothing else may
-	rules  int  // the edition that they must know
+	gpus   bool // GPUs may compute the job's gradients
+	only   bool // only GPUs may compute the job's gradients
+	rules  int  // the edition of the learning rules that members must support
 }
 
 func needOf(s *tidemill.Spec) need {
@@ -27,10 +27,10 @@ func needOf(s *tidemill.Spec) need {
 	return need{model.EngineOf(s), gpus, only, s.Rules}
 }
 
-// able leaves of workers (in place), of ps and of what each offers those who can compute gradients for a job, or keep its
-// parameters, and the numeric profiles that its gradients may have. Who says nothing of profiles is taken to have every
-// engine that needs no build of its own.
-func able(n need, workers map[string]int, ps []string, profiles map[string][]string) ([]string, map[string][]string) {
+// capableMembers filters the members by a job's needs. It deletes from workers those that cannot compute the job's
+// gradients. It returns the parameter servers that can hold its parameters, and each member's numeric profiles that
+// suit the job. A member that announces no profiles is assumed to have every engine that needs no special build.
+func capableMembers(n need, workers map[string]int, ps []string, profiles map[string][]string) ([]string, map[string][]string) {
 	a, _ := engine.AbilityOf(n.engine)
 	everybody := a.Everywhere && !n.only
 	fits := func(profile string) bool {
@@ -57,7 +57,7 @@ func able(n need, workers map[string]int, ps []string, profiles map[string][]str
 	return slices.DeleteFunc(slices.Clone(ps), without), of
 }
 
-// compile compiles a spec of the job. While the store that has its files cannot be reached it waits.
+// compile compiles a spec of the job. It retries while the store with the spec's files is unreachable.
 func (r *run) compile(ctx context.Context, s *tidemill.Spec) (*model.Model, error) {
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 5 * time.Second}); ; wait.Wait(ctx) {
 		m, err := model.CompileIn(ctx, r.t.cfg.Bucket, s, r.schema, engine.Options{})

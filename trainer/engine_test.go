@@ -18,7 +18,7 @@ func TestAble(t *testing.T) {
 		engine string
 		device string
 		want   []string
-		ps     []string // nil: the same
+		ps     []string // expected parameter servers; nil means the same as the workers
 		of     map[string][]string
 	}{
 		{"native", "", []string{"both", "gpu", "plain", "silent"}, nil, map[string][]string{"both": {fast, slow}, "gpu": {fast}, "plain": {fast}, "silent": nil}},
@@ -30,7 +30,7 @@ func TestAble(t *testing.T) {
 	} {
 		workers := map[string]int{"both": 1, "gpu": 1, "plain": 2, "silent": 3}
 		spec := &tidemill.Spec{Engine: c.engine, Device: c.device, Architecture: tidemill.Architecture{Kind: tidemill.DeepFM}}
-		ps, of := able(needOf(spec), workers, []string{"both", "gpu", "plain", "silent"}, offers)
+		ps, of := capableMembers(needOf(spec), workers, []string{"both", "gpu", "plain", "silent"}, offers)
 		if c.ps == nil {
 			c.ps = c.want
 		}

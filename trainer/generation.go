@@ -13,10 +13,10 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// own returns the last snapshot of the run's lineage that it knows of, nil if there is none. It
-// is asked for when the chain's last one is another lineage's: that of a job before this one, or
-// of a start that lost a race with this one.
-func (r *run) own(ctx context.Context) (*snapshot.Manifest, error) {
+// lastOwnSnapshot returns the last known snapshot of the run's lineage, or nil. It is needed if the chain's last
+// snapshot belongs to another lineage: an earlier job with the same name, or a submission that lost a race with this
+// one.
+func (r *run) lastOwnSnapshot(ctx context.Context) (*snapshot.Manifest, error) {
 	n := max(r.from, r.parent.Load())
 	if n == 0 {
 		return nil, nil
@@ -30,32 +30,32 @@ func (r *run) own(ctx context.Context) (*snapshot.Manifest, error) {
 		return err
 	})
 	if err == nil && (m.Fence != nil || m.Lineage != r.line) {
-		err = fmt.Errorf("snapshot %d of job %s is of another lineage: %w", n, r.job, tidemill.ErrCorrupt)
+		err = fmt.Errorf("snapshot %d of job %s belongs to another lineage: %w", n, r.job, tidemill.ErrCorrupt)
 	}
 	return m, err
 }
 
-// changed tells how the record that has just been written differs from the one before. why is what made
-// the job go back to a cut, if it did.
-func (r *run) changed(ctx context.Context, was, now *tidemill.Assignment, why string) {
+// logChanges logs, as events of the job, how the record just written differs from the previous one. why is the cause of
+// the rewind, if there was one.
+func (r *run) logChanges(ctx context.Context, was, now *tidemill.Assignment, why string) {
 	r.logClasses(ctx, was, now)
 	if now.Generation > was.Generation {
-		r.t.happened(ctx, r.job, "generation", fmt.Sprintf("generation %d begins at %d examples: %s", now.Generation, now.Examples, why))
+		r.t.logEvent(ctx, r.job, "generation", fmt.Sprintf("generation %d begins at %d examples: %s", now.Generation, now.Examples, why))
 	}
 	if now.State != was.State {
 		what := now.Reason
 		if what == "" {
 			what = "was " + was.State
 		}
-		r.t.happened(ctx, r.job, now.State, what)
+		r.t.logEvent(ctx, r.job, now.State, what)
 	}
 }
 
-// causeOf says why an event makes the job return to a cut; owners are those of its shards before.
+// causeOf describes why an event makes the job rewind. owners are the owners of its shards before the event.
 func causeOf(ev *core.Event, owners []tidemill.Owner) string {
 	switch ev.Kind {
 	case core.Lead:
-		return "a trainer takes the job up"
+		return "a trainer started leading the job"
 	case core.Members:
 		var gone []string
 		for _, o := range owners {
@@ -66,7 +66,7 @@ func causeOf(ev *core.Event, owners []tidemill.Owner) string {
 		if len(gone) > 0 {
 			return "parameter servers are gone: " + strings.Join(gone, ", ")
 		}
-		return "other nodes are there to train it"
+		return "the nodes that can train the job have changed"
 	case core.ReportIn:
 		return "a worker was lost in the middle of a round"
 	case core.Lost:
@@ -74,9 +74,9 @@ func causeOf(ev *core.Event, owners []tidemill.Owner) string {
 	case core.Repeat:
 		return "the label has new classes"
 	case core.Resume:
-		return "it is resumed"
+		return "the job was resumed"
 	case core.Beaten:
-		return "another trainer has written its snapshot"
+		return "another trainer committed the job's snapshot"
 	}
-	return "its state has to be read again"
+	return "the job's state had to be reloaded"
 }

@@ -10,24 +10,24 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A job's tables are large when they take largeTables bytes on one parameter server, or one part in largeShare of the available
-// memory. That leaves time to act, although snapshots, the judge and serving each hold further copies.
+// A job's tables count as large when they take largeTables bytes on one parameter server, or 1/largeShare of the
+// available memory. That leaves time to act, although snapshots, the judge and serving each hold further copies.
 const (
 	largeTables = 256 << 20
 	largeShare  = 32
 	rowOverhead = 24        // bytes of a row's id and of its entry in the index
-	stillAfter  = time.Hour // without a new row, after which tables no longer count as growing
+	stillAfter  = time.Hour // time without a new row after which tables no longer count as growing
 )
 
 // growth watches the size of a job's tables.
 type growth struct {
-	most  int64     // rows that the job has had so far
-	grown time.Time // when it reached them
-	told  bool      // the last step returned a notice
+	most   int64     // the highest number of table rows seen so far
+	grown  time.Time // when the tables first had that many rows
+	warned bool      // the last step returned a notice
 }
 
-// step takes a measurement, and returns a notice if the tables have no limit, are large and have grown lately; otherwise "".
-// available is the memory that a parameter server is taken to have, in bytes.
+// step records a measurement. It returns a notice if the tables have no limit, are large and have grown recently, and
+// otherwise "". available is the assumed memory of a parameter server, in bytes.
 func (g *growth) step(tables []snapshot.TableLayout, shards []measured, available int64, now time.Time) string {
 	var rows, fullest, rowBytes int64
 	byServer := map[string]int64{}
@@ -53,8 +53,8 @@ func (g *growth) step(tables []snapshot.TableLayout, shards []measured, availabl
 		"Set train.max_rows, or limit the ids with hash.buckets or tables.NAME.expire", rows, max(1, bytes>>20))
 }
 
-// availableMemory returns the bytes that this process can still get, at most GOMEMLIMIT. It stands for the memory of the parameter
-// servers, which do not report theirs.
+// availableMemory returns the bytes that this process can still allocate, at most GOMEMLIMIT. It serves as an estimate
+// of the parameter servers' memory.
 func availableMemory() int64 {
 	limit := debug.SetMemoryLimit(-1)
 	if free, known := ram.Free(); known {
@@ -63,14 +63,14 @@ func availableMemory() int64 {
 	return limit
 }
 
-// noticeGrowth adds to a new sample the notice of g, if there is one, and logs it.
+// noticeGrowth adds g's notice about growing tables, if there is one, to a new sample, and logs it.
 func (r *run) noticeGrowth(g *growth, s *sample) {
 	what := g.step(r.model.Load().Layout.Tables, s.shards, availableMemory(), time.Now())
 	if what != "" {
 		s.notices = []wire.Notice{{Kind: wire.NoticeMemory, What: what}}
-		if !g.told {
+		if !g.warned {
 			r.log.Warn("a table grows without a limit", "why", what)
 		}
 	}
-	g.told = what != ""
+	g.warned = what != ""
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// settleLimit bounds how long training stands still for the rest of a shard: after that the
-// shard stays where it is, and is tried again later.
+// settleLimit bounds the pause in training while the last changes of a moving shard are transferred. After that the
+// shard stays with its owner, and the move is retried later.
 const settleLimit = time.Second
 
-// copyLimit bounds how long a copy is tried again: a shard whose servers do not reach each other stays where it is until members
-// come, go or change.
+// copyLimit bounds the retries of a shard's copy. If the two servers cannot reach each other, the shard stays with its
+// owner until the members change.
 const copyLimit = 15 * time.Second
 
-// adopt tells a ps to copy a shard, or at a quiet point to fetch the rest of it, and posts how
-// it went.
+// adopt asks a parameter server to copy a shard or, while training is paused, to fetch the shard's last changes. It
+// posts the result to the core.
 func (r *run) adopt(ctx context.Context, e core.Effect, a tidemill.Assignment) {
 	req := &wire.AdoptRequest{
 		Job: r.job, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard,
@@ -35,7 +35,7 @@ func (r *run) adopt(ctx context.Context, e core.Effect, a tidemill.Assignment) {
 	}
 	err := r.untilAdopted(ctx, e.Member, req)
 	if err != nil {
-		r.log.Warn("a shard could not be handed over; it stays where it is", "shard", e.Shard, "to", e.Member, "err", err)
+		r.log.Warn("cannot move a shard; it stays with its current server", "shard", e.Shard, "to", e.Member, "err", err)
 		done.Kind = core.Unmoved
 	}
 	r.post(over, done)
@@ -56,7 +56,7 @@ func (r *run) untilAdopted(ctx context.Context, member string, req *wire.AdoptRe
 			return err
 		}
 		if time.Since(began) > copyLimit {
-			return err // one of them cannot reach the other, and other shards wait
+			return err // one server cannot reach the other, and other shards are waiting to move
 		}
 		if !wait.Wait(ctx) {
 			return err

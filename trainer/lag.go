@@ -12,18 +12,18 @@ import (
 
 const (
 	lagEvery = 5 * time.Second
-	lagMarks = 720 // an hour of them
+	lagMarks = 720 // number of samples of the log ends to keep: one hour's worth
 )
 
-// ending is where the logs of a job's partitions ended at some time.
-type ending struct {
+// endSample is the end offsets of a job's partitions at one time.
+type endSample struct {
 	at   time.Time
 	ends tidemill.Cut
 }
 
-// lagOf returns how far cut is behind, where the newest mark says how the logs end. A row came after the
-// last mark whose log ended at it or before.
-func lagOf(marks []ending, cut tidemill.Cut) []wire.Lag {
+// lagOf returns each partition's lag behind its log, in rows and seconds. marks are samples of the log ends, oldest
+// first. A row's age is counted from the last sample that did not yet include it.
+func lagOf(marks []endSample, cut tidemill.Cut) []wire.Lag {
 	if len(marks) == 0 {
 		return nil
 	}
@@ -45,9 +45,9 @@ func lagOf(marks []ending, cut tidemill.Cut) []wire.Lag {
 	return out
 }
 
-// lag measures how far the job is behind until ctx ends.
+// lag periodically measures how far the job is behind its logs, until ctx ends.
 func (r *run) lag(ctx context.Context) {
-	tell := func(all []wire.Lag) {
+	publish := func(all []wire.Lag) {
 		r.t.mu.Lock()
 		r.behind = all
 		r.t.mu.Unlock()
@@ -58,18 +58,18 @@ func (r *run) lag(ctx context.Context) {
 	r.t.mu.Lock()
 	parts := max(len(r.asg.Cut), len(r.asg.Origins))
 	r.t.mu.Unlock()
-	tell(make([]wire.Lag, parts)) // the series are there from the start
+	publish(make([]wire.Lag, parts)) // publish zeros, so that the metric series exist from the start
 	defer func() {
 		r.t.mu.Lock()
 		over := tidemill.JobOver(r.asg.State)
 		r.t.mu.Unlock()
 		if over {
-			tell(make([]wire.Lag, parts)) // nothing waits for it
+			publish(make([]wire.Lag, parts)) // an ended job has no lag
 		} else {
-			tell(nil) // the next leader says it
+			publish(nil) // the next leader reports the lag
 		}
 	}()
-	var marks []ending
+	var marks []endSample
 	var seen int64
 	var idle time.Duration
 	for ; ctx.Err() == nil; r.activity.pause(ctx, seen, lagEvery, idle) {
@@ -77,8 +77,8 @@ func (r *run) lag(ctx context.Context) {
 		r.t.mu.Lock()
 		a := r.asg
 		r.t.mu.Unlock()
-		if tidemill.JobOver(a.State) { // its last versions are being judged
-			tell(make([]wire.Lag, parts))
+		if tidemill.JobOver(a.State) { // the job has ended, and its last versions are being judged
+			publish(make([]wire.Lag, parts))
 			continue
 		}
 		if len(a.Shards) == 0 {
@@ -104,18 +104,18 @@ func (r *run) lag(ctx context.Context) {
 		for p := range ends {
 			ends[p] += rows[p]
 		}
-		if marks = append(marks, ending{time.Now(), ends}); len(marks) > lagMarks {
+		if marks = append(marks, endSample{time.Now(), ends}); len(marks) > lagMarks {
 			marks = slices.Delete(marks, 0, 1)
 		}
 		lags := lagOf(marks, st.Cut)
 		if !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
-			idle = idleEvery // rows that come are heard of by a worker, unless there is none
+			idle = idleEvery // poll less often: a worker reports new rows, if the job has one
 		}
-		tell(lags)
+		publish(lags)
 	}
 }
 
-// topicInfo returns what a topic is like that the job reads.
+// topicInfo returns the description of a topic that the job reads.
 func (r *run) topicInfo(ctx context.Context, name string) (source.Info, error) {
 	if name == r.spec.Stream.Topic {
 		return r.cachedInfo(ctx)

@@ -11,7 +11,7 @@ import (
 
 func TestLagOf(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	marks := []ending{{at(0), tidemill.Cut{10, 5}}, {at(5), tidemill.Cut{20, 5}}, {at(10), tidemill.Cut{30, 5}}}
+	marks := []endSample{{at(0), tidemill.Cut{10, 5}}, {at(5), tidemill.Cut{20, 5}}, {at(10), tidemill.Cut{30, 5}}}
 	for _, c := range []struct {
 		cut  tidemill.Cut
 		want []wire.Lag
@@ -20,7 +20,7 @@ func TestLagOf(t *testing.T) {
 		{tidemill.Cut{25, 5}, []wire.Lag{{Rows: 5, Seconds: 5}, {}}},
 		{tidemill.Cut{20, 5}, []wire.Lag{{Rows: 10, Seconds: 5}, {}}},
 		{tidemill.Cut{12, 4}, []wire.Lag{{Rows: 18, Seconds: 10}, {Rows: 1, Seconds: 10}}},
-		{tidemill.Cut{3, 5}, []wire.Lag{{Rows: 27, Seconds: 10}, {}}}, // from before the first mark: at least
+		{tidemill.Cut{3, 5}, []wire.Lag{{Rows: 27, Seconds: 10}, {}}}, // the rows predate the first sample, so the age is a lower bound
 	} {
 		if got := lagOf(marks, c.cut); !slices.Equal(got, c.want) {
 			t.Errorf("at %v: %v, want %v", c.cut, got, c.want)

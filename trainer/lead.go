@@ -17,12 +17,12 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// term is one time of leading. All of it belongs to the goroutine of lead.
+// term is one period of leadership. Its state belongs to the goroutine of lead.
 //
-// A job's record is taken up in this order: read it, have the store confirm the lease, write it
-// by compare-and-set at the revision that was read. Whatever a later leader writes comes after
-// the confirmation, so this one's write then fails: a predecessor never replaces what its
-// successor wrote, whatever its clock says (docs/design/fences.md#read-confirm-write).
+// A job is taken over in three steps: read its record, confirm the lease with the store, and write the record by
+// compare-and-set at the revision that was read. Any write of a later leader comes after the confirmation, and so makes
+// this leader's write fail. A former leader therefore never overwrites its successor's record, whatever its clock shows
+// (docs/design/fences.md#read-confirm-write).
 type term struct {
 	t      *Trainer
 	ctx    context.Context
@@ -30,23 +30,23 @@ type term struct {
 	seen   map[string]lease.Entry // the newest record of each job
 	runs   sync.WaitGroup
 	ended  chan *run        // runs that have ended
-	reread chan lease.Entry // records that are to be taken again
+	reread chan lease.Entry // job records to process again
 }
 
-// retake is how long a leader waits before it takes a job up again that it was told is somebody
-// else's: the watch has most likely brought the newest record by then.
+// retake is the delay before a leader takes over a job again after another process wrote its record. By then the watch
+// has most likely delivered the newest record.
 const retake = 100 * time.Millisecond
 
-// tellAnyway is how often runs look at who is there although nobody has come, gone or changed.
-const tellAnyway = 15 * time.Second
+// memberRefreshEvery is how often runs re-read the member list even if it has not changed.
+const memberRefreshEvery = 15 * time.Second
 
-// lead runs the jobs until ctx ends, the records cannot be followed, or another trainer should take over.
+// lead runs the jobs until ctx ends, the records can no longer be watched, or another trainer should take over.
 func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	l := &term{t: t, ctx: ctx, lease: s, seen: map[string]lease.Entry{}, ended: make(chan *run), reread: make(chan lease.Entry)}
-	t.log.Info("leads the jobs", "epoch", s.Epoch())
-	// Nobody has told this trainer who went since it led before, and nobody will.
+	t.log.Info("this trainer is now the leader", "epoch", s.Epoch())
+	// Discard the member list of an earlier term: the watch does not report members that have left since then.
 	t.members.clear()
 	t.mu.Lock()
 	clear(t.coming)
@@ -67,7 +67,7 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 		clear(t.links)
 		t.lease = nil
 		t.mu.Unlock()
-		t.log.Info("no longer leads")
+		t.log.Info("this trainer is no longer the leader")
 	}()
 	members, err := t.cfg.Sessions.Watch(ctx, wire.MemberPrefix)
 	if err != nil {
@@ -80,7 +80,7 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 		return
 	}
 	caughtUp := false
-	var told time.Time // when runs last looked at who is there
+	var notified time.Time // when runs were last notified of the member list
 	var backlog []lease.Entry
 	for {
 		select {
@@ -90,28 +90,28 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 			if !ok {
 				return
 			}
-			news := e.Key == ""
-			if news {
+			changed := e.Key == ""
+			if changed {
 				caughtUp = true
 				for _, e := range backlog {
 					l.record(e)
 				}
 				backlog = nil
 			} else {
-				news = t.members.set(e)
+				changed = t.members.set(e)
 			}
-			if caughtUp && news && t.handsOver() {
+			if caughtUp && changed && t.handsOver() {
 				return
 			}
-			if caughtUp && (news || time.Since(told) > tellAnyway) {
-				t.tellMembers()
-				told = time.Now()
+			if caughtUp && (changed || time.Since(notified) > memberRefreshEvery) {
+				t.notifyMembers()
+				notified = time.Now()
 			}
 		case e, ok := <-jobs:
 			if !ok {
 				return
 			}
-			// Jobs wait until it is known who is there.
+			// Jobs wait until the member list is complete.
 			if caughtUp {
 				l.record(e)
 			} else {
@@ -132,18 +132,18 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 func (t *Trainer) handsOver() bool {
 	other, lacks := t.members.successor(t.cfg.Member.ID)
 	if other != "" {
-		t.log.Warn("gives up the lead: this trainer is cut off from "+lacks+", and another one is not", "other", other)
+		t.log.Warn("giving up leadership: this trainer is cut off from "+lacks+", and another one is not", "other", other)
 	}
 	return other != ""
 }
 
-// record takes the news of a job's record: the job is taken up, or its run is told that somebody
-// else has written it.
+// record handles a change of a job's record. It starts a run for the job, or informs the existing run that another
+// process has written the record.
 func (l *term) record(e lease.Entry) {
 	t := l.t
-	if e.Key == "" { // those that were there have come
+	if e.Key == "" { // the watch has delivered all initial records
 		t.mu.Lock()
-		t.looked = true
+		t.jobsLoaded = true
 		t.signal()
 		t.mu.Unlock()
 		return
@@ -160,12 +160,12 @@ func (l *term) record(e lease.Entry) {
 		return
 	}
 	l.seen[e.Key] = e
-	unclear := false // what is left to do of it
+	unclear := false // a transient error has left the job's remaining work unknown
 	defer func() {
 		t.mu.Lock()
 		t.known[a.Job] = max(t.known[a.Job], e.Revision)
-		if delete(t.unclear, a.Job); unclear {
-			t.unclear[a.Job] = true
+		if delete(t.leftoverUnknown, a.Job); unclear {
+			t.leftoverUnknown[a.Job] = true
 		}
 		t.signal()
 		t.mu.Unlock()
@@ -181,7 +181,7 @@ func (l *term) record(e lease.Entry) {
 		return
 	}
 	t.mu.Lock()
-	delete(t.aliens, a.Job)
+	delete(t.unsupported, a.Job)
 	t.mu.Unlock()
 	if err := jobrecord.Unknown(e.Value); err != nil && !tidemill.JobOver(a.State) {
 		t.leaveAlone(a.Job, err)
@@ -190,22 +190,22 @@ func (l *term) record(e lease.Entry) {
 	reason := a.Reason
 	revived, err := jobrecord.Complete(l.ctx, t.cfg.Records, t.cfg.Bucket, &a)
 	if unclear = err != nil && !retry.Lasts(err); unclear {
-		l.lookAgain(e, &a)
+		l.retryLeftover(e, &a)
 		return
 	}
 	if err != nil {
-		t.log.Error("whether an older program failed the job for what it did not know cannot be found out", "job", a.Job, "err", err)
+		t.log.Error("cannot determine whether an older release failed this job because it did not support it", "job", a.Job, "err", err)
 	}
 	if revived {
-		t.happened(l.ctx, a.Job, a.State, "goes on: an older program had failed it, as it does not know such jobs ("+reason+")")
+		t.logEvent(l.ctx, a.Job, a.State, "resumed: an older release had failed the job because it does not support such jobs ("+reason+")")
 	}
 	left, err := unfinished(l.ctx, t.cfg.Bucket, &a)
 	if unclear = err != nil && !retry.Lasts(err); unclear {
-		l.lookAgain(e, &a)
+		l.retryLeftover(e, &a)
 		return
 	}
 	if err != nil {
-		t.log.Error("not all that is left to do of a job can be found out", "job", a.Job, "err", err)
+		t.log.Error("cannot determine all remaining work of an ended job", "job", a.Job, "err", err)
 	}
 	if tidemill.JobOver(a.State) && left == (leftover{}) {
 		return
@@ -227,10 +227,10 @@ func (l *term) record(e lease.Entry) {
 	})
 }
 
-// lookAgain has the record of a job that is over taken again once the store says what is left to do.
-func (l *term) lookAgain(e lease.Entry, a *tidemill.Assignment) {
+// retryLeftover processes the record of an ended job again once the job's remaining work can be read from the store.
+func (l *term) retryLeftover(e lease.Entry, a *tidemill.Assignment) {
 	l.runs.Go(func() {
-		_ = retry.Do(l.ctx, l.t.log.With("job", a.Job), "find out what is left to do", func() error {
+		_ = retry.Do(l.ctx, l.t.log.With("job", a.Job), "determine the job's remaining work", func() error {
 			_, err := unfinished(l.ctx, l.t.cfg.Bucket, a)
 			return err
 		})
@@ -238,7 +238,7 @@ func (l *term) lookAgain(e lease.Entry, a *tidemill.Assignment) {
 	})
 }
 
-// requeue has lead take a record once more.
+// requeue makes lead process a job's record again.
 func (l *term) requeue(e lease.Entry) {
 	select {
 	case l.reread <- e:
@@ -246,13 +246,13 @@ func (l *term) requeue(e lease.Entry) {
 	}
 }
 
-// over forgets a run that has ended. If that was because somebody else leads the job, or has
-// written its record since, the job is taken up again: the lease is still held.
+// over removes a run that has ended. If another process deposed the run or has written the job's record since, this
+// trainer takes the job over again, because it still holds the leader's lease.
 func (l *term) over(r *run) {
 	r.forget()
 	key := wire.JobPrefix + r.job
-	if r.alien {
-		return // until its record changes
+	if r.unsupported {
+		return // an unsupported job is retried only when its record changes
 	}
 	if !r.deposed && l.seen[key].Revision <= r.wrote.Load() {
 		return
@@ -273,30 +273,30 @@ func (l *term) over(r *run) {
 	})
 }
 
-// confirm reports whether the store says that this trainer led when the run had read its job's
-// record, or later.
+// confirm checks with the store that this trainer still held the leader's lease after the run had read its job's
+// record.
 func (r *run) confirm(ctx context.Context, s *lease.Session) bool {
 	err := s.Confirm(ctx)
 	if err == nil {
 		return true
 	}
 	if ctx.Err() == nil {
-		r.log.Warn("the job is not taken up", "err", err)
+		r.log.Warn("cannot confirm leadership, so the job is not started here", "err", err)
 	}
 	close(r.done)
 	return false
 }
 
-// leaveAlone notes that this program does not know a job, and changes nothing of it.
+// leaveAlone records that this release does not support a job. The job itself is not changed.
 func (t *Trainer) leaveAlone(job string, why error) {
-	t.log.Error("the job is left alone: this program does not know it; it goes on once a newer one leads", "job", job, "err", why)
+	t.log.Error("this release does not support the job; it continues once a trainer of a newer release leads", "job", job, "err", why)
 	t.mu.Lock()
-	t.aliens[job] = fmt.Sprintf("the program of the leading trainer does not know such a job, and leaves it alone (%v): upgrade all nodes with role trainer, or stop the older ones", why)
+	t.unsupported[job] = fmt.Sprintf("the leading trainer runs a release that does not support this job, and leaves it alone (%v): upgrade all nodes with role trainer, or stop the older ones", why)
 	t.signal()
 	t.mu.Unlock()
 }
 
-// happened logs what happened to a job, and stores it.
-func (t *Trainer) happened(ctx context.Context, job, kind, what string) {
+// logEvent logs an event of a job, and adds it to the job's stored history.
+func (t *Trainer) logEvent(ctx context.Context, job, kind, what string) {
 	jobrecord.Log(ctx, t.log, t.cfg.Bucket, job, kind, what)
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// A trainer that leads, no longer leads and leads again gives nothing to those who went in between.
+// A trainer that regains leadership assigns no work to members that left between its terms.
 func TestATermKnowsNobodyFromTheOneBefore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sessions, err := lease.NewMem(lease.Options{TTL: time.Hour})
@@ -62,7 +62,7 @@ func TestATermKnowsNobodyFromTheOneBefore(t *testing.T) {
 	})
 }
 
-// ended is a job that is over: its record, and its only snapshot, which has a row put aside.
+// ended returns the record of an ended job, and stores its only snapshot, which has one bad row.
 func ended(t *testing.T, b *blob.Bucket, state string) tidemill.Assignment {
 	t.Helper()
 	schema, err := model.EncodeSchema(predicttest.Schema())
@@ -89,7 +89,7 @@ func ended(t *testing.T, b *blob.Bucket, state string) tidemill.Assignment {
 	return a
 }
 
-// leads has a trainer lead over the given records of jobs until stop is called, which waits for it.
+// leads starts a trainer that leads the given jobs. stop ends the trainer and waits for it.
 func leads(t *testing.T, cfg Config, jobs ...tidemill.Assignment) (tr *Trainer, stop func()) {
 	t.Helper()
 	var err error
@@ -118,15 +118,15 @@ func leads(t *testing.T, cfg Config, jobs ...tidemill.Assignment) (tr *Trainer, 
 	}
 }
 
-// fullStream has no room for another topic.
+// fullStream is a stream that refuses to create topics because it is full.
 type fullStream struct{ *mem.Stream }
 
 func (fullStream) Create(_ context.Context, topic string, _ int, _ *arrow.Schema) (source.Topic, error) {
 	return nil, fmt.Errorf("create topic %s: %w", topic, tidemill.ErrFull)
 }
 
-// A job that is over and cannot put its last rows into the dead-letter topic keeps nobody waiting: the
-// leader still hears who comes, and leaves when it is told to.
+// An ended job that cannot write its last dead letters does not block the leader, which still notices new members and
+// stops on request.
 func TestLeadWaitsForNoJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memblob.OpenBucket(nil)
@@ -163,7 +163,7 @@ func TestLeadWaitsForNoJob(t *testing.T) {
 	})
 }
 
-// Rest ends with its context, also when a job is so far behind that it takes no event.
+// Rest returns when its context ends, even if a job is too far behind to accept an event.
 func TestRestEndsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := New(Config{Logger: slog.New(slog.DiscardHandler)})
@@ -183,7 +183,7 @@ func TestRestEndsInTime(t *testing.T) {
 	})
 }
 
-// unwatched has records that cannot be followed.
+// unwatched is a store of records whose Watch fails.
 type unwatched struct {
 	lease.Store
 	asked int
@@ -243,7 +243,7 @@ func TestLeaderWithoutTheStore(t *testing.T) {
 	})
 }
 
-// A trainer that cannot follow the records gives the lead back, and does not take it again at once.
+// A trainer that cannot watch the records gives up leadership, and backs off before it tries again.
 func TestElectionsAreRareWhereLeadingFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sessions, err := lease.NewMem(lease.Options{TTL: time.Hour})
@@ -261,7 +261,7 @@ func TestElectionsAreRareWhereLeadingFails(t *testing.T) {
 	})
 }
 
-// A command that comes as soon as a trainer leads finds the jobs that were there before.
+// A command that arrives right after a trainer becomes the leader finds the existing jobs.
 func TestCommandsFindTheJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memblob.OpenBucket(nil)
@@ -270,7 +270,7 @@ func TestCommandsFindTheJobs(t *testing.T) {
 		defer stream.Close()
 		var tr *Trainer
 		made, found := make(chan struct{}), make(chan error, 1)
-		cfg := Config{Bucket: b, Source: fullStream{stream}} // so that something stays to be done
+		cfg := Config{Bucket: b, Source: fullStream{stream}} // the full stream leaves the job with remaining work
 		cfg.Events.Led = func(leads bool) {
 			if !leads {
 				return
@@ -280,7 +280,7 @@ func TestCommandsFindTheJobs(t *testing.T) {
 				_, err := tr.find(t.Context(), "m")
 				found <- err
 			}()
-			retry.Sleep(t.Context(), time.Second) // nothing is taken up meanwhile
+			retry.Sleep(t.Context(), time.Second) // no job is taken over while this callback blocks
 		}
 		leader, stop := leads(t, cfg, ended(t, b, tidemill.JobCancelled))
 		defer stop()
@@ -292,7 +292,7 @@ func TestCommandsFindTheJobs(t *testing.T) {
 	})
 }
 
-// Who renews a lease is no news, or every job would look at its members each second.
+// A renewed lease does not count as a change of members. Otherwise every job would re-read the member list each second.
 func TestRenewedLeasesAreNoNews(t *testing.T) {
 	tr := New(Config{Logger: slog.New(slog.DiscardHandler)})
 	entry := func(slots int) lease.Entry {
@@ -343,7 +343,8 @@ func TestPoolsAreShared(t *testing.T) {
 	}
 }
 
-// The lead passes on when the leader is cut off from all members of a role, whichever side says so, and only to a trainer that is not.
+// Leadership passes on if the leader is cut off from all members of a role, whichever side reports it. It passes only
+// to a trainer that is not cut off.
 func TestSuccessor(t *testing.T) {
 	for _, c := range []struct {
 		what      string
@@ -372,7 +373,8 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
-// An older program does not refuse a newer edition. It would train it by the rules that it knows.
+// An older release does not refuse a job of a newer edition, but would train it by the old rules. So it must get no
+// such job.
 func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
 	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
 	for id, rules := range map[string]int{"old": tidemill.RulesTrees, "new": tidemill.RulesLanes} {

@@ -6,10 +6,9 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// Rest takes a cut of every job that this trainer leads and grants nothing after it, so that
-// whoever leads next begins where this one stopped. It returns when the snapshots are
-// committed, or cannot be, or ctx ends; the caller then ends Run. A trainer that does not lead
-// has nothing to do.
+// Rest takes a snapshot of every job that this trainer leads and grants no further work, so that the next leader
+// resumes where this one stopped. It returns when the snapshots are committed or cannot be, or when ctx ends. The
+// caller then ends Run. Rest does nothing if this trainer does not lead.
 func (t *Trainer) Rest(ctx context.Context) {
 	for _, r := range t.snapshotRuns() {
 		r.post(ctx.Done(), core.Event{Kind: core.Rest})
@@ -19,7 +18,7 @@ func (t *Trainer) Rest(ctx context.Context) {
 		case <-r.rested:
 		case <-r.done:
 		case <-ctx.Done():
-			r.log.Warn("leaves before its last cut is committed; the work since the cut before is done again")
+			r.log.Warn("stopping before the job's last snapshot is committed; the rows since the previous snapshot will be trained again")
 		}
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// leftover is what a trainer that died has left to do of a job that is over.
+// leftover is the work on an ended job that a trainer left undone when it died.
 type leftover struct {
-	judge *snapshot.Manifest // the last snapshot, when some version has no decision; nil: all have
-	dead  *snapshot.Manifest // its bad rows may be missing from the dead-letter topic; nil: none
+	judge *snapshot.Manifest // the last snapshot if some version is missing or undecided; otherwise nil
+	dead  *snapshot.Manifest // the last snapshot if its bad rows may be missing from the dead-letter topic; otherwise nil
 }
 
-// unfinished returns what is left to do of a job that is over; nothing of any other. With an error
-// it returns what could be found out.
+// unfinished returns the remaining work of an ended job, and the zero value for any other job. After an error the
+// result may be incomplete.
 func unfinished(ctx context.Context, b *blob.Bucket, a *tidemill.Assignment) (left leftover, err error) {
 	if !tidemill.JobOver(a.State) {
 		return left, nil
@@ -44,13 +44,13 @@ func unfinished(ctx context.Context, b *blob.Bucket, a *tidemill.Assignment) (le
 	return left, err
 }
 
-// judged reports whether every version of a lineage whose last snapshot is last is there and has its decision.
+// judged reports whether all versions of a lineage exist and have their decisions. last is the lineage's last snapshot.
 func judged(ctx context.Context, b *blob.Bucket, model string, last *snapshot.Manifest) (bool, error) {
 	numbers, err := registry.ListVersions(ctx, b, model)
 	if err != nil || len(numbers) == 0 {
 		return false, err
 	}
-	// Versions are made of snapshots in order, and others may have come from elsewhere since.
+	// Versions are made in snapshot order, but imports and copies may follow the lineage's last one.
 	for _, n := range slices.Backward(numbers[max(0, len(numbers)-mostRecovered):]) {
 		v, err := registry.ReadVersionRecord(ctx, b, model, n)
 		if err != nil {
@@ -72,7 +72,8 @@ func undecided(ctx context.Context, b *blob.Bucket, model, lineage string) (int6
 	return registry.Undecided(ctx, b, model, func(v *tidemill.Version) bool { return v.Lineage == lineage })
 }
 
-// trained reports whether the job itself has trained something in a snapshot; else it is no candidate.
+// trained reports whether a snapshot includes rows that the job itself has trained. Only such a snapshot can become a
+// candidate.
 func trained(m *snapshot.Manifest) bool {
 	return m.Examples > 0 && (m.Ancestor == nil || m.Parent != 0)
 }

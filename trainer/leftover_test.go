@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 )
 
-// shakyStore can be read while it is up.
+// shakyStore is a store that can be read only while up is true.
 type shakyStore struct {
 	driver.Bucket
 	in *blob.Bucket
@@ -70,7 +70,8 @@ func (s *shakyStore) NewRangeReader(ctx context.Context, name string, offset, le
 	return storeReader{r}, err
 }
 
-// What a predecessor has left to do is done, also when the store does not answer while the job is looked at.
+// The work that a previous leader left undone is completed, even if the store is unavailable when the job is first
+// examined.
 func TestLeftoversOutlastAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &shakyStore{in: memblob.OpenBucket(nil)}
@@ -94,8 +95,8 @@ func TestLeftoversOutlastAnOutage(t *testing.T) {
 	})
 }
 
-// A version is dealt with once it has a decision, and if that is to publish it, once a champion record says so
-// too; also when something else serves since.
+// A version counts as judged once it has a decision and, if it was published, a champion record. That holds even if
+// another version serves by now.
 func TestJudged(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

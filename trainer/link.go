@@ -11,21 +11,21 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// localLink is a worker's link within the process; the gRPC edge wraps it too.
+// localLink is a worker's in-process connection to the trainer. The gRPC server wraps it too.
 type localLink struct {
 	t      *Trainer
 	member string
-	job    string        // guarded by t.mu: what it said last that it works on; "": nothing yet
-	wake   chan struct{} // capacity 1: grants came
+	job    string        // the job of the worker's last report, or "" before the first; guarded by t.mu
+	wake   chan struct{} // signals new grants; capacity 1
 	once   sync.Once
 	done   chan struct{}
 
 	mu     sync.Mutex
-	grants []wire.Grant // guarded by mu
+	grants []wire.Grant // grants that the worker has not received yet; guarded by mu
 }
 
-// linkBuffer is how many grants may wait for a worker: a few for each of very many partitions. One that is further behind has
-// stopped reading, and its link is broken.
+// linkBuffer is the maximum number of grants that may wait for a worker. It allows a few for each of very many
+// partitions. A worker that is further behind has stopped reading, and its link is closed.
 const linkBuffer = 1 << 18
 
 // Connect implements wire.Coordinator.
@@ -33,7 +33,7 @@ func (t *Trainer) Connect(ctx context.Context, member string) (wire.Link, error)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.leading {
-		return nil, fmt.Errorf("trainer: another one leads: %w", tidemill.ErrNotReady)
+		return nil, fmt.Errorf("trainer: this trainer is not the leader: %w", tidemill.ErrNotReady)
 	}
 	l := &localLink{t: t, member: member, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	t.links[member] = append(t.links[member], l)
@@ -79,7 +79,7 @@ func (l *localLink) Recv() (wire.Grant, error) {
 	}
 }
 
-// put queues a grant. It is false where too many wait.
+// put queues a grant. It returns false if the queue is full.
 func (l *localLink) put(g wire.Grant) bool {
 	l.mu.Lock()
 	full := len(l.grants) >= linkBuffer
@@ -101,7 +101,7 @@ func (l *localLink) Close() {
 
 func (l *localLink) close() { l.once.Do(func() { close(l.done) }) }
 
-// grant sends a grant over every link of a member but those for other jobs.
+// grant sends a grant over each link of a member, except links that are used for other jobs.
 func (t *Trainer) grant(member string, g wire.Grant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,27 +15,29 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// members are the processes that are alive, as their leases say. They are safe for concurrent use.
+// members tracks the processes that hold a session lease. It is safe for concurrent use.
 type members struct {
 	log *slog.Logger
-	// speaks are the protocols of this process: who speaks none of them gets no work. Zero: everybody does.
+	// speaks is this process's range of protocol versions. A member that supports none of them gets no work. The zero
+	// value accepts all members.
 	speaks tidemill.Protocols
 
 	mu     sync.Mutex
-	all    map[string]wire.Session // guarded by mu; by id
-	rules  map[string]int          // guarded by mu; by id: the newest edition that the member knows
-	leases map[string]wire.Lease   // guarded by mu; by id: the newest lease, whose memory changes without news
-	pools  map[need]*pool          // guarded by mu; made from all, and dropped when that changes
+	all    map[string]wire.Session // each member's session, by ID; guarded by mu
+	rules  map[string]int          // the newest edition that each member supports, by ID; guarded by mu
+	leases map[string]wire.Lease   // each member's newest lease, by ID; its memory figures change without a notification; guarded by mu
+	pools  map[need]*pool          // cache of the pools computed from all, cleared when that changes; guarded by mu
 }
 
-// clear forgets them all.
+// clear removes all members.
 func (m *members) clear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all, m.rules, m.leases, m.pools = map[string]wire.Session{}, nil, nil, nil
 }
 
-// set takes the news of a member's lease, and reports whether there is any: mostly it was renewed.
+// set applies a change of a member's lease, and reports whether the member list has changed. Most changes are only
+// renewals.
 func (m *members) set(e lease.Entry) bool {
 	id := strings.TrimPrefix(e.Key, wire.MemberPrefix)
 	m.mu.Lock()
@@ -62,7 +64,7 @@ func (m *members) set(e lease.Entry) bool {
 	}
 	if m.speaks.Known() && s.Protocols.Known() {
 		if err := m.speaks.Meet("node "+id, s.Protocols); err != nil {
-			m.log.Warn("a member gets no work", "err", err)
+			m.log.Warn("a node with an incompatible protocol version gets no work", "err", err)
 			return false
 		}
 	}
@@ -93,8 +95,9 @@ func (m *members) readThin() bool {
 	return true
 }
 
-// room returns the memory that a parameter server has for a job's tables, and whether it reports its memory.
-func (m *members) room(id, job string) (int64, bool) {
+// memoryFor returns the bytes that a parameter server has available for a job's tables, and whether it reports its
+// memory.
+func (m *members) memoryFor(id, job string) (int64, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.leases[id].Room
@@ -104,13 +107,14 @@ func (m *members) room(id, job string) (int64, bool) {
 	return r.Free + r.Tables[job], true
 }
 
-// pool is the members that may own the partitions and shards of the jobs with one need. It is shared by these jobs, and nobody changes it.
+// pool lists the members that may own the partitions and shards of jobs with the same need. These jobs share it, so it
+// must not be modified.
 type pool struct {
-	workers  map[string]int // their slots
-	ps       []string       // sorted
+	workers  map[string]int // number of slots, by worker ID
+	ps       []string       // IDs of the parameter servers, sorted
 	profiles map[string][]string
 	leaving  map[string]bool
-	links    []core.Link // pairs that do not reach each other, for which some members are left out
+	links    []core.Link // pairs of members that cannot reach each other, because of which some members are excluded
 }
 
 // pool returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.
@@ -127,7 +131,7 @@ func (m *members) pool(leader string, n need) *pool {
 			p.leaving[id] = true
 			continue
 		}
-		if m.rules[id] < n.rules { // an older program would compute other bits, without an error
+		if m.rules[id] < n.rules { // an older release would silently compute different results
 			continue
 		}
 		if slices.Contains(s.Roles, "worker") {
@@ -138,7 +142,7 @@ func (m *members) pool(leader string, n need) *pool {
 		}
 	}
 	slices.Sort(p.ps)
-	p.ps, p.profiles = able(n, p.workers, p.ps, p.profiles)
+	p.ps, p.profiles = capableMembers(n, p.workers, p.ps, p.profiles)
 	p.workers, p.ps, p.links = core.Within(leader, p.workers, p.ps, m.unreached())
 	if m.pools == nil {
 		m.pools = map[need]*pool{}
@@ -147,7 +151,7 @@ func (m *members) pool(leader string, n need) *pool {
 	return p
 }
 
-// unreached returns whom members say that they cannot call, among those alive. mu is held.
+// unreached returns, for each member, the live members that it reports as unreachable. The caller holds mu.
 func (m *members) unreached() core.Unreached {
 	var u core.Unreached
 	for id, s := range m.all {
@@ -163,7 +167,8 @@ func (m *members) unreached() core.Unreached {
 	return u
 }
 
-// successor returns a trainer that should lead in place of leader, and what leader is cut off from; "": leader stays.
+// successor returns a trainer that should replace leader, and a description of the services that leader cannot reach.
+// It returns "" if leader should stay.
 func (m *members) successor(leader string) (other, lacks string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -178,8 +183,8 @@ func (m *members) successor(leader string) (other, lacks string) {
 	return "", ""
 }
 
-// cutOff names what keeps a trainer from leading any job: it does not reach the object store, or no member of a role that stays;
-// "": nothing. mu is held.
+// cutOff describes the service that a trainer cannot reach and without which it can lead no job: the object store, or
+// all remaining members of a role. It returns "" if there is none. The caller holds mu.
 func (m *members) cutOff(trainer string) string {
 	own := m.all[trainer].Unreached
 	if slices.Contains(own, wire.StoreNode) {
@@ -215,7 +220,7 @@ func (m *members) servers() map[string]string {
 	return out
 }
 
-// blocked names the members of pairs that do not reach each other.
+// blocked adds the members' addresses to pairs that cannot reach each other.
 func (m *members) blocked(links []core.Link) []wire.Blocked {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -16,34 +16,34 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// Bounds on what the leading trainer reads of a topic to see what its rows are like.
+// Limits on the samples that the leading trainer reads from a topic to check its rows for anomalies.
 const (
-	lookEvery = 2 * time.Second // at most; a look may take one part in lookShare of the time
-	lookShare = 50
-	lookRows  = 500 // of all partitions
-	lookParts = 16  // partitions at a time
-	lookWait  = 5 * time.Second
+	sampleEvery   = 2 * time.Second // minimum time between samples; sampling may also use at most 1/sampleShare of the time
+	sampleShare   = 50
+	sampleRows    = 500 // rows per sample, over all partitions
+	sampleParts   = 16  // maximum number of partitions per sample
+	sampleTimeout = 5 * time.Second
 )
 
-// notice looks at the newest rows of the job's topic while there are new ones, until ctx ends.
+// notice samples the newest rows of the job's topic for anomalies whenever there are new rows, until ctx ends.
 func (r *run) notice(ctx context.Context) {
 	past, odd := r.census(), &notNumbers{columns: map[string]int{}}
 	var seen tidemill.Cut
 	var copies copiesCheck
-	told := map[string]bool{}
-	tell := func(kind string, n int) {
+	warned := map[string]bool{}
+	publish := func(kind string, n int) {
 		if f := r.t.cfg.Events.Noticed; f != nil {
 			f(r.job, kind, n)
 		}
 	}
 	none := func() {
-		tell(columnstats.Column, 0)
-		tell(columnstats.Time, 0)
-		tell(wire.NoticeRepeats, 0)
+		publish(columnstats.Column, 0)
+		publish(columnstats.Time, 0)
+		publish(wire.NoticeRepeats, 0)
 	}
-	none()       // the series are there from the start
-	defer none() // nobody looks any more
-	for wait := lookEvery; ; {
+	none()       // publish zeros, so that the metric series exist from the start
+	defer none() // reset the metrics when sampling stops
+	for wait := sampleEvery; ; {
 		r.activity.pause(ctx, r.activity.count(), wait, idleEvery)
 		if ctx.Err() != nil {
 			return
@@ -52,11 +52,11 @@ func (r *run) notice(ctx context.Context) {
 		now, next, err := r.newest(ctx, seen, past, odd)
 		if err != nil || now.Rows() == 0 {
 			if err != nil && ctx.Err() == nil {
-				r.log.Debug("the newest rows cannot be looked at", "err", err)
+				r.log.Debug("cannot sample the newest rows", "err", err)
 			}
 			continue
 		}
-		seen, wait = next, max(lookEvery, lookShare*time.Since(began))
+		seen, wait = next, max(sampleEvery, sampleShare*time.Since(began))
 		var found []wire.Notice
 		for _, f := range now.Findings(past) {
 			found = append(found, wire.Notice(f))
@@ -72,29 +72,29 @@ func (r *run) notice(ctx context.Context) {
 		for _, n := range found {
 			kinds[n.Kind]++
 			all[n.Column] = true
-			if !told[n.Column] {
-				r.log.Warn("the rows are not as the job expects them", "column", n.Column, "why", n.What)
+			if !warned[n.Column] {
+				r.log.Warn("the newest rows look anomalous", "column", n.Column, "why", n.What)
 			}
 		}
-		for column := range told {
+		for column := range warned {
 			if !all[column] {
-				r.log.Info("the rows are as the job expects them again", "column", column)
+				r.log.Info("the newest rows look normal again", "column", column)
 			}
 		}
-		told = all
+		warned = all
 		r.t.mu.Lock()
 		r.notices = append(found, odd.notices()...)
 		r.t.mu.Unlock()
 		for kind, n := range kinds {
-			tell(kind, n)
+			publish(kind, n)
 		}
 	}
 }
 
-// newest reads the newest rows of the partitions that have more than at the look before, and for the
-// first look some of the oldest into past. What is no number in any of them is added to odd.
+// newest samples the newest rows of the partitions that have grown beyond seen. The first call also samples the oldest
+// rows into past. Computed values that are NaN in any of these rows are counted in odd.
 func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.Census, odd *notNumbers) (*columnstats.Census, tidemill.Cut, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookWait)
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	info, err := r.cachedInfo(ctx)
 	if err != nil {
@@ -119,7 +119,7 @@ func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.C
 		}
 	}
 	slices.SortStableFunc(parts, func(a, b int) int { return int(min(1, max(-1, news(b)-news(a)))) })
-	parts = parts[:min(len(parts), lookParts)]
+	parts = parts[:min(len(parts), sampleParts)]
 	now := r.census()
 	if len(parts) == 0 {
 		return now, next, nil
@@ -130,7 +130,7 @@ func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.C
 	}
 	defer topic.Close()
 	for _, p := range parts {
-		share := int64(max(1, lookRows/len(parts)))
+		share := int64(max(1, sampleRows/len(parts)))
 		from := max(info.First[p], next[p]-share)
 		if seen == nil {
 			if err := r.count(ctx, topic, p, info.First[p], min(from, info.First[p]+share), past, odd); err != nil {
@@ -144,13 +144,13 @@ func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.C
 	return now, next, nil
 }
 
-// census returns an empty one of the columns that the job reads.
+// census returns empty statistics for the columns that the job reads.
 func (r *run) census() *columnstats.Census {
 	var names []string
 	for _, c := range r.model.Load().Plan.Columns() {
 		names = append(names, c.Name)
 	}
-	if memory := r.model.Load().Memory; memory != nil { // whose columns no producer sends
+	if memory := r.model.Load().Memory; memory != nil { // windowed aggregates are not in the topic, so check their source columns instead
 		names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(memory.Made(), name) })
 		for _, f := range memory.Needs() {
 			if !slices.Contains(names, f.Name) {
@@ -176,7 +176,8 @@ func (r *run) census() *columnstats.Census {
 	return c
 }
 
-// notNumbers counts the values that are missing because what the job computes of the rows is no number, in all that were looked at.
+// notNumbers counts, over all sampled rows, the values of computed columns that are missing because the result is not a
+// number.
 type notNumbers struct {
 	rows    int
 	columns map[string]int
@@ -184,7 +185,7 @@ type notNumbers struct {
 
 func (o *notNumbers) notices() (all []wire.Notice) {
 	for _, name := range slices.Sorted(maps.Keys(o.columns)) {
-		all = append(all, wire.Notice{Kind: wire.NoticeNumber, Column: name, What: fmt.Sprintf("column %q is missing in %d of %d rows looked at, as what is computed there is no number", name, o.columns[name], o.rows)})
+		all = append(all, wire.Notice{Kind: wire.NoticeNumber, Column: name, What: fmt.Sprintf("column %q is missing in %d of %d sampled rows, because its expression does not give a number there", name, o.columns[name], o.rows)})
 	}
 	return all
 }
@@ -221,11 +222,12 @@ func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int
 	return nil
 }
 
-// ails tells of a model that has begun to ail, or does no more, as a snapshot's validation has it.
-func (r *run) ails(s *progress.State, bad map[string]int64) {
+// checkLearning warns if a snapshot's progressive validation shows that the model has stopped learning, and updates the
+// metric for that notice.
+func (r *run) checkLearning(s *progress.State, bad map[string]int64) {
 	why := progress.Ailing(&r.spec, s.Recent(progress.RecentExamples), bad)
-	if why != "" && !r.ailed {
-		r.log.Warn("the model does not learn", "why", why)
+	if why != "" && !r.notLearning {
+		r.log.Warn("the model is not learning", "why", why)
 	}
 	if f := r.t.cfg.Events.Noticed; f != nil {
 		count := 0
@@ -234,5 +236,5 @@ func (r *run) ails(s *progress.State, bad map[string]int64) {
 		}
 		f(r.job, wire.NoticeLoss, count)
 	}
-	r.ailed = why != ""
+	r.notLearning = why != ""
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// This file is what package jobs, which answers people, may ask of the trainer that leads.
+// This file has the methods that package jobs calls on the leading trainer to handle users' commands and queries.
 
 // Leads reports whether this trainer leads.
 func (t *Trainer) Leads() bool {
@@ -21,40 +21,41 @@ func (t *Trainer) Leads() bool {
 	return t.leading
 }
 
-// Changed returns a channel that is closed with the next change of a job: its record, its snapshots, whether it runs here.
+// Changed returns a channel that is closed at the next change of any job: a new record, a new snapshot, or the start or
+// end of its run.
 func (t *Trainer) Changed() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.changed
 }
 
-// Busy reports whether a job is running here, its last candidates wait for a decision, or this trainer has
-// begun to lead and does not know yet.
+// Busy reports whether a job is running here or its last candidates are undecided. It is also true while a new leader
+// has not yet determined the job's state.
 func (t *Trainer) Busy(job string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.runs[job] != nil || t.unclear[job] || t.leading && !t.looked
+	return t.runs[job] != nil || t.leftoverUnknown[job] || t.leading && !t.jobsLoaded
 }
 
-// Idle reports whether nothing is left to do of a job that is over. It waits up to patience until that is so; a trainer that has just begun
-// to lead finds out first in any case.
+// Idle reports whether an ended job has no work left. It waits up to patience for that. Regardless of patience, it
+// waits until a new leader has determined the job's state.
 func (t *Trainer) Idle(ctx context.Context, job string, patience time.Duration) bool {
 	if patience > 0 {
 		waits, stop := context.WithTimeout(ctx, patience)
-		t.await(waits, func() bool { return t.looked && !t.unclear[job] && t.runs[job] == nil })
+		t.await(waits, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] && t.runs[job] == nil })
 		stop()
 	}
-	t.await(ctx, func() bool { return t.looked && !t.unclear[job] })
+	t.await(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
 	return !t.Busy(job)
 }
 
-// TakeUp waits until this trainer, if it leads, has seen a job's record of a revision, so that a command which follows finds the job. The
-// record is stored, whatever becomes of the wait.
+// TakeUp waits until this trainer, if it leads, has processed the given revision of a job's record, so that a following
+// command finds the job. The record is stored regardless of how the wait ends.
 func (t *Trainer) TakeUp(ctx context.Context, job string, revision uint64) {
 	t.await(ctx, func() bool { return t.known[job] >= revision })
 }
 
-// Tell passes an order on to a job that runs here. It returns once the job will hear it, before anything has changed.
+// Tell passes an order to a job that runs here. It returns once the order is queued, before it takes effect.
 func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
 	r, err := t.find(ctx, job)
 	if err != nil {
@@ -75,14 +76,15 @@ func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
 	case o.Pause != "":
 		ev = core.Event{Kind: core.Pause, Reason: o.Pause}
 	default:
-		return tidemill.Invalid("an order for job %q that says nothing", "", job)
+		return tidemill.Invalid("the order for job %q is empty", "", job)
 	}
 	r.post(ctx.Done(), ev)
 	return nil
 }
 
-// Between calls f between two commits of a job's snapshots, so that the newest one stays the newest meanwhile; of a job that does not run
-// here, at once. After tidemill.ErrUnavailable f may have been called or not.
+// Between calls f between two commits of a job's snapshots, so that the newest snapshot does not change during the
+// call. If the job does not run here, f is called at once. After tidemill.ErrUnavailable, f may or may not have been
+// called.
 func (t *Trainer) Between(ctx context.Context, job string, f func(context.Context) error) error {
 	r, err := t.find(ctx, job)
 	if err != nil {
@@ -102,7 +104,7 @@ func (t *Trainer) Between(ctx context.Context, job string, f func(context.Contex
 	case <-r.done:
 	case <-ctx.Done():
 	}
-	select { // it may have been the last that was done
+	select { // f may have been the run's last task
 	case err := <-done:
 		return err
 	default:
@@ -110,10 +112,11 @@ func (t *Trainer) Between(ctx context.Context, job string, f func(context.Contex
 	}
 }
 
-// Live returns what only this trainer knows of a job that it runs; nil: it does not run it. unknown says why it leaves the job alone, if it does.
+// Live returns the in-memory status of a job that this trainer runs, or nil if it does not run the job. If this release
+// does not support the job, unknown gives the reason.
 func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	t.mu.Lock()
-	r, unknown := t.runs[job], t.aliens[job]
+	r, unknown := t.runs[job], t.unsupported[job]
 	if r == nil {
 		t.mu.Unlock()
 		return nil, unknown
@@ -134,7 +137,8 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	return live, unknown
 }
 
-// Wrote returns a job's record if this trainer wrote it at that revision. The caller must not change what it points to.
+// Wrote returns a job's record if this trainer wrote it at that revision. The caller must not modify the record's
+// slices or maps.
 func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,17 +148,17 @@ func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok 
 	return a, false
 }
 
-// find is run for orders: one may come before a trainer that has just begun to lead has taken the jobs up.
+// find returns a job's run for an order. Unlike Trainer.run, it waits until a new leader has taken over the existing
+// jobs.
 func (t *Trainer) find(ctx context.Context, job string) (*run, error) {
-	t.await(ctx, func() bool { return t.looked && !t.unclear[job] })
+	t.await(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("trainer: job %q has not been taken up yet: %w: %w", job, tidemill.ErrUnavailable, err)
+		return nil, fmt.Errorf("trainer: the new leader has not taken over job %q yet: %w: %w", job, tidemill.ErrUnavailable, err)
 	}
 	return t.run(job)
 }
 
-// await waits until this trainer, if it leads, has dealt with something, or ctx ends. dealt is called
-// with mu held.
+// await waits until dealt returns true, this trainer does not lead, or ctx ends. dealt is called with mu held.
 func (t *Trainer) await(ctx context.Context, dealt func() bool) {
 	for {
 		t.mu.Lock()

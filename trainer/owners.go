@@ -11,40 +11,42 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// told is the state of a job when its core was last told about the members.
-type told struct {
-	pool      *pool
-	events    int64  // count of the job's activity
-	lacksRoom string // the result of lacksRoom
+// memberView is the input from which the core's last Members event was built.
+type memberView struct {
+	pool     *pool
+	events   int64  // the job's activity count at that time
+	shortage string // the result of memoryShortage
 }
 
-// tellMembers tells the core who may own what of the job, unless neither the members nor the job have changed since the last time.
-func (r *run) tellMembers(ctx context.Context) {
-	now := told{pool: r.t.members.pool(r.t.cfg.Member.ID, needOf(&r.spec)), events: r.activity.count()}
-	if now == r.told {
+// updateMembers sends the core the members that may own parts of the job, unless neither the members nor the job have
+// changed since the last call.
+func (r *run) updateMembers(ctx context.Context) {
+	now := memberView{pool: r.t.members.pool(r.t.cfg.Member.ID, needOf(&r.spec)), events: r.activity.count()}
+	if now == r.lastView {
 		return
 	}
 	ev := r.members(now.pool)
 	r.t.mu.Lock()
 	size := r.size
 	r.t.mu.Unlock()
-	room := func(id string) (int64, bool) { return r.t.members.room(id, r.job) }
-	if now.lacksRoom = lacksRoom(size, r.core.Assignment().Shards, ev.PS, room); now.lacksRoom != "" {
-		if r.told.lacksRoom == "" {
-			r.log.Warn("the job waits", "for", now.lacksRoom)
-			defer func(cause string) { r.cause = cause }(causeOf(ev, r.core.Assignment().Shards)) // it names only the servers that are gone
+	room := func(id string) (int64, bool) { return r.t.members.memoryFor(id, r.job) }
+	if now.shortage = memoryShortage(size, r.core.Assignment().Shards, ev.PS, room); now.shortage != "" {
+		if r.lastView.shortage == "" {
+			r.log.Warn("the job waits", "for", now.shortage)
+			// the cause must name only the servers that are really gone
+			defer func(cause string) { r.cause = cause }(causeOf(ev, r.core.Assignment().Shards))
 		}
 		ev.PS = nil
 	}
-	r.told = now
-	r.noteLacks(now.pool, now.lacksRoom)
+	r.lastView = now
+	r.reportMissing(now.pool, now.shortage)
 	r.step(ctx, ev)
 }
 
-// members is the event that says who of a pool may own what of the job.
+// members returns the Members event that lists the members of a pool that may own parts of the job.
 func (r *run) members(p *pool) *core.Event {
 	ev := &core.Event{Kind: core.Members, Workers: p.workers, PS: p.ps, Profiles: p.profiles, Leaving: p.leaving}
-	// Of more than the job wants, those that own something stay.
+	// If the pool has more members than the job wants, current owners are preferred.
 	a := r.core.Assignment()
 	if n := r.spec.Train.PS; n > 0 && len(p.ps) > n {
 		ev.PS = chosen(r.job, slices.Clone(p.ps), n, a.Shards)
@@ -75,7 +77,7 @@ func denseByShard(tensors []snapshot.TensorLayout, v int) []int {
 	return dense
 }
 
-// chosen returns n of names, which are sorted: owners before others, and by the job's lot among equals.
+// chosen returns n of the sorted names. It prefers current owners, and breaks ties by core.Lot.
 func chosen(job string, names []string, n int, owners []tidemill.Owner) []string {
 	owns := func(name string) bool {
 		return slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return o.Member == name })

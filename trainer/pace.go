@@ -22,12 +22,13 @@ const (
 
 // versionCost describes the job's last version.
 type versionCost struct {
-	size    int64 // the bytes of its weights
-	written int64 // the bytes that were stored for it alone
+	size    int64 // size of the version's weights, in bytes
+	written int64 // bytes that were stored for this version alone
 	thin    bool
 }
 
-// wait returns the time between that version and the next one, in which changed bytes of tables differ.
+// wait returns the pause between the last version and the next one. changed is the size in bytes of the table rows that
+// differ.
 func (c versionCost) wait(changed int64) time.Duration {
 	toWrite := func(bytes int64) time.Duration { return time.Duration(bytes) * (time.Second / versionRate) }
 	switch {
@@ -41,12 +42,12 @@ func (c versionCost) wait(changed int64) time.Duration {
 	return toWrite(c.size)
 }
 
-// due returns when a snapshot becomes a version, unless a later one replaces it or the job ends before.
+// due returns the time at which a snapshot becomes a version, unless a later one replaces it or the job ends first.
 func (o *offerer) due(m *snapshot.Manifest) time.Time {
 	if every := o.r.spec.Gate.Every; every > 0 {
 		return o.made.Add(every)
 	}
-	if slices.Contains(o.proofs, m.Cut.Rows()) { // the rows after it are needed to test it
+	if slices.Contains(o.proofs, m.Cut.Rows()) { // no delay: the snapshot was taken so that its version can be tested on the following rows
 		return time.Time{}
 	}
 	return o.made.Add(o.cost.wait(m.ChangedBytes(o.offered)))
@@ -54,12 +55,12 @@ func (o *offerer) due(m *snapshot.Manifest) time.Time {
 
 // Bounds on the snapshots that wait to become versions.
 const (
-	mostQueuedInLine = 3 // the judge of a line needs its newest version soon, more than it needs each one
+	mostQueuedInLine = 3 // queue limit with gate.prove: line, whose judge needs the newest version soon more than it needs every version
 	mostQueued       = 32
-	longestQueued    = 5 * time.Second // between the oldest and the newest
+	longestQueued    = 5 * time.Second // maximum age difference between the oldest and the newest queued snapshot
 )
 
-// behind reports whether m is left out in favour of the snapshots that are queued after it.
+// behind reports whether m should be skipped in favour of the snapshots that are queued after it.
 func (o *offerer) behind(m *snapshot.Manifest) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -68,8 +69,8 @@ func (o *offerer) behind(m *snapshot.Manifest) bool {
 	return stale || n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined()
 }
 
-// A snapshot of a state of largeState bytes or more is put off, up to longestPutOff after the last one, while fewer than fewRows were
-// trained since. A rewind trains those again in less time than it takes to load the state.
+// A snapshot of largeState bytes or more is postponed while fewer than fewRows rows were trained since the last one,
+// for at most longestPutOff. After a rewind, training these rows again takes less time than loading the state.
 const (
 	largeState    = 512 << 20
 	longestPutOff = time.Minute
@@ -82,7 +83,7 @@ func putsOff(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool
 	return s.Rules >= tidemill.RulesLanes && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
 }
 
-// putsOffSnapshot is putsOff for the job as it is now.
+// putsOffSnapshot applies putsOff to the job's current state.
 func (r *run) putsOffSnapshot() bool {
 	r.t.mu.Lock()
 	size, last := r.size, r.summary

@@ -92,11 +92,11 @@ func TestAJobWaitsForServersWithRoom(t *testing.T) {
 		{"a b", owners, "would need 1500 MiB, but b has room for 1400 MiB"},
 		{"a b", nil, "b has room"},
 		{"a old", owners, ""}, // a server that does not report its memory
-		{"a b d", owners, ""}, // a replacement has come
+		{"a b d", owners, ""}, // a replacement server has joined
 		{"a b", owners[:2], ""},
 		{"a b c", owners, ""},
 	} {
-		if got := lacksRoom(size, c.owners, strings.Fields(c.servers), room); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := memoryShortage(size, c.owners, strings.Fields(c.servers), room); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("with the servers %s and %d owners, the job waits for %q", c.servers, len(c.owners), got)
 		}
 	}

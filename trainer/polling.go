@@ -10,15 +10,15 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// activity counts the events of a job, so that its pollers run often while it is busy and seldom otherwise: a
-// node may have very many jobs that wait for rows.
+// activity counts the events of a job, so that its pollers run often while it is busy and rarely otherwise. A node may
+// have very many jobs that wait for rows.
 type activity struct {
 	mu   sync.Mutex
-	n    int64         // guarded by mu
-	next chan struct{} // guarded by mu: closed when n grows; nil: nobody waits for that
+	n    int64         // number of events so far; guarded by mu
+	next chan struct{} // closed when n grows; nil if no goroutine waits; guarded by mu
 }
 
-// note records that something has happened.
+// note counts one event.
 func (s *activity) note() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -29,14 +29,15 @@ func (s *activity) note() {
 	}
 }
 
-// count returns how often something has happened so far.
+// count returns the number of events so far.
 func (s *activity) count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n
 }
 
-// pause returns after busy if more has happened than seen says, else as soon as something does, or after idle, or when ctx ends.
+// pause sleeps for at least busy. If the event count still equals seen, it sleeps on until the next event, but at most
+// for idle in total. It returns early if ctx ends.
 func (s *activity) pause(ctx context.Context, seen int64, busy, idle time.Duration) {
 	timer := time.NewTimer(busy)
 	defer timer.Stop()
@@ -66,16 +67,16 @@ func (s *activity) pause(ctx context.Context, seen int64, busy, idle time.Durati
 	}
 }
 
-// idleEvery is how often a job is looked at for which nothing happens.
+// idleEvery is the polling interval of a job without activity.
 const idleEvery = time.Minute
 
 // infoCache holds the last description of the job's topic, shared by the goroutines that poll it.
 type infoCache struct {
-	turn chan struct{} // holds one token: whose turn it is to ask
+	turn chan struct{} // holds one token, which a goroutine takes as a lock on the cache
 	at   time.Time
-	seen int64 // what had happened to the job by then
+	seen int64 // the job's activity count when info was fetched
 	info source.Info
-	end  atomic.Pointer[tidemill.Cut] // info.Next, for readers that must not wait for their turn
+	end  atomic.Pointer[tidemill.Cut] // info.Next, for readers that must not wait for the token
 }
 
 func newInfoCache() *infoCache {

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 )
 
-// Whoever rests wakes when something happens, and looks again at last also when nothing does.
-func TestStirs(t *testing.T) {
+// activity.pause returns at the next event, and after the idle interval if there is none.
+func TestPauseEndsAtActivity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s activity
 		rested := func(seen int64, active time.Duration) time.Duration {
@@ -46,7 +46,7 @@ func TestStirs(t *testing.T) {
 	})
 }
 
-// asked is a stream that counts what it is asked.
+// asked is a stream that counts its requests.
 type asked struct {
 	*mem.Stream
 	opened atomic.Int64
@@ -57,7 +57,7 @@ func (s *asked) Open(ctx context.Context, topic string) (source.Topic, error) {
 	return s.Stream.Open(ctx, topic)
 }
 
-// A job for which nothing happens costs its stream next to nothing.
+// An idle job sends almost no requests to its stream.
 func TestIdleJobsAskSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memblob.OpenBucket(nil)

@@ -6,13 +6,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// proofs returns the places at which a job takes a cut in any case. After the rows that were there when it was submitted there is one each
-// time that it has learned a quarter more: many rows may come at once, and the versions made among them tell how well the line of them does.
+// proofs returns the positions, as sums of offsets, at which a job takes a snapshot regardless of its interval. After
+// the initial backlog there is one each time the trained rows have grown by a quarter. If many rows arrive at once, the
+// gate evaluates the line on the versions made among them.
 func proofs(a *tidemill.Assignment) []int64 {
 	if len(a.Proofs) == 0 {
 		return []int64{a.Proof}
 	}
-	if a.Spec.Gate.Every > 0 || a.Spec.Train.Snapshot.Rows > 0 { // its versions have a pace
+	if a.Spec.Gate.Every > 0 || a.Spec.Train.Snapshot.Rows > 0 { // the spec sets the interval between versions
 		return a.Proofs
 	}
 	out := slices.Clone(a.Proofs)
@@ -24,13 +25,14 @@ func proofs(a *tidemill.Assignment) []int64 {
 	return out
 }
 
-// cutsBacklogs reports whether a job makes versions within each later backlog. A job whose versions have a pace of their own does not.
+// cutsBacklogs reports whether a job makes versions within each backlog after the initial one. It does not if the spec
+// sets the interval between versions.
 func cutsBacklogs(a *tidemill.Assignment) bool {
 	return a.Spec.Gate.Lined() && a.Spec.Gate.Every == 0 && a.Spec.Train.Snapshot.Rows == 0
 }
 
-// Such cuts begin with the first leastProven rows. From mostProven rows on what is known is good enough to speak for what comes, and versions
-// have their usual pace (youngRows in the judge).
+// The additional snapshots of proofs are at least leastProven rows apart. They stop at mostProven rows, when a version
+// is good enough to represent the job on later rows (youngRows in the judge).
 const (
 	leastProven = 20
 	mostProven  = 10_000

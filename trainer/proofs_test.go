@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A job makes versions after each quarter more that it learns, wherever it began.
+// A job makes a version each time its trained rows have grown by a quarter, whatever offset it started at.
 func TestCutsOfAJobThatLearnsMore(t *testing.T) {
 	a := &tidemill.Assignment{Proofs: []int64{600, 700}}
 	a.Spec.Stream.Offsets = []int64{500}
@@ -16,7 +16,7 @@ func TestCutsOfAJobThatLearnsMore(t *testing.T) {
 	if !slices.Equal(got[:6], []int64{600, 700, 750, 812, 890, 987}) || len(got) > 200 {
 		t.Errorf("%d cuts, the first at %v", len(got), got[:6])
 	}
-	a.Proofs = []int64{500} // an empty topic, or one that is read from its end on
+	a.Proofs = []int64{500} // the topic is empty, or the job starts at its end
 	if got := proofs(a); !slices.Equal(got[:8], []int64{500, 520, 540, 560, 580, 600, 625, 656}) {
 		t.Errorf("cuts at %v", got[:8])
 	}

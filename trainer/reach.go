@@ -2,9 +2,9 @@ package trainer
 
 import "slices"
 
-// noteLacks notes, for the job's status and the log, which kind of node its pool lacks and which nodes cannot work together.
-// waits is the reason to wait if it lacks no kind.
-func (r *run) noteLacks(p *pool, waits string) {
+// reportMissing records, in the job's status and the log, which role the job's pool lacks and which nodes cannot reach
+// each other. waits is the reason for waiting to report if no role is lacking.
+func (r *run) reportMissing(p *pool, waits string) {
 	switch {
 	case len(p.workers) == 0:
 		waits = "a node with role worker that can train it"
@@ -17,7 +17,7 @@ func (r *run) noteLacks(p *pool, waits string) {
 	r.t.mu.Unlock()
 	for _, l := range p.links {
 		if !slices.Contains(was, l) {
-			r.log.Warn("two nodes cannot work together: others take over what they share", "from", l.From, "to", l.To)
+			r.log.Warn("two nodes cannot reach each other; other nodes take over the work that they share", "from", l.From, "to", l.To)
 		}
 	}
 	if len(was) > 0 && len(p.links) == 0 {

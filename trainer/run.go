@@ -22,95 +22,97 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// run carries out one job's Core. Everybody but the goroutine of main posts events. What touches the store or the records goes through one
-// queue, in order.
+// run drives one job's Core and carries out its effects. Only the goroutine of main steps the core; other goroutines
+// post events to it. All accesses to the store and the job's record go through one queue, in order.
 type run struct {
-	// Set before main begins, or by it before anybody else reads them.
+	// These fields are set before main starts, or by main before any other goroutine reads them.
 
 	t         *Trainer
 	log       *slog.Logger
 	job       string
-	spec      tidemill.Spec               // as when the run began; model has the classes that were added since
-	line      string                      // lineage
-	schema    *arrow.Schema               // of the topic when the job was submitted
-	model     atomic.Pointer[model.Model] // the queue's goroutine replaces it before a rewind that adds classes
+	spec      tidemill.Spec               // the spec at the start of the run; model also has the classes that were added since
+	line      string                      // the job's lineage
+	schema    *arrow.Schema               // the topic's schema when the job was submitted
+	model     atomic.Pointer[model.Model] // the compiled spec; the queue's goroutine replaces it before a rewind that adds classes
 	chain     *snapshot.Chain
-	left      leftover // of a job that is over
+	left      leftover // remaining work, if the job had ended before the run started
 	dead      *deadLetters
 	offer     *offerer
-	keep      *keeper
+	cleaner   *cleaner
 	activity  activity
 	infoCache *infoCache
 
-	// How others reach main.
+	// Channels through which other goroutines reach main.
 
-	// inbox and replies hold pointers: an event has over a kilobyte, and every job has room for a thousand.
-	inbox chan *core.Event
-	news  chan struct{} // capacity 1: members came, went or say something else
-	// replies come from the queue's goroutine. There is room for all that the queue can hold,
-	// so that it never waits for a main that waits for it.
+	// inbox and replies hold pointers, because an event takes over a kilobyte and every job has a buffer for a
+	// thousand.
+	inbox          chan *core.Event
+	membersChanged chan struct{} // signals a change of the member list; capacity 1
+	// replies carries events from the queue's goroutine. Its buffer holds the replies of a full queue, so that this
+	// goroutine and main never wait for each other.
 	replies chan *core.Event
-	// ordered brings the sequencer's results. main takes them only while the core has room.
+	// ordered carries the sequencer's results. main receives them only while Core.WantsOrder is true.
 	ordered chan *core.Event
-	advice  chan string    // what to do about damage; capacity 1
-	deltas  chan deltaTook // how the last one went
-	rewound chan struct{}  // wakes replayClasses; capacity 1
-	rested  chan struct{}  // closed once the core rests, or the job is over
-	done    chan struct{}  // closed at the end of main
+	advice  chan string      // carries the recovery advice for a damaged snapshot; capacity 1
+	deltas  chan deltaResult // carries the outcome of the last delta
+	rewound chan struct{}    // wakes replayClasses; capacity 1
+	rested  chan struct{}    // closed once Core.Rested is true, or the job has ended
+	done    chan struct{}    // closed at the end of main
 
-	// Of the goroutine of main; others read deposed and alien once done is closed.
+	// These fields belong to the goroutine of main. Others may read deposed and unsupported once done is closed.
 
-	core    *core.Core
-	told    told
-	cause   string              // why the job went back to a cut last
-	began   map[int64]time.Time // snapshot number → when it was asked for
-	stall   map[int64]time.Duration
-	written map[int64]map[string]wire.Written
-	ailed   bool         // the model did not learn, by the last snapshot
-	damaged []core.Event // reports of damage that wait for advice
-	resting bool         // rested is closed
-	deposed bool         // main has ended because somebody else leads the job
-	alien   bool         // this program does not know the job, and leaves it alone
+	core        *core.Core
+	lastView    memberView
+	cause       string              // the cause of the last rewind
+	began       map[int64]time.Time // when each snapshot was requested, by snapshot number
+	stall       map[int64]time.Duration
+	written     map[int64]map[string]wire.Written
+	notLearning bool         // the last snapshot showed that the model is not learning
+	damaged     []core.Event // reports of damage that wait for recovery advice
+	resting     bool         // the channel rested has been closed
+	deposed     bool         // main has ended because another trainer leads the job
+	unsupported bool         // this release does not support the job, and does not change it
 
 	stopSequencer context.CancelFunc
 	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
 	sequencers    sync.WaitGroup
 
-	// Of the queue's goroutine. What it finds out about the lineage main reads after the event that says so.
+	// These fields belong to the queue's goroutine. main reads the ones about the lineage only after the event that
+	// announces them.
 
-	stores    chan func(ctx context.Context) // the queue
-	wrote     atomic.Uint64                  // revision of the job's record as last written, or as it was taken up
-	wholeKept bool                           // the job's record is kept whole
+	stores    chan func(ctx context.Context) // the queue of operations on the store and the job's record
+	wrote     atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
+	wholeKept bool                           // jobrecord.KeepWhole has stored a full copy of the job's record
 	program   int                            // Assignment.Program of the next record, which decides the format of snapshots
-	parent    atomic.Int64                   // the newest snapshot
+	parent    atomic.Int64                   // number of the newest snapshot
 	from      int64                          // the snapshot that the job's record named when the run began; 0: none
-	origin    *snapshot.Ancestor             // what the lineage began from
+	origin    *snapshot.Ancestor             // the snapshot from which the lineage was warm-started, if any
 
-	parentCut     tidemill.Cut     // of the newest snapshot
-	waitingLabels map[string]int64 // of the same
+	parentCut     tidemill.Cut     // the cut of the newest snapshot
+	waitingLabels map[string]int64 // the newest snapshot's label values that are not yet classes
 
-	// For those who ask; guarded by the trainer's mu.
+	// These fields answer status queries, and are guarded by the trainer's mu.
 
-	asg          tidemill.Assignment // as last written
-	asgRevision  uint64              // of the record that asg was written as; 0: this run has written none
-	load         *sample             // as last measured; nil: not yet
+	asg          tidemill.Assignment // the job's record as last written
+	asgRevision  uint64              // the revision under which asg was written; 0 if this run has written no record
+	load         *sample             // the last sample of the shards' load; nil before the first
 	behind       []wire.Lag
-	offsets      func(tidemill.Cut) tidemill.Cut // core.Core.Offsets after the last grant, of generation offsetsOf; nil: no lanes
+	offsets      func(tidemill.Cut) tidemill.Cut // core.Core.Offsets after the last grant of generation offsetsOf; nil if the job has no lanes
 	offsetsOf    uint64
-	summary      *wire.SnapshotSummary // of the last snapshot that this run committed or went back to; nil: none
-	size         stateSize             // the size of that snapshot
-	deltaTrouble string                // why no deltas are being made; "": they are
-	notices      []wire.Notice         // of the newest rows
-	links        []core.Link           // nodes of the job that do not reach each other
-	waits        string                // which kind of node is missing; "": none
-	overdue      string                // what the job has been waiting for; "": nothing
+	summary      *wire.SnapshotSummary // summary of the last snapshot that this run committed or rewound to; nil if there is none
+	size         stateSize             // the size of the snapshot in summary
+	deltaTrouble string                // the reason why deltas are failing; empty if they succeed
+	notices      []wire.Notice         // anomalies in the newest rows
+	links        []core.Link           // pairs of the job's nodes that cannot reach each other
+	waits        string                // the kind of node that the job is waiting for; empty if it has all it needs
+	overdue      string                // description of a wait that has stalled the job; empty if there is none
 }
 
 func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 	r := &run{
 		t: t, log: t.log.With("job", a.Job), job: a.Job, spec: a.Spec, line: a.Lineage, from: a.Snapshot, program: a.Program, asg: a,
-		inbox: make(chan *core.Event, 1024), news: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
-		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaTook, 1), rested: make(chan struct{}),
+		inbox: make(chan *core.Event, 1024), membersChanged: make(chan struct{}, 1), replies: make(chan *core.Event, 4*queueLen), stores: make(chan func(context.Context), queueLen),
+		done: make(chan struct{}), advice: make(chan string, 1), deltas: make(chan deltaResult, 1), rested: make(chan struct{}),
 		ordered: make(chan *core.Event), stopSequencer: func() {}, rewound: make(chan struct{}, 1),
 		began: map[int64]time.Time{}, stall: map[int64]time.Duration{}, written: map[int64]map[string]wire.Written{},
 	}
@@ -121,10 +123,10 @@ func newRun(t *Trainer, a tidemill.Assignment, rev uint64) *run {
 
 const queueLen = 64
 
-// leftAlone is the reason of an event that ends a run whose job this program does not know.
+// leftAlone is the Reason of the event that ends a run because this release does not support its job.
 const leftAlone = "left alone"
 
-// reply hands the run an event from the queue's goroutine.
+// reply sends the run an event from the queue's goroutine.
 func (r *run) reply(ev core.Event) {
 	select {
 	case r.replies <- &ev:
@@ -132,8 +134,8 @@ func (r *run) reply(ev core.Event) {
 	}
 }
 
-// post hands the run an event. It waits while the run is behind, but not once until is closed; after
-// the run has ended it does nothing.
+// post sends the run an event. It blocks while the inbox is full, unless until is closed. After the run has ended it
+// does nothing.
 func (r *run) post(until <-chan struct{}, ev core.Event) {
 	select {
 	case r.inbox <- &ev:
@@ -142,9 +144,9 @@ func (r *run) post(until <-chan struct{}, ev core.Event) {
 	}
 }
 
-// outlast waits until c is closed, after the core is over. What is posted meanwhile changes nothing
-// any more, and whoever posts must not wait for it.
-func (r *run) outlast(c <-chan struct{}) {
+// drainUntil discards posted events until c is closed. It is used after the core has ended, so that senders do not
+// block.
+func (r *run) drainUntil(c <-chan struct{}) {
 	for {
 		select {
 		case <-c:
@@ -154,11 +156,11 @@ func (r *run) outlast(c <-chan struct{}) {
 	}
 }
 
-// main leads the job until ctx ends or it is over: it prepares, leads, and waits for what is left to do.
+// main runs the job until ctx ends or the job is over. It prepares the job, leads it, and waits for the remaining work.
 func (r *run) main(ctx context.Context) {
 	defer close(r.done)
 	ctx, stop := context.WithCancel(ctx)
-	var all sync.WaitGroup // of the run's other goroutines
+	var all sync.WaitGroup // tracks the run's other goroutines
 	defer all.Wait()
 	defer stop()
 	if !r.prepare(ctx) {
@@ -169,7 +171,7 @@ func (r *run) main(ctx context.Context) {
 	all.Go(func() { r.queued(ctx) })
 	all.Go(func() {
 		defer close(collected)
-		r.keep.run(ctx)
+		r.cleaner.run(ctx)
 	})
 	all.Go(func() {
 		defer close(offered)
@@ -192,7 +194,8 @@ func (r *run) main(ctx context.Context) {
 	r.finish(ctx, over, offered, lettered, collected)
 }
 
-// prepare compiles the job. It reports whether there is something to run; the job has failed else, or is left alone.
+// prepare compiles the job, and reports whether it can run. If not, the job has failed or is unsupported, or ctx has
+// ended.
 func (r *run) prepare(ctx context.Context) bool {
 	var err error
 	r.schema, err = model.DecodeSchema(r.asg.Schema)
@@ -203,12 +206,12 @@ func (r *run) prepare(ctx context.Context) bool {
 		r.chain, err = snapshot.Snapshots(r.t.cfg.Bucket, r.job)
 	}
 	if err == nil {
-		r.keep, err = newKeeper(r)
+		r.cleaner, err = newCleaner(r)
 	}
 	switch {
-	case err != nil && ctx.Err() != nil: // the next leader takes the job up
-	case errors.Is(err, tidemill.ErrInvalid): // whoever submitted it compiled the same
-		r.alien = true
+	case err != nil && ctx.Err() != nil: // this trainer is stopping, and the next leader takes the job over
+	case errors.Is(err, tidemill.ErrInvalid): // submit compiled the same spec, so it must have run a newer release
+		r.unsupported = true
 		r.t.leaveAlone(r.job, err)
 		r.forget()
 	case err != nil:
@@ -220,7 +223,7 @@ func (r *run) prepare(ctx context.Context) bool {
 	return err == nil
 }
 
-// queued does what is in the queue until ctx ends.
+// queued runs the operations in the queue until ctx ends.
 func (r *run) queued(ctx context.Context) {
 	for {
 		select {
@@ -232,7 +235,7 @@ func (r *run) queued(ctx context.Context) {
 	}
 }
 
-// lead feeds the core until the job is over. It returns false where this trainer leads it no more.
+// lead feeds events to the core until the job is over. It returns false if this trainer no longer leads the job.
 func (r *run) lead(ctx context.Context) bool {
 	t := &r.spec.Train
 	r.core = core.New(core.Config{
@@ -247,7 +250,7 @@ func (r *run) lead(ctx context.Context) bool {
 	a := r.asg
 	a.Leader = r.t.cfg.Member
 	r.step(ctx, &core.Event{Kind: core.Lead, Assignment: a})
-	r.tellMembers(ctx)
+	r.updateMembers(ctx)
 	var due <-chan time.Time
 	if t.Snapshot.Rows == 0 {
 		tick := time.NewTicker(t.Snapshot.Time)
@@ -255,8 +258,8 @@ func (r *run) lead(ctx context.Context) bool {
 		due = tick.C
 	}
 	var stall stall
-	looks := time.NewTicker(stallEvery)
-	defer looks.Stop()
+	stallChecks := time.NewTicker(stallEvery)
+	defer stallChecks.Stop()
 	defer r.stalled("")
 	for {
 		var ordered <-chan *core.Event
@@ -273,34 +276,34 @@ func (r *run) lead(ctx context.Context) bool {
 				continue
 			}
 			r.step(ctx, ev)
-		case <-r.news:
-			r.tellMembers(ctx)
+		case <-r.membersChanged:
+			r.updateMembers(ctx)
 		case advice := <-r.advice:
 			r.advise(ctx, advice)
 		case ev := <-r.replies:
-			r.alien = r.alien || ev.Reason == leftAlone
-			if ev.Kind == core.Recovered { // only now is the size of the state to restore known
-				r.told.pool = nil
-				r.tellMembers(ctx)
+			r.unsupported = r.unsupported || ev.Reason == leftAlone
+			if ev.Kind == core.Recovered { // the size of the state to restore is known only now
+				r.lastView.pool = nil
+				r.updateMembers(ctx)
 			}
 			r.step(ctx, ev)
 		case <-due:
 			if !r.putsOffSnapshot() {
 				r.step(ctx, &core.Event{Kind: core.Due})
 			}
-		case now := <-looks.C:
-			if r.told.lacksRoom != "" { // memory may have become free
-				r.tellMembers(ctx)
+		case now := <-stallChecks.C:
+			if r.lastView.shortage != "" { // memory may have become free
+				r.updateMembers(ctx)
 			}
-			r.stalled(stall.look(r.core.Awaits(), now))
+			r.stalled(stall.update(r.core.Awaits(), now))
 		}
 		if r.core.Rested() {
 			r.rest()
 		}
 		switch {
 		case r.core.Deposed():
-			if !r.alien {
-				r.log.Warn("somebody else leads this job")
+			if !r.unsupported {
+				r.log.Warn("another trainer has taken over this job")
 			}
 			r.deposed = true
 			return false
@@ -313,7 +316,7 @@ func (r *run) lead(ctx context.Context) bool {
 	}
 }
 
-// rest tells those who wait for the last cut that nothing is granted after it.
+// rest wakes the callers of Trainer.Rest: the last snapshot is taken, and no more work is granted.
 func (r *run) rest() {
 	if !r.resting {
 		r.resting = true
@@ -321,8 +324,8 @@ func (r *run) rest() {
 	}
 }
 
-// finish waits until the last versions of a job that is over have their decisions, the last dead letters are written, and the garbage is
-// collected. was: the job was over when the run began.
+// finish waits until an ended job's last versions have their decisions, its last dead letters are written, and its
+// garbage is collected. was is true if the job had already ended when the run began.
 func (r *run) finish(ctx context.Context, was bool, offered, lettered, collected <-chan struct{}) {
 	if r.left.dead != nil {
 		r.dead.committed(r.left.dead)
@@ -333,25 +336,25 @@ func (r *run) finish(ctx context.Context, was bool, offered, lettered, collected
 	r.rest()
 	r.offer.finish()
 	r.dead.finish()
-	r.outlast(offered)
-	r.keep.finish()
+	r.drainUntil(offered)
+	r.cleaner.finish()
 	if !was || r.left.judge != nil {
 		judged := make(chan struct{})
 		go func() {
 			defer close(judged)
 			r.judged(ctx)
 		}()
-		r.outlast(judged)
+		r.drainUntil(judged)
 	}
-	r.outlast(lettered)
-	r.outlast(collected)
+	r.drainUntil(lettered)
+	r.drainUntil(collected)
 	if ctx.Err() == nil {
 		r.release(ctx)
 		r.forget()
 	}
 }
 
-// fail ends a job that could not begin, and forgets it.
+// fail marks a job that could not start as failed, and removes its run.
 func (r *run) fail(ctx context.Context, cause error) {
 	a := r.asg
 	a.State, a.Reason, a.Program = tidemill.JobFailed, cause.Error(), jobrecord.Program
@@ -376,13 +379,13 @@ func (r *run) judged(ctx context.Context) {
 			return
 		}
 		if err != nil && ctx.Err() == nil {
-			r.log.Warn("what was decided on the last versions cannot be read", "err", err)
+			r.log.Warn("cannot read the decisions on the job's last versions", "err", err)
 		}
 		r.t.offered(r.spec.Model)
 	}
 }
 
-// forget takes the run off the list once nothing is left to do.
+// forget removes the run from the trainer once it has no work left.
 func (r *run) forget() {
 	r.t.mu.Lock()
 	if r.t.runs[r.job] == r {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// spanRows is the number of ranks that the core is handed at a time.
+	// spanRows is the maximum number of ranks that the sequencer passes to the core at a time.
 	spanRows = 1 << 14
 	// growthWait bounds how long a sequencer waits for its successor after it has found new partitions.
 	growthWait = 5 * time.Second
@@ -24,7 +24,7 @@ const (
 // sequencer orders the rows of a job with lanes and hands the order to the job's core. Its fields belong to its goroutine.
 type sequencer struct {
 	r      *run
-	a      tidemill.Assignment // only its spec, origins and identity are used
+	a      tidemill.Assignment // the job's record; only its spec, origins and identity are used
 	number int64
 	cache  *merged.Cache
 	rank   int64
@@ -33,7 +33,7 @@ type sequencer struct {
 	waiting []waitingRanks
 }
 
-// waitingRanks is the ranks below next, which stop waiting for a full round at until.
+// waitingRanks records that the ranks below next stop waiting for a full round at the time until.
 type waitingRanks struct {
 	next  int64
 	until time.Time
@@ -43,18 +43,18 @@ type waitingRanks struct {
 func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
 	r.stopSequencer()
 	s := &sequencer{r: r, a: r.core.Assignment(), number: e.Number, rank: e.Next, at: e.Cut.Clone()}
-	s.a.Origins = append([]tidemill.Origin(nil), s.a.Origins...) // the core changes them
+	s.a.Origins = append([]tidemill.Origin(nil), s.a.Origins...) // copied because the core modifies the slice
 	ctx, r.stopSequencer = context.WithCancel(ctx)
 	cache, remove := r.t.cfg.Sequenced.Open(r.line)
 	s.cache, r.sequenced = cache, cache
 	r.sequencers.Go(func() {
 		defer remove()
 		s.run(ctx)
-		<-ctx.Done() // the last rows of a bounded job are still to be trained
+		<-ctx.Done() // keep the cache until the last rows of a bounded job are trained
 	})
 }
 
-// run orders rows until ctx ends or a bounded job has all of them. An error that retrying cannot cure fails the job.
+// run orders rows until ctx ends or all rows of a bounded job are ordered. A permanent error fails the job.
 func (s *sequencer) run(ctx context.Context) {
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
 		rank := s.rank
@@ -90,7 +90,7 @@ func (s *sequencer) read(ctx context.Context) error {
 		return err
 	}
 	if s.a.Identity != "" && info.Identity != s.a.Identity {
-		return fmt.Errorf("topic %q was made again since the job began: %w", info.Name, tidemill.ErrInvalid)
+		return fmt.Errorf("topic %q was deleted and created again since the job began: %w", info.Name, tidemill.ErrInvalid)
 	}
 	s.awaitGrowth(ctx, info)
 	cfg := merged.ConfigOf(spec, s.r.schema, order.MergeOf(&s.a, s.at.Clone()))
@@ -100,7 +100,7 @@ func (s *sequencer) read(ctx context.Context) error {
 		return err
 	}
 	defer seq.Close()
-	// The first result comes soon, also without rows, so that the core hears when there are none.
+	// The first result is sent soon even without rows, so that the core learns that the topic has none.
 	until, lastRows := time.Now().Add(spec.Train.Linger), time.Now()
 	for {
 		next, err := seq.Next(ctx, spanRows, until)
@@ -129,13 +129,13 @@ func (s *sequencer) read(ctx context.Context) error {
 			until = s.waiting[0].until
 		}
 		if soonest := time.Now().Add(20 * time.Millisecond); !next.CaughtUp && until.Before(soonest) {
-			until = soonest // to tell the core when the sequencer has caught up
+			until = soonest // poll again soon, to report when the sequencer has caught up
 		}
 	}
 }
 
-// advance returns the event for a result. While the topic has further rows nothing becomes due,
-// so that the rounds of a backlog do not depend on timing.
+// advance returns the event for a result. No ranks become due while the topic has further rows, so that the rounds of a
+// backlog do not depend on timing.
 func (s *sequencer) advance(next merged.Ordered) *core.Event {
 	for p, n := range next.Picks.All() {
 		s.at[p] += n

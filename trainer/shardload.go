@@ -11,14 +11,14 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// loadEvery is how often the leading trainer asks each ps what its shards are asked for.
+// loadEvery is how often the leading trainer fetches the load of each parameter server's shards.
 const loadEvery = 2 * time.Second
 
-// sample is what one look at all ps found. It is not changed after it is made.
+// sample is one measurement of the load on all parameter servers. It is not modified once it is published.
 type sample struct {
 	generation, routes uint64
-	shards             []measured    // by shard; with owner "": unknown
-	notices            []wire.Notice // about tables that grow without a limit, and gaps in live updates
+	shards             []measured    // load by shard; an empty owner means that the load is unknown
+	notices            []wire.Notice // notices about tables that grow without a limit, and about gaps in live updates
 }
 
 type measured struct {
@@ -26,11 +26,10 @@ type measured struct {
 	at time.Time
 }
 
-// measure asks every ps what its shards are asked for, again and again until ctx ends, and
-// tells the core.
+// measure periodically samples the load of all shards and reports it to the core, until ctx ends.
 func (r *run) measure(ctx context.Context) {
 	var tables growth
-	r.countNotices(nil) // the series exist from the start
+	r.countNotices(nil) // publish zeros, so that the metric series exist from the start
 	defer r.countNotices(nil)
 	for ctx.Err() == nil {
 		seen, idle := r.activity.count(), loadEvery
@@ -38,12 +37,12 @@ func (r *run) measure(ctx context.Context) {
 		a, last := r.asg, r.load
 		r.t.mu.Unlock()
 		if a.State == tidemill.JobRunning && len(a.Shards) > 0 {
-			now := r.look(ctx, &a)
+			now := r.sampleLoad(ctx, &a)
 			known := now.rates(last)
 			r.noticeGrowth(&tables, now)
 			now.notices = append(now.notices, r.gapNotices()...)
 			r.countNotices(now.notices)
-			if now.still() {
+			if now.idle() {
 				idle = idleEvery
 			}
 			r.t.mu.Lock()
@@ -74,13 +73,14 @@ func (r *run) countNotices(notices []wire.Notice) {
 	}
 }
 
-// still reports whether nothing was asked of any shard since the look before.
-func (s *sample) still() bool {
+// idle reports whether no shard has had a request since the previous sample.
+func (s *sample) idle() bool {
 	return !slices.ContainsFunc(s.shards, func(m measured) bool { return m.RowsPerSecond == nil || *m.RowsPerSecond > 0 })
 }
 
-// look asks every ps once. One that does not answer soon is left out.
-func (r *run) look(ctx context.Context, a *tidemill.Assignment) *sample {
+// sampleLoad fetches the shard counters of every parameter server once. It omits servers that do not respond within
+// loadEvery.
+func (r *run) sampleLoad(ctx context.Context, a *tidemill.Assignment) *sample {
 	ctx, cancel := context.WithTimeout(ctx, loadEvery)
 	defer cancel()
 	s := &sample{generation: a.Generation, routes: a.Routes(), shards: make([]measured, len(a.Shards))}
@@ -114,8 +114,8 @@ func (r *run) look(ctx context.Context, a *tidemill.Assignment) *sample {
 	return s
 }
 
-// rates compares s with the look before it and reports whether the rate of every shard is
-// known. Of a shard that has come to its owner since, it is not.
+// rates computes each shard's rate from s and the previous sample, and reports whether all rates are known. The rate of
+// a shard that has changed its owner in between is unknown.
 func (s *sample) rates(last *sample) (known bool) {
 	if last == nil || last.generation != s.generation || len(last.shards) != len(s.shards) {
 		return false

@@ -8,18 +8,19 @@ import (
 )
 
 const (
-	stallEvery = 5 * time.Second  // between two looks at what a job waits for
-	stallAfter = 10 * time.Second // from when a wait is reported
+	stallEvery = 5 * time.Second  // interval between checks for a stalled job
+	stallAfter = 10 * time.Second // duration after which a wait is reported as a stall
 )
 
-// stall notices that a job keeps waiting for the same thing. It belongs to the goroutine that leads the job.
+// stall detects that a job keeps waiting for the same thing. It belongs to the goroutine that leads the job.
 type stall struct {
 	wait  core.Wait
 	since time.Time
 }
 
-// look takes what the job waits for now. It returns that with its duration, or "" unless it has lasted for stallAfter.
-func (s *stall) look(w core.Wait, now time.Time) string {
+// update records the job's current wait. If that has lasted for stallAfter, it returns a description with the duration,
+// and otherwise "".
+func (s *stall) update(w core.Wait, now time.Time) string {
 	if w != s.wait {
 		s.wait, s.since = w, now
 	}
@@ -30,7 +31,8 @@ func (s *stall) look(w core.Wait, now time.Time) string {
 	return fmt.Sprintf("%s (for %v)", w.What, lasted)
 }
 
-// stalled has the job's status say what the job keeps waiting for, and logs when that begins and ends. "" is for nothing.
+// stalled stores the description of a stall in the job's status, and logs when a stall begins and ends. "" means that
+// the job is not stalled.
 func (r *run) stalled(what string) {
 	r.t.mu.Lock()
 	was := r.overdue

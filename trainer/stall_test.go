@@ -15,7 +15,7 @@ func TestStall(t *testing.T) {
 		{"a", ""}, {"a", ""}, {"a", "a (for 10s)"}, {"a", "a (for 15s)"},
 		{"b", ""}, {"b", ""}, {"", ""},
 	} {
-		if got := s.look(core.Wait{What: look.wait}, began.Add(time.Duration(i)*stallEvery)); got != look.want {
+		if got := s.update(core.Wait{What: look.wait}, began.Add(time.Duration(i)*stallEvery)); got != look.want {
 			t.Errorf("look %d: %q, want %q", i, got, look.want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// step runs one event and its effects.
+// step applies one event to the core and carries out its effects.
 func (r *run) step(ctx context.Context, ev *core.Event) {
 	if ev.Kind == core.Written {
 		if w := r.written[ev.Number]; w != nil {
@@ -31,7 +31,8 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 		r.log.Error("training failed", "partition", ev.Report.Partition, "err", ev.Report.Fault)
 	}
 	switch ev.Kind {
-	case core.Loaded, core.Due, core.Members, core.DeltaDue, core.DeltaFrozen, core.DeltaTaken, core.DeltaMissed: // they come whether or not something happens
+	// these events are periodic, so they do not count as activity
+	case core.Loaded, core.Due, core.Members, core.DeltaDue, core.DeltaFrozen, core.DeltaTaken, core.DeltaMissed:
 	default:
 		r.activity.note()
 	}
@@ -39,7 +40,7 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	effects := r.core.Step(ev)
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.AppendFence }) {
 		if r.cause = causeOf(ev, owners); len(r.core.Assignment().Origins) > origins {
-			r.cause = "the topic has got further partitions, which are merged from here on"
+			r.cause = "the topic has gained partitions, which are merged from here on"
 		}
 	}
 	if f := r.t.cfg.Record; f != nil {
@@ -70,7 +71,7 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 		case core.CopyShard, core.SettleShard:
 			go r.adopt(ctx, e, r.core.Assignment())
 		case core.TakeSnapshot:
-			// One is taken at a time: what is left of others belongs to some that failed.
+			// Only one snapshot is taken at a time, so any remaining entries belong to failed snapshots.
 			clear(r.began)
 			clear(r.stall)
 			clear(r.written)
@@ -122,20 +123,20 @@ func (r *run) queue(ctx context.Context, f func(context.Context)) {
 	}
 }
 
-// fence appends a fence record and reports where to go back to. An error that is not transient fails the job.
+// fence appends a fence record, and reports the snapshot to rewind to. A permanent error fails the job.
 func (r *run) fence(ctx context.Context, generation uint64) {
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: 2 * time.Second}); ; {
 		err := r.tryFence(ctx, generation)
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return
-		case errors.Is(err, tidemill.ErrExists): // the number is taken: read the chain again
+		case errors.Is(err, tidemill.ErrExists): // the record number is taken, so read the chain again
 		case wire.Transient(err):
 			r.log.Warn("will try again", "what", "rewind the job", "err", err)
 			wait.Wait(ctx)
 		default:
 			r.log.Error("cannot rewind the job", "err", err)
-			r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + goOnFrom(ctx, r.t.cfg.Bucket, r.job)})
+			r.reply(core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error() + "; " + recoveryAdvice(ctx, r.t.cfg.Bucket, r.job)})
 			return
 		}
 	}
@@ -152,7 +153,7 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 		top, err = snapshot.ReadManifest(ctx, r.chain, last)
 		return err
 	})
-	if errors.Is(err, tidemill.ErrInvalid) && ctx.Err() == nil { // of a newer program
+	if errors.Is(err, tidemill.ErrInvalid) && ctx.Err() == nil { // a newer release wrote the chain
 		r.t.leaveAlone(r.job, err)
 		r.reply(core.Event{Kind: core.NotAssigned, Reason: leftAlone})
 		return nil
@@ -161,8 +162,8 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 		return err
 	}
 	since := snapshot.FencesAfter(m)
-	if m != nil && m.Lineage != r.line { // of an earlier job of this name
-		if m, err = r.own(ctx); err != nil {
+	if m != nil && m.Lineage != r.line { // the snapshot belongs to an earlier job with the same name
+		if m, err = r.lastOwnSnapshot(ctx); err != nil {
 			return err
 		}
 	}
@@ -208,7 +209,7 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	return nil
 }
 
-// logOf says where one of the job's partitions is read.
+// logOf returns the log that one of the job's partitions reads.
 func (r *run) logOf(partition int) tidemill.Origin {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
@@ -218,7 +219,7 @@ func (r *run) logOf(partition int) tidemill.Origin {
 // start is the cut at which the job began.
 func (r *run) start() tidemill.Cut { return tidemill.Cut(r.spec.Stream.Offsets).Clone() }
 
-// assign writes the job's record by compare-and-set. why is what made the job begin its generation.
+// assign writes the job's record by compare-and-set. why is the cause of the current generation, for the job's events.
 func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 	a.Members = map[string]tidemill.Member{}
 	for _, owners := range [][]tidemill.Owner{a.Partitions, a.Shards} {
@@ -229,8 +230,8 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 		}
 	}
 	r.mark(&a)
-	if !r.wholeKept { // before an older program may write the record
-		r.wholeKept = retry.Do(ctx, r.log, "keep the job's record whole", func() error { return jobrecord.KeepWhole(ctx, r.t.cfg.Records, &a) }) == nil
+	if !r.wholeKept { // store a full copy first, because an older release would drop unknown fields from the record
+		r.wholeKept = retry.Do(ctx, r.log, "store a full copy of the job's record", func() error { return jobrecord.KeepWhole(ctx, r.t.cfg.Records, &a) }) == nil
 	}
 	value, err := json.Marshal(&a)
 	if err == nil {
@@ -243,7 +244,7 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 		})
 	}
 	if errors.Is(err, tidemill.ErrConflict) {
-		// An earlier try may have arrived although its answer did not.
+		// An earlier attempt may have succeeded although its response was lost.
 		if e, gerr := r.t.cfg.Records.Get(ctx, wire.JobPrefix+r.job); gerr == nil && string(e.Value) == string(value) {
 			r.wrote.Store(e.Revision)
 			err = nil
@@ -262,5 +263,5 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 	r.t.signal()
 	r.t.mu.Unlock()
 	r.reply(core.Event{Kind: core.Assigned, Assignment: a})
-	r.changed(ctx, &was, &a, why)
+	r.logChanges(ctx, &was, &a, why)
 }

@@ -47,16 +47,17 @@ func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snap
 	return files, err
 }
 
-// keepLast sets the version that the next one shares its layers with. It may be nil.
+// keepLast sets the version whose layers the next version shares. files may be nil.
 func (o *offerer) keepLast(files *snapshot.VersionFiles) {
 	number := int64(0)
 	if o.last = nil; files != nil && files.Thin {
 		o.last, number = files, files.Version.Number
 	}
-	o.r.keep.shared.Store(number)
+	o.r.cleaner.shared.Store(number)
 }
 
-// stored notes the job's newest version. If its manifest cannot be read back, the next version is written whole.
+// stored records the job's newest version and its cost. If its manifest cannot be read back, the next version is
+// written whole.
 func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles) {
 	var m *snapshot.VersionManifest
 	err := retry.Read(ctx, o.log, "read a version back", func() (err error) {
@@ -70,7 +71,7 @@ func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles) {
 	o.keepLast(files)
 	o.cost = versionCost{size: m.Weights(), written: m.Written(), thin: files.Thin && o.r.spec.Optimizer.Average == nil}
 	if o.cost.size >= snapshot.LargeTables {
-		o.r.keep.large.Store(true)
+		o.r.cleaner.large.Store(true)
 	}
 	o.layerFiles = slices.DeleteFunc(m.Files(), func(b snapshot.Blob) bool { return b.Table == "" })
 }
@@ -95,7 +96,7 @@ const scrubRate = 1_000_000
 // scrubber verifies long-lived files in turn. A damaged one would otherwise be found only when it is needed.
 type scrubber struct {
 	after string    // the name of the last file that was verified
-	paid  time.Time // the bytes that were read are within scrubRate at this time
+	paid  time.Time // the time by which scrubRate allows all bytes read so far
 }
 
 // verify checks as many of the next files as scrubRate allows, and each at most once.

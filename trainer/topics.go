@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// This file is about which logs the job reads: those of its topic, which versions are judged on, and
-// others, whose rows are trained and not judged on.
+// This file manages the logs that the job reads, and their retention. Versions are evaluated on the job's own topic.
+// Rows of other topics are only trained on.
 
 // topicParts returns how many partitions of its topic the job reads.
 func (r *run) topicParts() int {
@@ -25,28 +25,28 @@ func (r *run) topicParts() int {
 	return max(len(make(tidemill.Cut, n).OfTopic(topic, topic, r.asg.Origins)), 1)
 }
 
-// ofTopic returns a cut of the job by the partitions of its topic.
+// ofTopic converts a cut of the job to one that is indexed by the partitions of its topic.
 func (r *run) ofTopic(cut tidemill.Cut, origins []tidemill.Origin) tidemill.Cut {
 	return cut.OfTopic(r.spec.Stream.Topic, r.spec.Stream.Topic, origins)
 }
 
-// retain tells the streams which rows are still needed: those after the newest cut, to be
-// trained, those that a version is yet to be judged on, and those that are to be put into the dead-letter topic.
+// retain informs the streams of the rows that they must retain: the untrained rows after the newest cut, the rows on
+// which versions still have to be evaluated, and the bad rows that are not in the dead-letter topic yet.
 func (o *offerer) retain(ctx context.Context) {
 	if o.all == nil || o.retainIn() > 0 {
 		return
 	}
 	o.retained = time.Now()
-	if time.Since(o.toldAll) > tellAgain {
-		o.told, o.toldAll = map[string]tidemill.Cut{}, o.retained
+	if time.Since(o.resentAt) > resendEvery {
+		o.sentCuts, o.resentAt = map[string]tidemill.Cut{}, o.retained
 	}
 	if s, _ := jobrecord.Judging(ctx, o.r.t.cfg.Sessions, o.model); s != nil {
 		o.needed = s.From
 		o.unseen = slices.DeleteFunc(o.unseen, func(u unseen) bool { return u.version <= s.Seen })
 	} else {
-		o.r.t.offered(o.model) // who judged it has gone
+		o.r.t.offered(o.model) // the model has no judge, so request one
 	}
-	o.still = len(o.unseen) == 0 // else the judge is about to need less
+	o.unchanged = len(o.unseen) == 0 // otherwise the judge will soon need fewer rows, so check again soon
 	own := o.r.spec.Stream.Topic
 	all := o.all.Clone()
 	o.r.dead.needs(all)
@@ -58,55 +58,55 @@ func (o *offerer) retain(ctx context.Context) {
 				lower(cut, u.cut)
 			}
 		}
-		if was, ok := o.told[topic]; ok && slices.Equal(was, cut) {
+		if was, ok := o.sentCuts[topic]; ok && slices.Equal(was, cut) {
 			continue
 		}
-		o.still = false
+		o.unchanged = false
 		if err := o.r.hold(ctx, topic, cut); err == nil {
-			o.told[topic] = cut
+			o.sentCuts[topic] = cut
 		} else if ctx.Err() == nil {
-			o.log.Warn("the stream was not told which rows are needed", "topic", topic, "err", err)
+			o.log.Warn("cannot update the topic's retention", "topic", topic, "err", err)
 		}
 	}
 }
 
-// retainIn returns how long it is until the streams are looked after again.
+// retainIn returns the time until retain is due again.
 func (o *offerer) retainIn() time.Duration {
 	if o.all == nil { // there is no snapshot yet
 		return idleEvery
 	}
 	every := max(time.Second, time.Duration(len(o.all))*partitionShare)
-	if o.still {
+	if o.unchanged {
 		every = idleEvery
 	}
 	return every - time.Since(o.retained)
 }
 
 const (
-	// partitionShare is how long a job's streams are left alone for each partition: what they are asked and told costs a little
-	// for each.
+	// partitionShare is the pause between retention updates, per partition of the job. The cost of an update grows with
+	// the number of partitions.
 	partitionShare = 10 * time.Millisecond
-	// tellAgain is how often streams are told what they should know.
-	tellAgain = 10 * time.Minute
+	// resendEvery is how often retention cuts are sent again even if they have not changed.
+	resendEvery = 10 * time.Minute
 )
 
-// lower makes no component of cut larger than that of least.
+// lower reduces each offset of cut to at most the corresponding offset of least.
 func lower(cut, least tidemill.Cut) {
 	for p := range min(len(cut), len(least)) {
 		cut[p] = min(cut[p], least[p])
 	}
 }
 
-// release tells the streams how far the job has trained, and then that it needs no rows any more. A stream remembers the last cut of a
-// holder, and deletes only rows below it when space is short.
+// release informs the streams of how far the job has trained, and then that it needs no more rows. A stream keeps a
+// holder's last cut, and deletes only rows below it when space is short.
 func (r *run) release(ctx context.Context) {
 	_, last, err := snapshot.Latest(ctx, r.chain)
 	if err != nil || last != nil && last.Lineage != r.line {
-		last = nil // more rows are kept
+		last = nil // without a last cut, the stream keeps more rows
 	}
 	for topic := range r.topics() {
 		if err := r.releaseTopic(ctx, topic, last); err != nil && ctx.Err() == nil {
-			r.log.Warn("the stream was not told that no rows are needed", "topic", topic, "err", err)
+			r.log.Warn("cannot release the job's retention hold on the topic", "topic", topic, "err", err)
 		}
 	}
 }
@@ -158,8 +158,8 @@ func (r *run) origins() []tidemill.Origin {
 	return r.asg.Origins
 }
 
-// watchTopic adds partitions that the topic gets to the job, until ctx ends. A bounded job reads
-// what was there when it was submitted.
+// watchTopic adds the topic's new partitions to the job, until ctx ends. A bounded job reads only the partitions that
+// existed at submit.
 func (r *run) watchTopic(ctx context.Context) {
 	if r.spec.Train.End != nil {
 		return
@@ -173,7 +173,7 @@ func (r *run) watchTopic(ctx context.Context) {
 		origins, err := r.joining(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
-				r.log.Debug("the topic cannot be asked for its partitions", "err", err)
+				r.log.Debug("cannot read the topic's partitions", "err", err)
 			}
 			continue
 		}
@@ -200,7 +200,7 @@ func (r *run) joining(ctx context.Context) ([]tidemill.Origin, error) {
 	identity := r.asg.Identity
 	r.t.mu.Unlock()
 	if info.Identity != identity {
-		return nil, fmt.Errorf("topic %q was made again: %w", info.Name, tidemill.ErrInvalid)
+		return nil, fmt.Errorf("topic %q was deleted and created again: %w", info.Name, tidemill.ErrInvalid)
 	}
 	return r.newPartitions(info, r.topicParts()), nil
 }

@@ -25,59 +25,61 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// Config of a Trainer.
+// Config configures a Trainer.
 type Config struct {
 	Member   tidemill.Member
-	Records  lease.Store // durable
-	Sessions lease.Store // with a TTL
+	Records  lease.Store // durable store of the jobs' records
+	Sessions lease.Store // store of leases, which expire after a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
 	PS       func(ctx context.Context, m tidemill.Member) (wire.PS, error)
 	Logger   *slog.Logger
 	Events   Events
-	// LeaseTTL returns how long the leader's lease lasts after a renewal; nil: the TTL of Sessions.
+	// LeaseTTL returns how long the leader's lease lasts after a renewal. If it is nil, the TTL of Sessions applies.
 	LeaseTTL func() time.Duration
-	// Protocols that this process speaks; members that speak none of them own nothing. The zero
-	// value takes everybody.
+	// Protocols is the range of protocol versions that this process supports. Members that support none of them get no
+	// work. The zero value accepts all members.
 	Protocols tidemill.Protocols
-	// KeepPlacement leaves shards where placement puts them, however the load is spread.
+	// KeepPlacement disables load balancing: shards stay where placement puts them.
 	KeepPlacement bool
-	// Judge is told of versions; nil: nobody is, and judges find them in the store.
+	// Judge is notified of new versions. If it is nil, judges find the versions by scanning the store.
 	Judge Judge
-	// Deltas takes what changes between versions; nil: only whole versions are served.
+	// Deltas receives the changes between versions. If it is nil, only whole versions are served.
 	Deltas Deltas
-	// Isolator computes for engines that may end their process, when versions note their answers; nil
-	// computes all in this one.
+	// Isolator runs engines that may crash in a child process, when the probe rows of a version are predicted. If it is
+	// nil, all engines run in this process.
 	Isolator engine.Isolator
 	// Tables shares the tables of thin versions with the other roles of the process; it may be nil.
 	Tables *snapshot.Cache
-	// Sequenced gets the rows that sequencers read, for a worker in this process; nil: there is none.
+	// Sequenced caches the rows that sequencers read, for a worker in this process. It is nil if there is no such
+	// worker.
 	Sequenced *merged.Caches
-	// ReplayClasses has a job train its dead letters whose label has become one of label.Classes; nil: they stay dead letters.
+	// ReplayClasses makes a job train its dead letters whose label is now in label.Classes. If it is nil, these rows
+	// stay dead letters.
 	ReplayClasses func(ctx context.Context, job string, label tidemill.LabelSpec) error
-	// Record, when given, is called with every event of a job's Core and what followed from
-	// it, in order; a recording replays on a new Core to the same effects.
+	// Record, if set, is called with every event of a job's Core and its effects, in order. Replaying the events on a
+	// new Core gives the same effects.
 	Record func(job string, cfg core.Config, ev *core.Event, effects []core.Effect)
 }
 
 // Judge decides which versions serve; the trainer only makes them.
 type Judge interface {
-	// Offered tells that versions of a model are in the store. It waits for nothing.
+	// Offered notifies the judge that a model has new versions in the store. It does not block.
 	Offered(model string)
 }
 
-// Events are called when something notable happens; nil ones are not. They must not block.
+// Events holds callbacks for notable events. Any of them may be nil. They must not block.
 type Events struct {
 	Led       func(leads bool)
 	Rewound   func(job string, generation uint64)
 	Committed func(job string, number int64, cut tidemill.Cut, examples int64, took, stall time.Duration)
 	Offered   func(v tidemill.Version)
 	State     func(job, state, reason string)
-	// DeadLettered: rows put aside were added to the dead-letter topic.
+	// DeadLettered is called after bad rows were appended to the dead-letter topic.
 	DeadLettered func(job string, rows int)
-	// Behind: how far a job's partitions are behind their logs; nil once it is led elsewhere.
+	// Behind reports the lag of each of a job's partitions. all is nil once another trainer leads the job.
 	Behind func(job string, all []wire.Lag)
-	// Noticed: the newest rows give cause for so many notices of a kind.
+	// Noticed reports the current number of a job's notices of one kind.
 	Noticed func(job, kind string, n int)
 }
 
@@ -87,21 +89,21 @@ type Trainer struct {
 	log *slog.Logger
 
 	members     *members
-	collections *rate.Limiter // of all jobs' keepers
+	collections *rate.Limiter // limits the rate of garbage collections over all jobs
 
-	mu      sync.Mutex
-	leading bool
-	runs    map[string]*run
-	known   map[string]uint64       // revision of each job's record that lead has dealt with
-	looked  bool                    // lead has dealt with every record that was there when it began
-	states  map[string]string       // of jobs, as their records say, while this trainer leads
-	aliens  map[string]string       // jobs that this program does not know, and why
-	unclear map[string]bool         // jobs that are over, of which the store has yet to say what is left to do
-	links   map[string][]*localLink // by member
-	changed chan struct{}           // closed and replaced when any of these but members changes
+	mu              sync.Mutex
+	leading         bool
+	runs            map[string]*run
+	known           map[string]uint64       // the newest revision of each job's record that lead has processed
+	jobsLoaded      bool                    // lead has processed all job records that existed when it began
+	states          map[string]string       // each job's state according to its record, while this trainer leads
+	unsupported     map[string]string       // jobs that this release does not support, with the reason
+	leftoverUnknown map[string]bool         // ended jobs whose remaining work could not be read from the store yet
+	links           map[string][]*localLink // workers' links, by member ID
+	changed         chan struct{}           // closed and replaced whenever leadership or the state of a job changes
 
-	lease  *lease.Session          // by which this trainer leads
-	coming map[string]tidemill.Cut // models of which versions may still come (wire.Leader)
+	lease  *lease.Session          // the leader's lease, while this trainer holds it
+	coming map[string]tidemill.Cut // models that may still get versions, each with a lower bound on their cuts (wire.Leader)
 }
 
 // New returns a trainer that does not lead yet.
@@ -109,20 +111,20 @@ func New(cfg Config) *Trainer {
 	return &Trainer{
 		cfg: cfg, log: cfg.Logger, members: &members{log: cfg.Logger, speaks: cfg.Protocols, all: map[string]wire.Session{}},
 		collections: newCollectionLimiter(),
-		runs:        map[string]*run{}, known: map[string]uint64{}, unclear: map[string]bool{}, aliens: map[string]string{}, states: map[string]string{},
+		runs:        map[string]*run{}, known: map[string]uint64{}, leftoverUnknown: map[string]bool{}, unsupported: map[string]string{}, states: map[string]string{},
 		links: map[string][]*localLink{}, changed: make(chan struct{}), coming: map[string]tidemill.Cut{},
 	}
 }
 
-// offered tells the judge that there are versions of a model to judge.
+// offered notifies the judge that a model has versions to evaluate.
 func (t *Trainer) offered(model string) {
-	if t.cfg.Judge != nil { // else somebody will look into the store
+	if t.cfg.Judge != nil { // without a local judge, another one finds the versions by scanning the store
 		t.cfg.Judge.Offered(model)
 	}
 }
 
-// offers tells judges, in the value of the leader's lease, whether versions of a model may still come, and that none of them
-// lies before cut.
+// offers publishes in the leader's lease whether a model may still get versions, and a lower bound on their cuts.
+// Judges read it there.
 func (t *Trainer) offers(model string, cut tidemill.Cut, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -137,18 +139,17 @@ func (t *Trainer) offers(model string, cut tidemill.Cut, more bool) {
 		err = t.lease.SetValue(value)
 	}
 	if err != nil {
-		t.log.Warn("judges cannot be told how far jobs are", "err", err)
+		t.log.Warn("cannot publish the jobs' progress in the leader's lease", "err", err)
 	}
 }
 
-// Run takes part in the election until ctx ends. When it returns this trainer neither leads
-// nor writes any more.
+// Run takes part in the leader election until ctx ends. When it returns, this trainer no longer leads or writes.
 func (t *Trainer) Run(ctx context.Context) error {
 	me, err := json.Marshal(t.cfg.Member)
 	if err != nil {
 		return err
 	}
-	failures := 0 // to lead, one after the other
+	failures := 0 // number of consecutive terms in which this trainer could not lead
 	for ctx.Err() == nil {
 		s, err := lease.NewSession(t.cfg.Sessions, wire.LeaderKey, me, lease.SessionConfig{TTL: t.cfg.LeaseTTL, Logger: t.log})
 		if err != nil {
@@ -165,7 +166,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 		})
 		t.dropLease(ctx)
 		switch {
-		case errors.Is(err, errCannotLead): // somebody else may be able to
+		case errors.Is(err, errCannotLead): // back off, so that another trainer can take the lease
 			if failures++; time.Since(since) > time.Minute {
 				failures = 1
 			}
@@ -181,7 +182,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 // dropLease deletes this trainer's leader lease if its release has failed. A long lease would otherwise leave the cluster without a leader.
 func (t *Trainer) dropLease(ctx context.Context) {
 	if ctx.Err() != nil {
-		return // the node deletes it before its next session
+		return // the node deletes the lease before its next session
 	}
 	_ = retry.Read(ctx, t.log, "release the leader's lease", func() error {
 		e, err := t.cfg.Sessions.Get(ctx, wire.LeaderKey)
@@ -193,17 +194,18 @@ func (t *Trainer) dropLease(ctx context.Context) {
 	})
 }
 
-// errCannotLead: this trainer holds the lease, and cannot follow the records or is cut off from nodes that the jobs need.
+// errCannotLead means that this trainer holds the leader's lease, but cannot watch the records or is cut off from nodes
+// that the jobs need.
 var errCannotLead = errors.New("this trainer cannot lead")
 
-// tellMembers has every run look at who is there. It waits for none of them.
-func (t *Trainer) tellMembers() {
+// notifyMembers makes every run re-read the member list. It does not block.
+func (t *Trainer) notifyMembers() {
 	for _, r := range t.snapshotRuns() {
-		wake(r.news)
+		wake(r.membersChanged)
 	}
 }
 
-// wake signals whoever waits for c, which has room for one.
+// wake sends a signal on c without blocking. c must have capacity 1.
 func wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -219,9 +221,9 @@ func (t *Trainer) snapshotRuns() []*run {
 
 func (t *Trainer) setLeading(leads bool) {
 	t.mu.Lock()
-	t.leading, t.looked = leads, false
-	clear(t.unclear)
-	clear(t.aliens)
+	t.leading, t.jobsLoaded = leads, false
+	clear(t.leftoverUnknown)
+	clear(t.unsupported)
 	clear(t.states)
 	t.signal()
 	t.mu.Unlock()
@@ -230,7 +232,7 @@ func (t *Trainer) setLeading(leads bool) {
 	}
 }
 
-// signal wakes whoever waits for a change. mu is held.
+// signal wakes the goroutines that wait on t.changed. The caller holds mu.
 func (t *Trainer) signal() {
 	close(t.changed)
 	t.changed = make(chan struct{})
@@ -241,7 +243,7 @@ func (t *Trainer) run(job string) (*run, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.leading {
-		return nil, fmt.Errorf("trainer: another one leads: %w", tidemill.ErrNotReady)
+		return nil, fmt.Errorf("trainer: this trainer is not the leader: %w", tidemill.ErrNotReady)
 	}
 	r := t.runs[job]
 	if r == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A job whose record says what this program does not know is left as it is, and its status says so.
+// A job whose record has fields that this release does not support is left unchanged, and its status gives the reason.
 func TestLeavesAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memblob.OpenBucket(nil)
@@ -41,7 +41,7 @@ func TestLeavesAlone(t *testing.T) {
 	})
 }
 
-// schemaJSON is a topic's schema as a record has it.
+// schemaJSON returns a topic's schema in the encoding of a job's record.
 func schemaJSON(t *testing.T) string {
 	t.Helper()
 	schema, err := json.Marshal(ended(t, memblob.OpenBucket(nil), tidemill.JobFinished).Schema)

@@ -17,49 +17,50 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// offerer makes versions of a job's committed snapshots, in their order and at the pace that due sets. A version that is in the
-// store is all that a judge needs; what becomes of it is none of the trainer's business. Its state belongs to the goroutine of run.
+// offerer turns a job's committed snapshots into versions, in order and at the times that due returns. A judge needs
+// only the stored version, so the trainer does not wait for its decision. The offerer's state belongs to the goroutine
+// of run.
 type offerer struct {
 	r     *run
 	log   *slog.Logger
 	model string
-	kick  chan struct{} // capacity 1
+	kick  chan struct{} // wakes run; capacity 1
 
 	mu    sync.Mutex
-	queue []*snapshot.Manifest // guarded by mu
-	final bool                 // guarded by mu: no further snapshot will come
+	queue []*snapshot.Manifest // committed snapshots that have not been processed yet; guarded by mu
+	final bool                 // no further snapshot will come; guarded by mu
 
 	next    int64              // number of the next version
-	offered int64              // the newest snapshot that a version was made of
-	made    time.Time          // when the newest version of this job was made; zero: it has none
-	passed  *snapshot.Manifest // a later snapshot, which is no candidate yet (due)
+	offered int64              // the newest snapshot from which a version was made
+	made    time.Time          // when the job's newest version was made; zero if it has none
+	passed  *snapshot.Manifest // a newer snapshot that is not yet due to become a version; may be nil
 	probes  []byte
-	proofs  []int64     // the cuts that the job takes so that their versions can be tested
+	proofs  []int64     // sums of the offsets at which the job takes snapshots so that their versions can be tested
 	cost    versionCost // the size of the newest version
 
 	last                      *snapshot.VersionFiles // the newest version if it is thin, and otherwise nil
-	layerFiles                []snapshot.Blob        // the files of its layers
+	layerFiles                []snapshot.Blob        // the files of the layers of last
 	layerScrub, snapshotScrub scrubber
 
 	champion int64 // number of the last champion record that was read
 
-	cut      tidemill.Cut            // of the newest snapshot that was dealt with, by the topic's partitions
-	all      tidemill.Cut            // the same by the job's partitions
-	unseen   []unseen                // versions that no judge has said to know
-	needed   tidemill.Cut            // what the judge needs, as last said, by the topic's partitions
-	retained time.Time               // when it was last looked at what the streams have to know of that
-	told     map[string]tidemill.Cut // by topic: what they know
-	toldAll  time.Time               // when they were last told without need
-	still    bool                    // nothing was new at the last look
+	cut       tidemill.Cut            // cut of the newest processed snapshot, indexed by the topic's partitions
+	all       tidemill.Cut            // cut of the newest processed snapshot, indexed by the job's partitions
+	unseen    []unseen                // versions that no judge has acknowledged yet
+	needed    tidemill.Cut            // the cut from which the judge last reported needing rows, indexed by the topic's partitions
+	retained  time.Time               // when retain last ran
+	sentCuts  map[string]tidemill.Cut // the retention cut that was last sent for each topic
+	resentAt  time.Time               // when all retention cuts were last sent regardless of changes
+	unchanged bool                    // the last call of retain found no change
 }
 
-// unseen is a version that is to be judged on the rows after its cut.
+// unseen is a version that still has to be evaluated on the rows after its cut.
 type unseen struct {
 	version int64
-	cut     tidemill.Cut // by the topic's partitions
+	cut     tidemill.Cut // the version's cut, indexed by the topic's partitions
 }
 
-// What fails soon after offering has begun again is tried after longer and longer.
+// Bounds of the back-off with which the offerer restarts after repeated failures.
 const (
 	offerFirst = time.Second
 	offerMost  = time.Minute
@@ -69,16 +70,16 @@ func newOfferer(r *run) *offerer {
 	return &offerer{r: r, log: r.log, model: r.spec.Model, kick: make(chan struct{}, 1), proofs: proofs(&r.asg)}
 }
 
-// committed hands over a committed snapshot, which is kept until it is dealt with.
+// committed queues a committed snapshot, and protects it from deletion until it is processed.
 func (o *offerer) committed(m *snapshot.Manifest) {
-	o.r.keep.offer(m.Number)
+	o.r.cleaner.offer(m.Number)
 	o.mu.Lock()
 	o.queue = append(o.queue, m)
 	o.mu.Unlock()
 	wake(o.kick)
 }
 
-// finish tells that no further snapshot will come.
+// finish signals that no further snapshot will come.
 func (o *offerer) finish() {
 	o.mu.Lock()
 	o.final = true
@@ -86,8 +87,8 @@ func (o *offerer) finish() {
 	wake(o.kick)
 }
 
-// run makes versions until ctx ends, or until the job is over and its last snapshot is one. What cannot go on begins again from what
-// is stored.
+// run makes versions until ctx ends, or until the job is over and its last snapshot has become a version. After an
+// error it restarts from the stored state.
 func (o *offerer) run(ctx context.Context) {
 	o.r.t.offers(o.model, nil, true)
 	defer o.r.t.offers(o.model, nil, false)
@@ -97,14 +98,14 @@ func (o *offerer) run(ctx context.Context) {
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		o.log.Error("making versions begins again", "err", err)
+		o.log.Error("restarting the export of versions after an error", "err", err)
 		if time.Since(began) > offerMost {
 			wait.Reset()
 		}
 	}
 }
 
-// main makes versions until the job is over, ctx ends, or somebody else has made one of the same number.
+// main makes versions until the job is over, ctx ends, or another trainer has made a version with the same number.
 func (o *offerer) main(ctx context.Context) error {
 	if err := retry.Do(ctx, o.log, "read the model's versions", func() error { return o.recover(ctx) }); err != nil {
 		return err
@@ -121,7 +122,7 @@ func (o *offerer) main(ctx context.Context) error {
 		o.mu.Unlock()
 		queued := m != nil
 		if !queued && o.passed != nil && (final || !time.Now().Before(o.due(o.passed))) {
-			m = o.passed // nothing has come after it that could be a candidate instead
+			m = o.passed // no later snapshot has arrived to replace the postponed one
 		}
 		if m != nil {
 			err := o.offer(ctx, m)
@@ -134,15 +135,15 @@ func (o *offerer) main(ctx context.Context) error {
 				}
 				return err
 			}
-			if err != nil { // the snapshot is kept; its version is not
-				o.log.Error("a snapshot could not be made a candidate", "err", err)
+			if err != nil { // the snapshot stays, but gets no version
+				o.log.Error("cannot make a version from a snapshot", "err", err)
 			}
 			if queued {
 				o.mu.Lock()
 				o.queue = o.queue[1:]
 				o.mu.Unlock()
 			}
-			o.r.keep.offered(m.Number)
+			o.r.cleaner.offered(m.Number)
 			continue
 		}
 		if final {
@@ -164,7 +165,7 @@ func (o *offerer) main(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// recover finds out which version comes next, and how far a predecessor came.
+// recover reads from the store the next version number, and the progress of the previous leader.
 func (o *offerer) recover(ctx context.Context) error {
 	b := o.r.t.cfg.Bucket
 	numbers, err := registry.ListVersions(ctx, b, o.model)
@@ -177,10 +178,10 @@ func (o *offerer) recover(ctx context.Context) error {
 	}
 	o.next, o.unseen = 1, nil
 	o.keepLast(nil)
-	if rec != nil { // of which there may be nothing left
+	if rec != nil { // the champion's files may have been deleted, but its number stays taken
 		o.next = rec.Version + 1
 	}
-	head, err := registry.Head(ctx, b, o.model) // of those that are gone
+	head, err := registry.Head(ctx, b, o.model) // the highest number among the deleted versions
 	if err != nil {
 		return err
 	}
@@ -188,7 +189,7 @@ func (o *offerer) recover(ctx context.Context) error {
 	if len(numbers) > 0 {
 		o.next = max(o.next, numbers[len(numbers)-1]+1)
 	}
-	intact := false // the newest of this job whose files are whole was found
+	intact := false // the job's newest intact version has been found
 	for i, n := range slices.Backward(numbers) {
 		if len(numbers)-i > mostRecovered {
 			break
@@ -198,7 +199,7 @@ func (o *offerer) recover(ctx context.Context) error {
 			return err
 		}
 		if err != nil || v.Lineage != o.r.line {
-			continue // of an earlier job of this name, or from elsewhere
+			continue // the version is unreadable, imported, or from an earlier job with this name
 		}
 		if rec == nil || n > rec.Version {
 			o.unseen = append(o.unseen, unseen{n, o.r.ofTopic(v.Cut, v.Origins)})
@@ -206,7 +207,7 @@ func (o *offerer) recover(ctx context.Context) error {
 		if intact {
 			continue
 		}
-		// Of a snapshot whose version is damaged another one is made.
+		// If a snapshot's version is damaged, a new version is made from the snapshot.
 		var files *snapshot.VersionFiles
 		if err = snapshot.CheckVersion(ctx, b, o.model, n); err == nil {
 			files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, n)
@@ -220,7 +221,7 @@ func (o *offerer) recover(ctx context.Context) error {
 			if v.Created.After(o.made) {
 				o.made = v.Created
 			}
-			if o.probes == nil && len(files.Probes.Rows) > 0 { // the topic may not have them any more
+			if o.probes == nil && len(files.Probes.Rows) > 0 { // reuse the probe rows, which the topic may no longer have
 				o.probes = files.Probes.Rows
 			}
 		}
@@ -228,10 +229,10 @@ func (o *offerer) recover(ctx context.Context) error {
 	return nil
 }
 
-// mostRecovered is how many of the newest versions are looked at: more are not judged at a time.
+// mostRecovered is the number of newest versions that recovery examines. No more than that are under test at a time.
 const mostRecovered = 20
 
-// offer makes a version of a snapshot, unless a later one is to be it.
+// offer makes a version from a snapshot, unless the snapshot is skipped or postponed.
 func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	late, at := o.passed == m, m.Created
 	if late {
@@ -239,15 +240,15 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	}
 	o.passed = nil
 	cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
-	defer func() { // a version takes rows from before its cut
-		o.cut, o.all, o.still = cut, m.Cut.Clone(), false
+	defer func() { // advance retention only afterwards, because the probe rows lie before the cut
+		o.cut, o.all, o.unchanged = cut, m.Cut.Clone(), false
 		o.r.t.offers(o.model, cut, true)
 		o.retain(ctx)
 	}()
 	if m.Number <= o.offered || !trained(m) || o.behind(m) {
-		return nil // there is a version of it or a later one will be, or nothing that this job has trained
+		return nil // the snapshot has a version already, has no rows trained by this job, or gives way to a later one
 	}
-	if err := o.choose(ctx, cut); err != nil {
+	if err := o.chooseProbes(ctx, cut); err != nil {
 		return err
 	}
 	if !late && at.Before(o.due(m)) {
@@ -268,10 +269,10 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	if err := o.probe(files); err != nil {
 		return err
 	}
-	files.Over = files.Version.Parent // replicas have it
+	files.Over = files.Version.Parent // the replicas already have the parent version
 	info, err := source.InfoOf(ctx, o.r.t.cfg.Source, &o.r.asg, o.r.spec.Stream.Topic)
-	if err != nil { // the judge takes the version's cut instead
-		o.log.Warn("where the topic ends is not known", "err", err)
+	if err != nil { // without Ready, the judge uses the version's cut
+		o.log.Warn("cannot read the topic's end offsets", "err", err)
 	}
 	files.Version.Ready = info.Next
 	err = retry.Do(ctx, o.log, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
@@ -283,13 +284,13 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 			err = retry.Do(ctx, o.log, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
 			continue
 		}
-		// An earlier try may have arrived although its answer did not.
+		// An earlier attempt may have succeeded although its response was lost.
 		if rerr != nil || was.Lineage != files.Version.Lineage || was.Snapshot != m.Number || was.Digest != files.Version.Digest {
-			return fmt.Errorf("version %d of model %s is somebody else's: %w", files.Version.Number, o.model, tidemill.ErrFenced)
+			return fmt.Errorf("version %d of model %s was written by another trainer or job: %w", files.Version.Number, o.model, tidemill.ErrFenced)
 		}
 		if !files.Thin {
 			err = nil
-		} else if files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, was.Number); err != nil { // to learn the names of its layers
+		} else if files, err = o.r.t.cfg.Tables.Read(ctx, b, o.model, was.Number); err != nil { // read back to get the names of the stored version's layers
 			return fmt.Errorf("version %d of model %s cannot be read back: %w: %w", was.Number, o.model, tidemill.ErrFenced, err)
 		}
 	}
@@ -299,7 +300,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	o.stored(ctx, files)
 	o.next++
 	o.offered = m.Number
-	o.made = at // a moment before the version was, or every second snapshot would come too early
+	o.made = at // slightly before the version's creation; otherwise every second snapshot would arrive just too early
 	o.unseen = append(o.unseen, unseen{files.Version.Number, cut})
 	if f := o.r.t.cfg.Events.Offered; f != nil {
 		f(files.Version)
@@ -310,7 +311,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 
 // serves returns the version that serves, or 0.
 func (o *offerer) serves(ctx context.Context) (version int64, err error) {
-	err = retry.Do(ctx, o.log, "read what serves", func() error {
+	err = retry.Do(ctx, o.log, "read the champion record", func() error {
 		rec, err := registry.ServingFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
 		if rec != nil {
 			if o.champion = rec.Seq; len(rec.Constant) == 0 {
@@ -322,10 +323,10 @@ func (o *offerer) serves(ctx context.Context) (version int64, err error) {
 	return version, err
 }
 
-// damaged has the next snapshot written whole if err says that m is damaged: the state is still
-// in memory, and what is written on top of damaged files would be as useless as they are.
+// damaged requests that the next snapshot be written whole if err shows that m is damaged. The state is still in
+// memory, and incremental snapshots on top of damaged files would be useless.
 func (o *offerer) damaged(ctx context.Context, m *snapshot.Manifest, err error) {
-	// A damaged graph file is no part of a snapshot, and not written with it.
+	// err may be about the graph file, which is not part of a snapshot, so verify the snapshot itself.
 	if errors.Is(err, tidemill.ErrCorrupt) && errors.Is(snapshot.Verify(ctx, o.r.t.cfg.Bucket, m), tidemill.ErrCorrupt) {
 		o.r.post(ctx.Done(), core.Event{Kind: core.Damaged, Number: m.Number})
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// choose reads the probe rows of all versions to come, unless there are some. They lie before cut, and the topic
-// may drop them once the snapshot at cut is dealt with.
-func (o *offerer) choose(ctx context.Context, cut tidemill.Cut) error {
+// chooseProbes reads the probe rows for all future versions, unless it has them already. The rows lie before cut, so
+// the topic may drop them once the snapshot at cut has been processed.
+func (o *offerer) chooseProbes(ctx context.Context, cut tidemill.Cut) error {
 	if o.probes != nil {
 		return nil
 	}
-	err := retry.Read(ctx, o.log, "read rows to compare answers on", func() (err error) {
+	err := retry.Read(ctx, o.log, "read the probe rows", func() (err error) {
 		o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), o.r.start(), cut)
 		if err == nil && o.probes == nil { // a warm start has trained no rows of its own yet
 			o.probes, err = predict.FirstRows(ctx, o.r.t.cfg.Source, o.r.model.Load(), make(tidemill.Cut, len(cut)), cut)
@@ -25,20 +25,20 @@ func (o *offerer) choose(ctx context.Context, cut tidemill.Cut) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if err != nil { // the next snapshot may have some
-		o.log.Warn("there are no rows yet to compare answers on", "err", err)
+	if err != nil { // the next snapshot tries again
+		o.log.Warn("cannot read probe rows yet, so the version's predictions cannot be checked against the trainer's", "err", err)
 	}
 	return nil
 }
 
-// probe gives a version its probe rows, those of the versions before it, and its answers.
+// probe adds the job's probe rows to a version, along with the version's predictions for them.
 func (o *offerer) probe(files *snapshot.VersionFiles) error {
 	if o.probes == nil {
 		return nil
 	}
 	m, err := predict.LoadIn(files, o.r.t.cfg.Isolator)
 	if err != nil {
-		return nil // the gate will find the same
+		return nil // the gate rejects a version that does not load
 	}
 	defer m.Close()
 	rows, err := predict.DecodeRows(o.probes)

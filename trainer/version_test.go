@@ -29,10 +29,10 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// balkyStore refuses to read each blob once.
+// balkyStore fails the first read of each blob.
 type balkyStore struct {
 	shakyStore
-	asked sync.Map // by name
+	asked sync.Map // names of the blobs that have been requested
 }
 
 func (s *balkyStore) NewRangeReader(ctx context.Context, name string, offset, length int64, opts *driver.ReaderOptions) (driver.Reader, error) {
@@ -55,8 +55,8 @@ func (s *balkyStore) NewTypedWriter(ctx context.Context, name, _ string, opts *d
 	}}, nil
 }
 
-// A store that does not answer at once costs no version, neither of a job's last snapshot nor of a predecessor's. The job
-// is busy until each has its decision.
+// Transient read errors lose no version, whether it comes from a job's last snapshot or from a previous leader. The job
+// stays busy until each version has its decision.
 func TestReadsThatFailCostNoVersion(t *testing.T) {
 	for _, found := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestReadsThatFailCostNoVersion(t *testing.T) {
 			probes := []byte(nil)
 			if found {
 				files := predicttest.Files(t, "m", 1)
-				must(t, snapshot.WriteVersion(t.Context(), store.in, files)) // of an earlier snapshot
+				must(t, snapshot.WriteVersion(t.Context(), store.in, files)) // a version of an earlier snapshot
 				probes = files.Probes.Rows
 			}
 			tr, stop := leads(t, Config{Bucket: b, Source: stream}, a)
@@ -108,16 +108,16 @@ func TestReadsThatFailCostNoVersion(t *testing.T) {
 	}
 }
 
-// With gate.every the last rows before a stream falls silent become a candidate all the same, once its time
-// has come. A job's first version does not wait.
+// With gate.every, the last snapshot before a stream falls silent still becomes a candidate when it is due. A job's
+// first version does not wait.
 func TestCandidatesAtTheirOwnPace(t *testing.T) {
-	for _, taken := range []uint64{0, 1} { // the generation in which the job is taken up
+	for _, taken := range []uint64{0, 1} { // the job's generation when the trainer takes it over
 		synctest.Test(t, func(t *testing.T) {
 			b := memblob.OpenBucket(nil)
 			defer b.Close()
 			batch := predicttest.Rows(10, 1)
 			defer batch.Release()
-			stream := mem.New(mem.Config{MaxBytes: int64(rows.Size(batch))}) // which drops what nobody needs
+			stream := mem.New(mem.Config{MaxBytes: int64(rows.Size(batch))}) // a small stream, which drops all rows that are not retained
 			defer stream.Close()
 			topic, err := stream.Create(t.Context(), "m", 1, predicttest.Schema())
 			must(t, err)
@@ -130,7 +130,7 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 			r.schema = predicttest.Schema()
 			err = r.use(t.Context(), &a.Spec)
 			must(t, err)
-			r.keep, err = newKeeper(r)
+			r.cleaner, err = newCleaner(r)
 			must(t, err)
 			o := newOfferer(r)
 			chain, err := snapshot.Snapshots(b, "m")
@@ -167,7 +167,7 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 			}
 			commit(1)
 			versions(time.Minute, 1)
-			_, err = topic.Append(t.Context(), 0, batch, "") // in the place of the rows before the cut
+			_, err = topic.Append(t.Context(), 0, batch, "") // these rows displace the rows before the cut
 			must(t, err)
 			commit(2)
 			versions(time.Minute, 1)
@@ -180,7 +180,8 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 	}
 }
 
-// Snapshots become versions in their order, and streams keep the rows after their cuts until a judge says that it knows the versions.
+// Snapshots become versions in order, and streams retain the rows after their cuts until a judge acknowledges the
+// versions.
 func TestVersionsComeInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := memblob.OpenBucket(nil)
@@ -200,7 +201,7 @@ func TestVersionsComeInOrder(t *testing.T) {
 		r.schema = predicttest.Schema()
 		err = r.use(t.Context(), &a.Spec)
 		must(t, err)
-		r.keep, err = newKeeper(r)
+		r.cleaner, err = newCleaner(r)
 		must(t, err)
 		o := newOfferer(r)
 		chain, err := snapshot.Snapshots(b, "m")
@@ -240,7 +241,7 @@ func TestVersionsComeInOrder(t *testing.T) {
 	})
 }
 
-// holds is a stream that notes what it was last told to keep.
+// holds is a stream that records the last cut passed to Retain.
 type holds struct {
 	*mem.Stream
 	cut atomic.Pointer[tidemill.Cut]

@@ -1,7 +1,8 @@
 // Package gate decides which versions of a model may serve. It is pure: no I/O, no clock, no
 // randomness, no goroutine; the same events give the same decisions. There are two kinds of Rule. A
 // Line judges the successive versions of a job together and serves the newest (gate.prove: line). A
-// Book tests each version separately.
+// Book tests each version separately. The initial backlog is the rows that were in the topic before
+// the job's first version; later rows are live.
 //
 // # The line
 //

@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// Wait is what a job needs from others in order to go on. If two looks find equal ones, the job has made no progress in between.
+// Wait describes the event that a job needs from another process in order to continue. If two calls of Awaits return
+// equal values, the job has made no progress in between.
 type Wait struct {
-	What     string // completes "waits for"; "": nothing but new rows
+	What     string // completes the phrase "waits for"; empty if the job waits only for new rows
 	progress int64
 }
 
-// Awaits returns what the job waits for at this moment. In a sound cluster each wait is over within moments.
+// Awaits returns the job's current wait. In a healthy cluster each wait is short.
 func (c *Core) Awaits() Wait {
 	switch {
 	case c.phase == phaseIdle || c.phase == phaseOver:
@@ -25,7 +26,7 @@ func (c *Core) Awaits() Wait {
 		return Wait{}
 	}
 	if who := c.workersOf(func(p *part) bool { return !p.joined }); who != "" {
-		return Wait{fmt.Sprintf("%s to take up partitions, which needs the topic, and the shards restored on %s", who, some("ps", c.psIDs)), int64(c.asg.Generation)}
+		return Wait{fmt.Sprintf("%s to take up partitions, which requires access to the topic and the shards to be restored on %s", who, nameMembers("ps", c.psIDs)), int64(c.asg.Generation)}
 	}
 	b := c.bar
 	switch {
@@ -39,7 +40,7 @@ func (c *Core) Awaits() Wait {
 		acked += c.parts[p].acked
 	}
 	if who := c.workersOf(func(p *part) bool { return p.acked < p.next }); who != "" {
-		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, some("ps", c.psIDs)), acked}
+		return Wait{fmt.Sprintf("%s and %s to train the batches that were granted", who, nameMembers("ps", c.psIDs)), acked}
 	}
 	if b != nil {
 		return Wait{fmt.Sprintf("%s to begin snapshot %d", c.serversNotIn(b.marked), b.number), 0}
@@ -53,7 +54,7 @@ func (c *Core) Awaits() Wait {
 	return Wait{}
 }
 
-// workersOf names the owners of the partitions that match; "": none does.
+// workersOf names the owners of the matching partitions, or returns "" if none matches.
 func (c *Core) workersOf(match func(*part) bool) string {
 	var names []string
 	for p := range c.parts {
@@ -62,16 +63,16 @@ func (c *Core) workersOf(match func(*part) bool) string {
 		}
 	}
 	slices.Sort(names)
-	return some("worker", slices.Compact(names))
+	return nameMembers("worker", slices.Compact(names))
 }
 
 // serversNotIn names the job's parameter servers that are not done.
 func (c *Core) serversNotIn(done map[string]bool) string {
-	return some("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
+	return nameMembers("ps", slices.DeleteFunc(slices.Clone(c.psIDs), func(id string) bool { return done[id] }))
 }
 
-// some names the first few members of a role.
-func some(role string, names []string) string {
+// nameMembers lists the first few members of a role, for a message.
+func nameMembers(role string, names []string) string {
 	const most = 3
 	switch {
 	case len(names) == 0:

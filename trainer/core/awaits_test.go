@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// At each step from a grant to a committed snapshot, the core names whom it waits for.
+// At each step from a grant to a committed snapshot, Awaits names the process that the job waits for.
 func TestAwaits(t *testing.T) {
 	c, step := bounded(t, 10, tidemill.BadBudget{})
 	awaits := func(want string) {
@@ -29,7 +29,8 @@ func TestAwaits(t *testing.T) {
 	awaits("")
 }
 
-// A job that trains is not stalled, although it always waits for a batch. One at the end of its topic waits for nobody.
+// A job that makes progress is not stalled, although it always waits for some batch. A job at the end of its topic
+// waits for no process.
 func TestAwaitsTellsProgressFromStandstill(t *testing.T) {
 	c, step := bounded(t, 20, tidemill.BadBudget{})
 	c.cfg.Every, c.cfg.End = 0, nil

@@ -4,7 +4,7 @@ package core
 // with that version. The cuts get closer towards the end, so that the newest version is judged on the newest rows.
 
 const (
-	// minBacklog is the least number of waiting rows that make a backlog.
+	// minBacklog is the minimum number of waiting rows that count as a backlog.
 	minBacklog = 2500
 	// Cuts are a quarter of the backlog's trained rows apart, and at least firstStep. Near its end they halve the remaining rows, down
 	// to lastStep.
@@ -15,10 +15,10 @@ const (
 // backlog tracks how far the job is behind. Positions are sums of the parts' offsets.
 type backlog struct {
 	active bool  // cuts are being planned
-	began  int64 // the position at which the end of the stream was last in sight, before active was set
+	began  int64 // the last position at which the job was caught up, before active was set
 	end    int64 // the position of the last planned cut; 0 while that is unknown
 	tick   int64 // the position at the last timed snapshot
-	usual  int64 // the rows of the snapshot interval before that
+	usual  int64 // number of rows granted in the last complete snapshot interval
 }
 
 // position returns the sum of the offsets below which rows are granted.
@@ -29,7 +29,7 @@ func (c *Core) position() (at int64) {
 	return at
 }
 
-// waiting returns the number of known rows that are not granted yet, and whether the stream has no others.
+// waiting returns the number of known rows that are not granted yet, and whether these are all that the stream has.
 func (c *Core) waiting() (rows int64, all bool) {
 	if all = c.lanes() == 0 || c.log.caughtUp; c.lanes() > 0 {
 		rows = c.log.queue.Rows()
@@ -55,7 +55,7 @@ func (c *Core) watchBacklog() {
 		return
 	}
 	b, at := &c.backlog, c.position()
-	if at < c.cfg.Existing || at == 0 { // Config.Proofs has the cuts in these rows
+	if at < c.cfg.Existing || at == 0 { // Config.Proofs already has the cuts for the initial backlog
 		return
 	}
 	if b.tick == 0 {

@@ -12,7 +12,7 @@ import (
 type liveJob struct {
 	c    *Core
 	rows int64   // the length of the partition
-	cuts []int64 // since the last call of load
+	cuts []int64 // the cuts since the last call of load
 }
 
 func newLiveJob(existing int64) *liveJob {
@@ -54,7 +54,8 @@ func (j *liveJob) load(rows int64) (steps []int64) {
 	return steps
 }
 
-// A load gets cuts that close in on its end, at any age of the job. Their number grows with the logarithm of its size.
+// The cuts within a large load get denser towards its end, at any age of the job. Their number grows with the logarithm
+// of the load's size.
 func TestCutsInABacklog(t *testing.T) {
 	j := newLiveJob(100_000)
 	if steps := j.load(100_000); len(steps) != 1 {
@@ -70,7 +71,7 @@ func TestCutsInABacklog(t *testing.T) {
 	}
 }
 
-// A stream that arrives in large batches is no backlog, except briefly when it has just become fast.
+// A stream that arrives in large batches does not count as a backlog, except briefly when it has just become fast.
 func TestSteadyBatchesAreNoBacklog(t *testing.T) {
 	j := newLiveJob(100)
 	j.load(100)

@@ -2,26 +2,27 @@ package core
 
 import "github.com/tidemill/tidemill"
 
-// This file is the part of Core that stops a job which puts too many rows aside.
+// This file is the part of Core that pauses a job with too many bad rows.
 
-// aside is how many rows the last committed snapshot counts as put aside, and how many as read,
-// those among them. While it is not known which snapshot that is, an operator's word waits.
-type aside struct {
+// badCounts holds the number of bad rows and of all rows read, according to the last committed snapshot. While that
+// snapshot is not known yet, accept remembers that an operator has accepted the bad rows.
+type badCounts struct {
 	bad, read int64
 	known     bool
 	accept    bool
-	// marks are earlier counts, oldest first: what a job without an end is judged by is what came after the first.
+	// marks holds the counts of earlier snapshots, oldest first. An unbounded job's budget applies to the rows after
+	// the first mark.
 	marks []mark
 }
 
-// mark is what one snapshot counted.
+// mark holds one snapshot's counts of bad rows and of rows read.
 type mark struct{ bad, read int64 }
 
-// recentRows is how many rows a share of bad ones is taken of, at least, where a job has no end.
+// recentRows is the minimum number of recent rows over which an unbounded job's share of bad rows is measured.
 const recentRows = 10_000
 
-// passed adds the present counts to marks and forgets those that are not needed any more.
-func passed(marks []mark, now mark) []mark {
+// addMark appends the current counts to marks, and drops the marks that are no longer needed.
+func addMark(marks []mark, now mark) []mark {
 	marks = append(marks, now)
 	for len(marks) > 1 && now.read-marks[1].read >= recentRows {
 		marks = marks[1:]
@@ -29,56 +30,58 @@ func passed(marks []mark, now mark) []mark {
 	return marks
 }
 
-// counted takes over what the last committed snapshot counts.
-func (c *Core) counted(ev *Event) {
-	accept := c.aside.accept
-	c.aside = aside{bad: ev.Bad, read: ev.Read, known: true, marks: passed(c.aside.marks, mark{ev.Bad, ev.Read})}
+// recordCounts stores the row counts of the last committed snapshot.
+func (c *Core) recordCounts(ev *Event) {
+	accept := c.badCounts.accept
+	c.badCounts = badCounts{bad: ev.Bad, read: ev.Read, known: true, marks: addMark(c.badCounts.marks, mark{ev.Bad, ev.Read})}
 	if accept {
 		c.accept()
 	}
 }
 
-// accept takes the rows put aside so far off the budget, if they are beyond it.
+// accept excludes all bad rows so far from the budget, if they exceed it.
 func (c *Core) accept() {
-	if !c.aside.known {
-		c.aside.accept = true
-	} else if !c.within() {
-		c.asg.Pardon.Bad, c.asg.Pardon.Read = c.aside.bad, c.aside.read
+	if !c.badCounts.known {
+		c.badCounts.accept = true
+	} else if !c.withinBudget() {
+		c.asg.Pardon.Bad, c.asg.Pardon.Read = c.badCounts.bad, c.badCounts.read
 	}
 }
 
-// within reports whether the rows put aside are within the budget: the operator's, where one
-// was given, else the spec's. Those that an operator has accepted do not count, and neither
-// do the rows read until then. A share is one of all rows that the job will read, or, where it has no end, of the
-// recent ones: what went wrong a year ago is no reason to stop, and neither is it one to go on.
-func (c *Core) within() bool {
+// withinBudget reports whether the bad rows are within the budget: the operator's if there is one, and otherwise the
+// spec's. Bad rows that an operator has accepted do not count, nor do the rows read until then. In a bounded job, a
+// share refers to all rows that the job will read. In an unbounded job it refers to the recent rows, so that the
+// distant past neither pauses the job nor hides a new problem.
+func (c *Core) withinBudget() bool {
 	budget, p := c.cfg.MaxBadRows, c.asg.Pardon
 	if !p.MaxBadRows.IsZero() {
 		budget = p.MaxBadRows
 	}
-	bad, read := c.aside.bad-p.Bad, c.aside.read-p.Read
+	bad, read := c.badCounts.bad-p.Bad, c.badCounts.read-p.Read
 	if budget.Fraction > 0 {
 		if c.cfg.End != nil {
 			read = max(read, c.cfg.Rows-p.Read)
 		} else if since := c.since(); since.read > p.Read {
-			bad, read = c.aside.bad-since.bad, c.aside.read-since.read
+			bad, read = c.badCounts.bad-since.bad, c.badCounts.read-since.read
 		}
 	}
 	return budget.Allows(bad, read)
 }
 
-// since is the count from which on a job without an end is judged: 0 until it has read enough.
+// since returns the counts at the start of an unbounded job's recent rows. They are zero until the job has read
+// recentRows rows.
 func (c *Core) since() mark {
-	if m := c.aside.marks; len(m) > 0 && c.aside.read-m[0].read >= recentRows {
+	if m := c.badCounts.marks; len(m) > 0 && c.badCounts.read-m[0].read >= recentRows {
 		return m[0]
 	}
 	return mark{}
 }
 
-// spent pauses the job when the snapshot just committed shows that its budget is spent.
-func (c *Core) spent(ev *Event) bool {
-	c.counted(ev)
-	if c.paused || c.ending != "" || c.within() {
+// pauseIfOverBudget pauses the job if the snapshot just committed exceeds the budget of bad rows, and reports whether
+// it did.
+func (c *Core) pauseIfOverBudget(ev *Event) bool {
+	c.recordCounts(ev)
+	if c.paused || c.ending != "" || c.withinBudget() {
 		return false
 	}
 	c.paused = true
@@ -87,8 +90,8 @@ func (c *Core) spent(ev *Event) bool {
 	return true
 }
 
-// resume lets a paused job go on. Rows put aside beyond the budget so far are accepted, and a
-// new budget, if one is given, counts from here.
+// resume continues a paused job. Bad rows that exceed the budget so far are accepted. A new budget, if the event has
+// one, applies from here on.
 func (c *Core) resume(ev *Event) {
 	if !c.paused && ev.MaxBadRows.IsZero() {
 		return

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// bounded is a core that runs a job of one partition with rows up to end.
+// bounded returns the core of a bounded job with one partition of end rows.
 func bounded(t *testing.T, end int64, budget tidemill.BadBudget) (c *Core, step func(Event) []Effect) {
 	t.Helper()
 	c = New(Config{Batch: 10, Every: 10, Partitions: 1, Shards: 1, End: tidemill.Cut{end}, MaxBadRows: budget})
@@ -28,7 +28,7 @@ func bounded(t *testing.T, end int64, budget tidemill.BadBudget) (c *Core, step 
 	return c, step
 }
 
-// cut carries a snapshot that was taken through to its commit.
+// cut sends the events that complete and commit a requested snapshot.
 func cut(t *testing.T, c *Core, step func(Event) []Effect, number, next, bad int64) {
 	t.Helper()
 	a := c.Assignment()
@@ -37,8 +37,8 @@ func cut(t *testing.T, c *Core, step func(Event) []Effect, number, next, bad int
 	step(Event{Kind: Committed, Number: number, Bad: bad, Read: next, Reason: "too many"})
 }
 
-// The budget pauses a job once; what is accepted does not count again, and a new budget counts
-// from there. A bounded job that spends it at its end does not end before somebody has looked.
+// Exceeding the budget pauses a job once. Accepted bad rows do not count again, and a new budget applies from the
+// resume on. A bounded job that exceeds its budget at the end does not finish until an operator resumes it.
 func TestBudget(t *testing.T) {
 	c, step := bounded(t, 50, tidemill.BadBudget{Rows: 2})
 	state := func(want string) {
@@ -78,7 +78,8 @@ func TestBudget(t *testing.T) {
 	state(tidemill.JobFinished)
 }
 
-// A bounded job that is paused while its last rows are under way stays so, whoever paused it, until it is resumed.
+// A bounded job that is paused while its last rows are in training stays paused until it is resumed, whatever caused
+// the pause.
 func TestPausedAtTheEnd(t *testing.T) {
 	c, step := bounded(t, 20, tidemill.BadBudget{Rows: 2})
 	cut(t, c, step, 1, 10, 0)
@@ -94,27 +95,27 @@ func TestPausedAtTheEnd(t *testing.T) {
 	}
 }
 
-// An operator's word that comes before a new trainer knows what there is to accept counts too.
+// A resume accepts the bad rows even if it arrives before a new trainer has read their number.
 func TestAcceptedBeforeRecovery(t *testing.T) {
 	c := New(Config{Batch: 10, Partitions: 1, Shards: 1, MaxBadRows: tidemill.BadBudget{Rows: 2}})
 	c.Step(&Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", State: tidemill.JobPaused, Cut: tidemill.Cut{0}}})
 	c.Step(&Event{Kind: Resume})
 	c.Step(&Event{Kind: Recovered, Number: 5, Assignment: tidemill.Assignment{Snapshot: 3, Cut: tidemill.Cut{50}}, Bad: 7, Read: 50})
-	if a := c.Assignment(); a.Pardon.Bad != 7 || a.State != tidemill.JobRunning || !c.within() {
+	if a := c.Assignment(); a.Pardon.Bad != 7 || a.State != tidemill.JobRunning || !c.withinBudget() {
 		t.Errorf("%s, accepted: %+v", a.State, a.Pardon)
 	}
 }
 
-// A trainer that takes over knows what its predecessor's snapshots count and what was accepted.
+// A trainer that takes over a job restores the number of bad rows and the number that were accepted.
 func TestBudgetAfterTakeover(t *testing.T) {
 	c := New(Config{Batch: 10, Partitions: 1, Shards: 1, MaxBadRows: tidemill.BadBudget{Rows: 2}})
 	c.Step(&Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", State: tidemill.JobPaused, Cut: tidemill.Cut{0}, Pardon: tidemill.Pardon{Bad: 4}}})
 	c.Step(&Event{Kind: Recovered, Number: 5, Assignment: tidemill.Assignment{Snapshot: 3, Cut: tidemill.Cut{50}}, Bad: 7, Read: 50})
-	if c.within() {
+	if c.withinBudget() {
 		t.Error("three rows are within a budget of two")
 	}
 	c.Step(&Event{Kind: Resume})
-	if p := c.Assignment().Pardon; p.Bad != 7 || p.Read != 50 || !c.within() {
+	if p := c.Assignment().Pardon; p.Bad != 7 || p.Read != 50 || !c.withinBudget() {
 		t.Errorf("accepted: %+v", p)
 	}
 }

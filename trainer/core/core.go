@@ -9,47 +9,46 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Core is the protocol of one job at its leading trainer: who owns what, which batches make
-// up each round, when a cut is taken, and when everything goes back to one. It is a step
-// function (state, event) → (state, effects) without I/O, clock or goroutine; the simulator
-// and the runner use the same one.
+// Core is the leading trainer's protocol for one job. It decides the owners of partitions and shards, the batches of
+// each round, when a snapshot is taken, and when the job rewinds. It is a step function, (state, event) → (state,
+// effects), without I/O, clock or goroutine. The simulator and the trainer run the same Core.
 type Core struct {
 	cfg Config
 
 	phase   phase
-	asg     tidemill.Assignment // as last written, or being written
-	writing bool                // an assignment is on its way to the records
-	dirty   bool                // another one is needed after it
+	asg     tidemill.Assignment // the job's record as last written, or as being written
+	writing bool                // a write of the assignment is in progress
+	dirty   bool                // the assignment has changed since the current write began, so another write is needed
 
-	all     roster          // alive and staying
-	workers map[string]int  // of them those who offer the job's numeric profile, with slots
-	ps      []string        // likewise, sorted
-	leaving map[string]bool // alive, and not to own anything for longer than need be
-	psIDs   []string        // those that own shards
-	routes  uint64          // the assignment's, as the parts have it
-	plan    plan            // what changes while training goes on
+	all     roster          // members that are alive and not leaving
+	workers map[string]int  // slots of the workers in all that offer the job's numeric profile, by ID
+	ps      []string        // parameter servers in all that suit the job's numeric profile, sorted
+	leaving map[string]bool // members that are alive but about to leave, whose work moves to others
+	psIDs   []string        // parameter servers that own shards
+	routes  uint64          // the version of the shard map (Assignment.Routes) under which parts have joined
+	plan    plan            // changes to make without a rewind
 
-	parts   []part // the lanes, if any, and then the partitions that are read directly (order.Parts)
-	log     merged
-	partsOf uint64 // the generation that parts are of
-	round   int64  // next round to grant
-	rows    int64  // granted since the last cut
-	tail    tidemill.Rounds
-	sched   tidemill.Rounds // since the last cut: becomes the manifest's schedule; staleness 0 only
-	number  int64           // next number in the snapshot chain
-	base    int64           // last committed snapshot; 0: none
-	renew   bool            // the next snapshot is written whole, on top of none
-	whole   int64           // the last one of which that was asked; 0: none
-	aside   aside           // rows put aside, as last committed
-	wanted  bool            // a cut was asked for
-	bar     *barrier
-	paused  bool
-	resting bool // nothing is granted after the next cut
-	deposed bool
-	deltas  deltas
-	backlog backlog
-	ending  string // terminal state to reach after a cut that holds until
-	until   tidemill.Cut
+	parts     []part // the lanes, if any, and then the partitions that are read directly (order.Parts)
+	log       merged
+	partsOf   uint64 // the generation to which parts belongs
+	round     int64  // next round to grant
+	rows      int64  // number of rows granted since the last cut
+	tail      tidemill.Rounds
+	sched     tidemill.Rounds // runs granted since the last cut, which become the manifest's schedule; only at staleness 0
+	number    int64           // next number in the snapshot chain
+	base      int64           // number of the last committed snapshot; 0 if there is none
+	renew     bool            // the next snapshot is written whole, not incrementally
+	whole     int64           // the last snapshot that was written whole because of damage; 0 if there is none
+	badCounts badCounts       // counts of bad rows as of the last committed snapshot
+	wanted    bool            // a cut has been requested
+	bar       *barrier
+	paused    bool
+	resting   bool // no work is granted after the next cut
+	deposed   bool
+	deltas    deltas
+	backlog   backlog
+	ending    string // terminal state to enter after a snapshot that covers the cut until; empty if no end was requested
+	until     tidemill.Cut
 
 	out []Effect
 }
@@ -57,54 +56,56 @@ type Core struct {
 type phase uint8
 
 const (
-	phaseIdle      phase = iota // not leading
+	phaseIdle      phase = iota // this trainer does not lead the job yet
 	phaseFencing                // a fence record is being appended
 	phaseAssigning              // waiting for members, or for the record to be written
 	phaseRunning
 	phaseOver
 )
 
-// Config is what the core needs to know of a job.
+// Config holds the settings of a job that the core needs.
 type Config struct {
-	// Job is the job's name. It chooses the owners where there are more members than partitions or shards; "": members' names do.
+	// Job is the job's name. It seeds the choice of owners if there are more members than partitions or shards. If it
+	// is empty, the members' names decide.
 	Job        string
 	Staleness  int
 	Batch      int64
-	Window     int64   // rows granted ahead of what is acknowledged, at least two batches
-	Every      int64   // rows between cuts; 0: only when asked
-	Proofs     []int64 // sums of the offsets at which there is a cut in any case, ascending
+	Window     int64   // maximum number of granted rows that are not acknowledged yet; at least two batches
+	Every      int64   // rows between cuts; with 0, cuts are taken only on request
+	Proofs     []int64 // sums of the offsets at which a cut is always taken, ascending
 	Proof      int64   // Deprecated: Use Proofs, to which New adds this sum.
 	Partitions int     // the number of partitions, also in a job with lanes
 	Shards     int
-	End        tidemill.Cut       // of a bounded job; nil otherwise
-	MaxBadRows tidemill.BadBudget // beyond it the job pauses
-	Rows       int64              // that a job with an End reads
-	// CutBacklogs adds cuts whenever the job is behind its stream, once it has trained the rows that existed at submit. Existing is the
-	// sum of the offsets at which those end.
+	End        tidemill.Cut       // the cut at which a bounded job ends; nil for an unbounded job
+	MaxBadRows tidemill.BadBudget // the job pauses when its bad rows exceed this budget
+	Rows       int64              // total number of rows that a bounded job reads
+	// CutBacklogs adds cuts whenever the job is behind its stream, once it has trained the initial backlog. Existing is
+	// the sum of the offsets at which that backlog ends.
 	CutBacklogs bool
 	Existing    int64
-	// Dense is the number of dense parameters by shard, which the servers share as evenly as they can; nil: there are none.
+	// Dense is the number of dense parameters in each shard, or nil if there are none. Placement spreads them evenly
+	// over the servers.
 	Dense []int
 	// OneNode gives the job one parameter server and one worker, in the same process if possible.
 	OneNode bool
 }
 
-// part is one partition as the trainer sees it.
+// part is the trainer's state of one lane or directly read partition.
 type part struct {
 	owner  tidemill.Owner
 	joined bool  // the owner has fenced its predecessor
-	next   int64 // granted below
-	acked  int64 // on every ps below
+	next   int64 // rows before this offset are granted
+	acked  int64 // rows before this offset have reached every parameter server
 	offers []wire.Offer
-	atEnd  bool  // no row beyond next, as last heard
-	issued int64 // batches granted and acknowledged in this generation (staleness n)
+	atEnd  bool  // the last report said that the log has no further rows
+	issued int64 // issued and done count the batches granted and acknowledged in this generation, for the staleness bound
 	done   int64
 }
 
 type barrier struct {
 	number  int64
-	cut     tidemill.Cut // by parts
-	offsets tidemill.Cut // by the job's partitions
+	cut     tidemill.Cut // the snapshot's cut, indexed by part
+	offsets tidemill.Cut // the same cut, indexed by the job's partitions
 	order   order.Span
 	round   int64
 	marked  map[string]bool
@@ -113,69 +114,71 @@ type barrier struct {
 	commits bool
 }
 
-// EventKind says what happened.
+// EventKind identifies the kind of an Event.
 type EventKind uint8
 
-// Events.
+// Kinds of event. Each comment names the fields of Event that the kind uses.
 const (
-	// Lead: this trainer leads the job and has read its record (Assignment; a zero one means
-	// a new job whose Assignment carries spec, schema, cut and identity).
+	// Lead means that this trainer leads the job and has read its record, Assignment. For a new job, the record has
+	// only the spec, schema, cut and identity.
 	Lead EventKind = iota + 1
-	// Recovered: the fence record is appended; Number is the next free number, and
-	// Assignment's Snapshot, Cut, Lanes, Round, Examples and Generation say where to go back to and
-	// the largest generation found anywhere; Bad and Read as in Committed. Its Spec, if it has
-	// classes, replaces the job's.
+	// Recovered means that the fence record has been appended. Number is the next free number in the chain.
+	// Assignment's Snapshot, Cut, Lanes, Round and Examples give the state to rewind to, and its Generation is the
+	// highest one found. If its Spec has classes, it replaces the job's spec. Bad and Read are as in Committed.
 	Recovered
-	// Members: who holds a session lease now: Workers (with slots), PS, and those of either
-	// that are Leaving.
+	// Members lists the processes that hold a session lease: Workers (with their slots), PS, and those that are
+	// Leaving.
 	Members
-	// Assigned: the record was written. NotAssigned: somebody else wrote it; this trainer no
-	// longer leads.
+	// Assigned means that the job's record was written. NotAssigned means that another process wrote it, so this
+	// trainer no longer leads the job.
 	Assigned
 	NotAssigned
-	// wire.Report from a worker about Partition.
+	// ReportIn carries a worker's Report on one partition.
 	ReportIn
-	// Marked, Written: ps Member has captured, or written, snapshot Number.
+	// Marked means that the parameter server Member has captured snapshot Number, and Written that it has stored its
+	// part.
 	Marked
 	Written
-	// Committed: the manifest of Number is in the chain; it counts Bad rows put aside of Read
-	// rows, and Reason is why the job pauses if those are too many. Beaten: its number was taken.
+	// Committed means that the manifest of snapshot Number is in the chain. It counts Bad bad rows among Read rows, and
+	// Reason is the message to use if the job pauses because of them. Beaten means that the manifest's number was
+	// already taken.
 	Committed
 	Beaten
-	// Lost: ps Member could not take part in snapshot Number.
+	// Lost means that the parameter server Member could not take part in snapshot Number.
 	Lost
-	// Due asks for a cut now.
+	// Due requests a cut now.
 	Due
-	// Pause, Resume (with MaxBadRows, a new budget, or zero), Stop (with Final, a terminal state).
+	// Pause, Resume and Stop are an operator's orders. Resume may have a new budget in MaxBadRows. Stop has the
+	// terminal state in Final.
 	Pause
 	Resume
 	Stop
-	// Grow adds partitions that read Origins to the job. One that the job reads already is
-	// ignored, but for a later End, so the event may be repeated; until an assignment lists it, it
-	// should be.
+	// Grow adds partitions that read Origins to the job. An origin that the job already reads is ignored, except for a
+	// later End. The sender should repeat the event until an assignment lists the origins.
 	Grow
-	// Copied: move Number's shard is copied to its new owner; Settled: the new owner holds it
-	// whole; Unmoved: it failed.
+	// Copied means that the shard of move Number has been copied to its new owner. Settled means that the new owner
+	// also has its last changes. Unmoved means that the move has failed.
 	Copied
 	Settled
 	Unmoved
-	// Loaded: what each shard is asked for, Loads by shard in rows per second, under the map Routes.
+	// Loaded reports the shards' Loads in rows per second, measured under the shard map Routes.
 	Loaded
-	// Rest asks for a cut after which nothing is granted any more: this trainer is about to go.
+	// Rest requests a last cut, after which no work is granted, because this trainer is about to stop.
 	Rest
-	// DeltaDue asks for a delta as soon as something was granted since the last. DeltaFrozen: all servers have captured delta Number;
-	// DeltaTaken: and given it; DeltaMissed: one has not.
+	// DeltaDue requests a delta as soon as rows have been granted since the last one. DeltaFrozen means that all
+	// servers have captured delta Number, and DeltaTaken that all have delivered it. DeltaMissed means that a server
+	// has failed to.
 	DeltaDue
 	DeltaFrozen
 	DeltaTaken
 	DeltaMissed
-	// Damaged: what is stored of snapshot Number is. The next one is written whole, and soon.
+	// Damaged means that the files of snapshot Number are damaged. The next snapshot is taken soon, and written whole.
 	Damaged
-	// Ordered: sequencer Number has given a rank to the offsets of Picks. Ranks below Due no longer wait for a full round.
-	// CaughtUp: the topic has no further rows.
+	// Ordered means that sequencer Number has assigned ranks to the offsets in Picks. Ranks below Due no longer wait
+	// for a full round. CaughtUp is true if the topic has no further rows.
 	Ordered
-	// Repeat: snapshot Number is not committed, because its rows have to be trained with more classes. The job rewinds, and takes a cut
-	// at the same place again.
+	// Repeat means that snapshot Number is not committed, because its rows must be trained with more classes. The job
+	// rewinds, and takes a cut at the same position again.
 	Repeat
 )
 
@@ -187,16 +190,16 @@ type Event struct {
 	Member     string
 	Workers    map[string]int
 	PS         []string
-	Profiles   map[string][]string // Members: numeric profiles that each offers, the fastest first
-	Leaving    map[string]bool     // Members: alive, in neither list, and about to go
+	Profiles   map[string][]string // for Members: the numeric profiles that each member offers, fastest first
+	Leaving    map[string]bool     // for Members: live members that are about to leave; they are in neither Workers nor PS
 	Origins    []tidemill.Origin
 	Report     wire.Report
 	Final      string
-	Reason     string // Committed, Pause, Stop: why, for people
+	Reason     string // for Committed, Pause and Stop: the reason to show to users
 	Bad, Read  int64
-	NoExamples string // Committed: why a bounded job fails if it ends with this snapshot; "" if it does not
+	NoExamples string // for Committed: the reason why a bounded job fails if it ends with this snapshot; empty if it succeeds
 	MaxBadRows tidemill.BadBudget
-	Written    *wire.Written // Written: kept by the runner
+	Written    *wire.Written // for Written: the server's result, which only the caller of Step uses
 	Routes     uint64
 	Loads      []int64
 	Picks      order.Picks
@@ -204,35 +207,36 @@ type Event struct {
 	CaughtUp   bool
 }
 
-// EffectKind says what the runner has to do.
+// EffectKind identifies the action that the caller of Step must carry out.
 type EffectKind uint8
 
-// Effects.
+// Kinds of effect. Each comment names the fields of Effect that the kind uses, and the events that report its result.
 const (
 	// AppendFence appends a fence record, then reports Recovered.
 	AppendFence EffectKind = iota + 1
 	// WriteAssignment writes the record by compare-and-set, then reports Assigned or
 	// NotAssigned.
 	WriteAssignment
-	// Grant sends Run (empty: nothing new) to Member for Partition, with Next, below which
-	// everything is granted.
+	// Grant sends Run to Member for Partition. Run is empty if there is no new work. All rows before Next are granted.
 	Grant
-	// TakeSnapshot asks every ps of PS for snapshot Number at Cut, after Round; Base was
-	// committed last, and 0 has everything written anew.
+	// TakeSnapshot asks every server in PS for snapshot Number at Cut, after Round. Base is the last committed
+	// snapshot, or 0 if the snapshot must be written whole.
 	TakeSnapshot
 	// Commit writes the manifest of Number, then reports Committed or Beaten.
 	Commit
-	// Depose stops leading: somebody else does.
+	// Depose stops the run, because another trainer leads the job.
 	Depose
-	// CopyShard asks ps Member to copy Shard from its owner, then reports Copied or Unmoved for
-	// Number. SettleShard asks it for the rest, after Round and at Cut, then reports Settled or
-	// Unmoved; nothing is granted meanwhile, so it is given up soon rather than late.
+	// CopyShard asks the server Member to copy Shard from its owner, then reports Copied or Unmoved for move Number.
+	// SettleShard asks it to fetch the shard's last changes, after Round and at Cut, then reports Settled or Unmoved.
+	// No work is granted during SettleShard, so it should have a short timeout.
 	CopyShard
 	SettleShard
-	// TakeDelta asks every ps of PS for delta Number: what has changed up to Cut, after Round, since delta Base or, where that is 0,
-	// snapshot Since. Either stands at From. Then it reports DeltaFrozen, and DeltaTaken or DeltaMissed.
+	// TakeDelta asks every server in PS for delta Number: the changes up to Cut, after Round. They are relative to
+	// delta Base or, if that is 0, to snapshot Since; From is the cut of either. It reports DeltaFrozen, and then
+	// DeltaTaken or DeltaMissed.
 	TakeDelta
-	// Sequence replaces the job's sequencer by number Number, which begins at rank Next and at Cut of the topic, and reports Ordered.
+	// Sequence replaces the job's sequencer with sequencer Number, which starts at rank Next and at Cut of the topic,
+	// and reports Ordered.
 	Sequence
 )
 
@@ -253,9 +257,11 @@ type Effect struct {
 	PS         []string
 	Schedule   tidemill.Rounds
 	Shard      int
-	// Cut and From are by parts. Offsets, in Commit and TakeDelta, and FromOffsets are the same cuts by the job's partitions.
+	// Cut and From are indexed by part. Offsets (in Commit and TakeDelta) and FromOffsets are the same cuts, indexed by
+	// the job's partitions.
 	Offsets, FromOffsets tidemill.Cut
-	// Order is the ranks of Run in a Grant to a lane, with Floor as in wire.Grant. In Commit it is the ranks since the last cut.
+	// Order holds the ranks of Run in a Grant to a lane, with Floor as in wire.Grant. In a Commit it holds the ranks
+	// since the previous cut.
 	Order order.Span
 	Floor int64
 }
@@ -270,7 +276,7 @@ func New(cfg Config) *Core {
 	return &Core{cfg: cfg, workers: map[string]int{}}
 }
 
-// Config returns what the core was made of.
+// Config returns the core's configuration.
 func (c *Core) Config() Config { return c.cfg }
 
 // Assignment returns the newest assignment this core wrote or is writing.
@@ -279,10 +285,10 @@ func (c *Core) Assignment() tidemill.Assignment { return c.asg }
 // RowsSinceCut returns the number of rows that were granted since the last snapshot began.
 func (c *Core) RowsSinceCut() int64 { return c.rows }
 
-// Over reports whether the job has ended, and its record says so.
+// Over reports whether the job has ended and its final state has been written to its record.
 func (c *Core) Over() bool { return c.phase == phaseOver && !c.deposed }
 
-// Deposed reports whether somebody else leads.
+// Deposed reports whether another trainer has taken over the job.
 func (c *Core) Deposed() bool { return c.deposed }
 
 // Step applies an event. The returned effects are valid until the next Step.
@@ -292,7 +298,7 @@ func (c *Core) Step(ev *Event) []Effect {
 		return nil
 	}
 	if tidemill.JobOver(c.asg.State) && (ev.Kind == Pause || ev.Kind == Resume || ev.Kind == Stop) {
-		return nil // its end is already on its way to the record
+		return nil // the job's final state is already being written
 	}
 	switch ev.Kind {
 	case Lead:
@@ -316,7 +322,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case NotAssigned:
 		c.depose()
 	case Beaten:
-		// A number taken after our own rewind was taken by our own fence record.
+		// After a rewind there is no barrier, and the number was taken by this trainer's own fence record.
 		if c.bar != nil && c.bar.number == ev.Number {
 			c.depose()
 		}
@@ -371,7 +377,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Grow:
 		c.plan.grow = append(c.plan.grow, ev.Origins...)
 	}
-	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // else the generation still waits for members
+	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // otherwise the generation is still waiting for members
 		c.schedule()
 		c.takeDelta()
 	}
@@ -385,8 +391,8 @@ func (c *Core) depose() {
 
 func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
 
-// rewind gives up everything after the last committed cut. The fence record makes sure that
-// no commit of ours or of a predecessor can still come in after we have looked which it is.
+// rewind discards all training after the last committed snapshot. The fence record ensures that no commit of this
+// trainer or a predecessor can succeed after that snapshot has been determined.
 func (c *Core) rewind() {
 	if c.phase == phaseFencing {
 		return
@@ -407,11 +413,11 @@ func (c *Core) recovered(ev *Event) {
 	if len(r.Spec.Label.Classes) > 0 {
 		c.asg.Spec = r.Spec
 	}
-	c.counted(ev)
+	c.recordCounts(ev)
 	c.asg.Generation = max(c.asg.Generation, r.Generation) + 1
 	n := c.partitions()
 	c.asg.Snapshot, c.asg.Cut, c.asg.Round, c.asg.Examples = r.Snapshot, r.Cut.Clone(), r.Round, r.Examples
-	for p := len(c.asg.Cut); p < n; p++ { // those that joined after the cut begin again
+	for p := len(c.asg.Cut); p < n; p++ { // partitions that joined after the cut restart at their first offset
 		c.asg.Cut = append(c.asg.Cut, c.asg.Origin(p).First)
 	}
 	if c.asg.Lanes = r.Lanes.Clone(); len(r.Lanes) == 0 {
@@ -421,7 +427,7 @@ func (c *Core) recovered(ev *Event) {
 	c.deltas.begins(r.Snapshot, order.Start(&c.asg), c.asg.Cut)
 	c.round = r.Round + 1
 	c.phase = phaseAssigning
-	// Shards may only move when everything is restored anyway.
+	// All shards are restored from the snapshot, so they can be placed anew at no cost.
 	c.asg.Shards = nil
 	c.asg.Partitions = make([]tidemill.Owner, min(len(c.asg.Partitions), c.count()))
 	c.place(true)
@@ -437,7 +443,7 @@ func (c *Core) members(ev *Event) {
 	case phaseIdle, phaseFencing, phaseOver:
 		return
 	}
-	if c.outgrown() {
+	if c.profileUnavailable() {
 		c.rewind()
 		return
 	}
@@ -453,7 +459,7 @@ func (c *Core) members(ev *Event) {
 	c.place(false)
 }
 
-// works reports whether a worker is alive, leaving or not.
+// works reports whether a worker is alive, even if it is leaving.
 func (c *Core) works(id string) bool {
 	_, ok := c.workers[id]
 	return ok || c.leaving[id]
@@ -462,7 +468,7 @@ func (c *Core) works(id string) bool {
 // partitions returns how many partitions the job has.
 func (c *Core) partitions() int { return max(c.cfg.Partitions, len(c.asg.Origins), len(c.asg.Cut)) }
 
-// count returns how many parts the job has.
+// count returns the number of the job's parts: its lanes and its directly read partitions.
 func (c *Core) count() int {
 	if c.lanes() == 0 {
 		return c.partitions()
@@ -487,16 +493,15 @@ func (c *Core) partitionOf(part int) int {
 	return order.PartsOf(&c.asg).Partition(part)
 }
 
-// place gives what nobody alive owns to somebody; when everything is restored anyway (fresh)
-// it gives out everything anew. What a living member owns and another should have moves at a
-// quiet point.
+// place assigns the shards and partitions that have no live owner. If fresh is true, the job is being restored, and all
+// are assigned anew. Partitions that should move between live workers do so later, at a quiet point.
 func (c *Core) place(fresh bool) {
 	a := &c.asg
 	if a.Shards == nil {
 		c.pin()
 	}
 	if len(c.workers) == 0 || a.Shards == nil && len(c.ps) == 0 {
-		c.parked()
+		c.unassignDead()
 		return
 	}
 	changed := fresh
@@ -529,9 +534,9 @@ func (c *Core) place(fresh bool) {
 	}
 }
 
-// parked gives partitions of dead workers to nobody, so that a returning worker of the same
-// name starts with a new epoch.
-func (c *Core) parked() {
+// unassignDead removes dead workers as owners of partitions, so that a returning worker with the same name gets a new
+// epoch.
+func (c *Core) unassignDead() {
 	for i, o := range c.asg.Partitions {
 		if o.Member != "" && !c.works(o.Member) {
 			c.asg.Partitions[i] = tidemill.Owner{}
@@ -542,7 +547,7 @@ func (c *Core) parked() {
 	}
 }
 
-// write sends the assignment to the records, or again once the one on its way has arrived.
+// write emits a write of the assignment. If one is in progress, the new write follows when that has finished.
 func (c *Core) write() {
 	if c.writing {
 		c.dirty = true
@@ -553,7 +558,7 @@ func (c *Core) write() {
 	if c.asg.State == "" || c.asg.State == tidemill.JobSubmitted || c.asg.State == tidemill.JobValidating {
 		c.asg.State = tidemill.JobRunning
 	}
-	// Epochs handed out since the last write are this write's number.
+	// Owners that were assigned since the last write get this write's Seq as their epoch.
 	for _, owners := range [][]tidemill.Owner{c.asg.Partitions, c.asg.Shards} {
 		for i := range owners {
 			owners[i].Epoch = min(owners[i].Epoch, c.asg.Seq)
@@ -567,8 +572,8 @@ func (c *Core) write() {
 	c.emit(Effect{Kind: WriteAssignment, Assignment: a})
 }
 
-// adopt makes parts agree with the assignment: a new generation starts from its cut, a new
-// owner has to join.
+// adopt updates parts from the assignment. A new generation starts from its cut, and a new owner must join before it
+// gets work.
 func (c *Core) adopt() {
 	if c.partsOf != c.asg.Generation {
 		c.partsOf = c.asg.Generation
@@ -583,7 +588,7 @@ func (c *Core) adopt() {
 		c.parts = append(c.parts, part{next: from, acked: from})
 	}
 	if r := c.asg.Routes(); r != c.routes {
-		// Shards have changed hands: everybody has to join anew at those that own them now.
+		// Shards have changed owners, so every part must join again at the new servers.
 		c.routes = r
 		c.deltas.base = 0
 		for p := range c.parts {
@@ -615,7 +620,7 @@ func (c *Core) stop(final string) {
 }
 
 func (c *Core) report(r *wire.Report) {
-	if tidemill.JobOver(c.asg.State) { // and only its record is still being written
+	if tidemill.JobOver(c.asg.State) { // the job has ended, and only its record is still being written
 		return
 	}
 	if r.Generation != c.asg.Generation || r.Partition < 0 || r.Partition >= len(c.parts) || c.phase == phaseFencing {
@@ -634,7 +639,7 @@ func (c *Core) report(r *wire.Report) {
 		c.rewind()
 		return
 	case r.Joined:
-		// Also from an owner that was cut off from us: what it was granted may be lost.
+		// An owner that was disconnected joins again too, because it may have lost its grants.
 		if !p.joined {
 			p.joined, p.offers, p.atEnd = true, nil, false
 		}
@@ -652,7 +657,7 @@ func (c *Core) report(r *wire.Report) {
 		known = o.First + o.Step*o.Count
 	}
 	for _, o := range r.Offers {
-		// A repeated report offers again what is known; take what is new.
+		// A repeated report repeats known offers, so keep only the new batches.
 		if o.Step <= 0 || o.Count <= 0 {
 			continue
 		}
@@ -670,7 +675,7 @@ func (c *Core) report(r *wire.Report) {
 		p.offers = append(p.offers, o)
 		known += o.Step * o.Count
 	}
-	// The end counts only if it was seen from where the trainer stands now.
+	// The end of the log counts only if it matches the offers that the trainer has.
 	p.atEnd = r.AtEnd && r.End == known
 }
 
@@ -680,7 +685,7 @@ func (c *Core) ack(p *part, below int64) {
 	}
 }
 
-// String tells a person where the core stands.
+// String describes the core's state, for debugging.
 func (c *Core) String() string {
 	parts := ""
 	for p := range c.parts {

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// After one that is damaged a snapshot is written on top of none, and those that follow are written
-// on top of that. It does not wait for rows, but where it is damaged too its successor does.
+// After a damaged snapshot the next one is written whole, and later ones build on it. It does not wait for new rows,
+// but if it is damaged too, its successor does.
 func TestDamagedSnapshotsAreWrittenAnew(t *testing.T) {
 	c, step := bounded(t, 100, tidemill.BadBudget{})
 	bases := map[int64]int64{}

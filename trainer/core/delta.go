@@ -6,34 +6,36 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is the part of Core that has parameter servers say what has changed, for the versions that serve. At staleness 0 nothing waits
-// for that: the cut is that of the last round granted, and granting goes on. A server that is past the cut when it is asked refuses, and the
-// next delta begins at the last snapshot. At other staleness nothing is granted until all servers have captured their state.
+// This file is the part of Core that requests deltas from the parameter servers, for live updates. At staleness 0
+// training does not wait for a delta: its cut is that of the last granted round, and granting continues. A server that
+// is already past the cut refuses, and the next delta then starts at the last snapshot. At any other staleness, no work
+// is granted until all servers have captured their state.
 
-// deltas is how far what serves was told of changes in this generation.
+// deltas is the state of the live updates in this generation.
 type deltas struct {
-	due    bool         // one was asked for
-	number int64        // of the last one
-	base   int64        // the last one, if all servers have given it under the present map of shards; else 0
-	cut    tidemill.Cut // of base
-	open   bool         // number is on its way
-	holds  bool         // and nothing is granted until it is captured
-	// since is the last snapshot that was asked for, and from its cut; 0: there is none.
+	due    bool         // a delta has been requested
+	number int64        // number of the last delta
+	base   int64        // number of the last delta if all servers delivered it under the current shard map; otherwise 0
+	cut    tidemill.Cut // the cut of delta base
+	open   bool         // the last delta is still being fetched
+	holds  bool         // no work is granted until the servers have captured the open delta
+	// since is the last requested snapshot, or 0 if there is none. from is its cut.
 	since int64
 	from  tidemill.Cut
-	// offsets and fromOffsets are cut and from by the job's partitions.
+	// offsets and fromOffsets are the fields cut and from, indexed by the job's partitions.
 	offsets, fromOffsets tidemill.Cut
 }
 
-// begins notes where the state of a generation, or the next snapshot, stands.
+// begins records the snapshot from which deltas can start: the one that the generation restored, or one that has just
+// been requested.
 func (d *deltas) begins(snapshot int64, cut, offsets tidemill.Cut) {
 	d.since, d.from, d.fromOffsets = snapshot, cut.Clone(), offsets.Clone()
 }
 
-// emptyTries bounds the attempts at a first delta while nothing is granted.
+// emptyTries bounds the attempts at a generation's first delta while no rows are granted.
 const emptyTries = 3
 
-// takeDelta asks for a delta if one is due and something was granted since the last.
+// takeDelta requests a delta if one is due and rows have been granted since the last one.
 func (c *Core) takeDelta() {
 	d := &c.deltas
 	if !d.due || d.open || c.writing || d.since == 0 || len(c.psIDs) == 0 {
@@ -43,7 +45,8 @@ func (c *Core) takeDelta() {
 	if d.base != 0 {
 		from, fromOffsets = d.cut, d.offsets
 	}
-	// The first delta of a generation is taken even if it is empty: it tells the judge of a snapshot that is newer than the serving version.
+	// The first delta of a generation is taken even if it is empty, because it informs the judge of a snapshot that is
+	// newer than the serving version.
 	if slices.Equal(cut, from) && (d.base != 0 || d.number >= emptyTries) {
 		return
 	}
@@ -56,7 +59,7 @@ func (c *Core) takeDelta() {
 	})
 }
 
-// deltaOver takes the news of a delta.
+// deltaOver handles the events that report a delta's progress.
 func (c *Core) deltaOver(ev *Event) {
 	d := &c.deltas
 	if !d.open || ev.Number != d.number {

@@ -7,12 +7,12 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A job that is to finish, and goes back to its last cut before its last snapshot is committed, trains again
-// what it had been granted by then; unless it is paused.
+// If a job is ordered to finish and rewinds before its last snapshot is committed, it trains the rows granted up to the
+// order again, unless it is paused.
 func TestFinishOutlastsARewind(t *testing.T) {
 	for _, paused := range []bool{false, true} {
 		c, step := bounded(t, 1000, tidemill.BadBudget{})
-		cut(t, c, step, 1, 10, 0) // after which [10, 20) is granted
+		cut(t, c, step, 1, 10, 0) // after this cut, rows [10, 20) are granted
 		if paused {
 			step(Event{Kind: Pause})
 		}
@@ -43,7 +43,7 @@ func TestFinishOutlastsARewind(t *testing.T) {
 // A worker's fault that arrives while the record of a finished job is being written changes nothing.
 func TestFinishedStaysFinished(t *testing.T) {
 	c := New(Config{Batch: 10, Every: 10, Partitions: 1, Shards: 1, End: tidemill.Cut{10}})
-	written := true // records arrive at once
+	written := true // writes of the record complete at once
 	step := func(ev Event) {
 		for _, e := range append([]Effect(nil), c.Step(&ev)...) {
 			if e.Kind == WriteAssignment && written {
@@ -76,7 +76,7 @@ func TestFinishedStaysFinished(t *testing.T) {
 	}
 }
 
-// A bounded job that ends without an example fails. One that is told to finish does not.
+// A bounded job that ends without having trained an example fails, unless it was ordered to finish.
 func TestEndWithoutExamples(t *testing.T) {
 	for want, told := range map[string]bool{tidemill.JobFailed: false, tidemill.JobFinished: true} {
 		c, step := bounded(t, 10, tidemill.BadBudget{})

@@ -8,16 +8,16 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// This file is the part of Core that shares the merged log of a job's topic among its lanes (PROTOCOL 34 to 36).
-// Lanes offer nothing: the core learns from the sequencer which ranks there are, and grants each round to its lanes together.
-// Every cut therefore lies at one rank, and so at one cut of the topic.
+// This file is the part of Core that divides the merged log of a job's topic among its lanes (PROTOCOL 34 to 36). Lanes
+// make no offers: the sequencer reports the available ranks, and the core grants each round to its lanes together.
+// Every cut therefore lies at one rank, which corresponds to one cut of the topic.
 
-// merged is the merged log, as far as the core needs it.
+// merged is the core's state of the merged log.
 type merged struct {
 	sequencer  int64        // number of the sequencer whose results count
-	queue      *order.Queue // ranks that were not granted yet; nil: the job has no lanes
-	due        int64        // ranks below it no longer wait for a full round
-	caughtUp   bool         // the topic has no further rows, as last heard
+	queue      *order.Queue // ranks that are not granted yet; nil if the job has no lanes
+	due        int64        // ranks below due no longer wait for a full round
+	caughtUp   bool         // the sequencer last reported that the topic has no further rows
 	first, end int64        // the ranks at which the job begins and, if it is bounded, ends
 	since      order.Span   // the ranks that were granted since the last cut
 	tail       []order.Span // the ranks of those runs in Core.tail that have lanes
@@ -33,7 +33,8 @@ const (
 // lanes returns the number of lanes; 0 if the job reads its partitions directly.
 func (c *Core) lanes() int { return len(c.asg.Lanes) }
 
-// sequence starts a new sequencer at the first rank that is not granted, whose cut of the topic is at.
+// sequence starts a new sequencer at rank, the first rank that is not granted. at is the corresponding cut of the
+// topic.
 func (c *Core) sequence(rank int64, at tidemill.Cut) {
 	m := &c.log
 	m.sequencer++
@@ -52,8 +53,8 @@ func (c *Core) beginLog() {
 	}
 }
 
-// growLog adds the partitions of the topic that have just joined the job to the merged log.
-// The lanes get new epochs, so that only workers which know these partitions take the next grants.
+// growLog adds the topic's newly joined partitions to the merged log. The lanes get new epochs, so that only workers
+// that know these partitions accept the next grants.
 func (c *Core) growLog() {
 	at, all := c.log.queue.Cut(), order.OfTopic(&c.asg, c.asg.Cut)
 	if len(all) == len(at) {
@@ -66,7 +67,7 @@ func (c *Core) growLog() {
 	}
 }
 
-// ordered takes a result of the sequencer.
+// ordered adds a result of the sequencer to the queue.
 func (c *Core) ordered(ev *Event) {
 	if m := &c.log; m.queue != nil && ev.Number == m.sequencer {
 		m.queue.Add(ev.Picks)
@@ -74,7 +75,7 @@ func (c *Core) ordered(ev *Event) {
 	}
 }
 
-// WantsOrder reports whether the core has room for further results of the sequencer.
+// WantsOrder reports whether the core can accept further results of the sequencer.
 func (c *Core) WantsOrder() bool {
 	return c.log.queue != nil && c.log.queue.Rows() < orderedAhead+order.RoundRows(&c.asg.Spec.Train)
 }
@@ -113,7 +114,7 @@ func (c *Core) grantLanesFree() bool {
 		}
 		for _, o := range q.offers {
 			run.Parts = append(run.Parts, tidemill.PartRun{Partition: lane, First: o.First, Step: o.Step})
-			run.Count, rows = min(run.Count, o.Count, c.room(q)/o.Step), rows+o.Step
+			run.Count, rows = min(run.Count, o.Count, c.grantable(q)/o.Step), rows+o.Step
 		}
 	}
 	if rows == 0 {
@@ -133,7 +134,7 @@ func (c *Core) grantLanesFree() bool {
 	return true
 }
 
-// unfinishedRounds returns the number of the lanes' rounds from the oldest one that some lane has not finished.
+// unfinishedRounds returns the number of granted rounds, counted from the oldest one that some lane has not finished.
 func (c *Core) unfinishedRounds() (n int64) {
 	for _, run := range c.tail {
 		if !c.hasLanes(&run) {
@@ -177,7 +178,7 @@ func (c *Core) grantTo(part int, run tidemill.Run, span order.Span) Effect {
 	return e
 }
 
-// cutLog returns the order since the last cut, and begins that of the next.
+// cutLog returns the order of the rows since the last cut, and starts recording the order for the next.
 func (c *Core) cutLog() order.Span {
 	m := &c.log
 	since := m.since
@@ -195,7 +196,8 @@ func (c *Core) grantedOffsets() tidemill.Cut {
 	return order.PartsOf(&c.asg).Offsets(c.granted(), c.log.queue.Cut())
 }
 
-// Trained returns a cut of the topic below which lanes need no row any more in this generation. The caller must not change it.
+// Trained returns a cut of the topic before which the lanes need no more rows in this generation. The caller must not
+// change it.
 func (c *Core) Trained() tidemill.Cut {
 	switch {
 	case c.log.queue == nil:

@@ -12,7 +12,7 @@ import (
 
 // These tests cover the cases that the simulator's small topics do not reach, and the methods that it does not call.
 
-// laneJob is the core of a job with lanes and without an end, on a topic of two partitions. All lanes have joined.
+// laneJob is the core of an unbounded job with lanes, on a topic of two partitions. All lanes have joined.
 type laneJob struct {
 	*Core
 	sequencer int64
@@ -88,7 +88,7 @@ func TestStalenessCountsRoundsThatALaneSkips(t *testing.T) {
 	}
 }
 
-// The sequencer may be only so far ahead of the grants, but always by a whole round.
+// The sequencer's lead over the grants is bounded, but always allows a whole round.
 func TestWantsOrder(t *testing.T) {
 	if c, _ := bounded(t, 10, tidemill.BadBudget{}); c.WantsOrder() {
 		t.Error("a job without lanes wants an order")
@@ -138,7 +138,7 @@ func TestOffsets(t *testing.T) {
 		{tidemill.Cut{32, 2, 7}, tidemill.Cut{10, 24, 7}},
 		{tidemill.Cut{34, 4, 9}, tidemill.Cut{13, 25, 9}},
 		{tidemill.Cut{36, 6, 9}, tidemill.Cut{17, 25, 9}},
-		{tidemill.Cut{38, 8, 9}, tidemill.Cut{17, 25, 9}}, // granted after the call
+		{tidemill.Cut{38, 8, 9}, tidemill.Cut{17, 25, 9}}, // these ranks were granted after the call of Offsets
 	} {
 		if got := offsets(tc.parts); !slices.Equal(got, tc.want) {
 			t.Errorf("the cut %v has the offsets %v, want %v", tc.parts, got, tc.want)
@@ -146,7 +146,7 @@ func TestOffsets(t *testing.T) {
 	}
 }
 
-// A job waits for its sequencer until that has caught up.
+// A job waits for its sequencer until the sequencer has caught up.
 func TestAwaitsTheSequencer(t *testing.T) {
 	j := newLaneJob(tidemill.TrainSpec{Batch: 2, Lanes: 2}, tidemill.Cut{0, 0})
 	if what := j.Awaits().What; !strings.Contains(what, "order its rows") {

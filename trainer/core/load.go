@@ -1,37 +1,36 @@
 package core
 
-// This file is the part of Core by which shards follow the load. It changes the plan alone:
-// the moves are carried out like those of placement, one live handover at a time, and until
-// members change again placement does not look at what the plan says.
+// This file is the part of Core that rebalances shards by load. It changes only the plan. The moves are carried out
+// like those of placement, one live handover at a time, and placement does not override them until the members change.
 
-// patience is how many reports of loads in a row have to find a ps overloaded before shards move.
-const patience = 5
+// overloadReports is the number of consecutive load reports that must show an overloaded server before shards move.
+const overloadReports = 5
 
-// loaded takes the news of what each shard is asked for. Loads that were measured under another map of
-// the shards, or while they are moving, say nothing about where they should be.
+// loaded handles a report of the shards' loads. It ignores loads that were measured under another shard map, or while
+// shards are moving.
 func (c *Core) loaded(ev *Event) {
 	p := &c.plan
 	if c.phase != phaseRunning || ev.Routes != c.routes || p.hold || p.move != nil || len(c.leaving) > 0 || c.cfg.OneNode || len(p.target) != len(c.asg.Shards) {
-		p.heat = 0
+		p.overloads = 0
 		return
 	}
 	owners := make([]string, len(c.asg.Shards))
 	for i, o := range c.asg.Shards {
 		owners[i] = o.Member
 		if p.target[i] != o.Member {
-			p.heat = 0
+			p.overloads = 0
 			return
 		}
 	}
 	moves := Relieve(ev.Loads, owners, c.ps, nil)
 	if len(moves) == 0 {
-		p.heat = 0
+		p.overloads = 0
 		return
 	}
-	if p.heat++; p.heat < patience {
+	if p.overloads++; p.overloads < overloadReports {
 		return
 	}
-	p.heat = 0
+	p.overloads = 0
 	for _, m := range moves {
 		p.target[m.Shard] = m.To
 	}

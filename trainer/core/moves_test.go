@@ -8,12 +8,12 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Shards that are handed over one after the other leave training its turn, if there is anything to train.
+// A series of shard moves pauses to let training continue, if there are rows to train.
 func TestTrainingGoesOnBetweenMoves(t *testing.T) {
 	for _, rows := range []bool{true, false} {
 		const shards = 16
 		c := New(Config{Batch: 10, Every: 1 << 40, Partitions: 1, Shards: shards, Window: 1 << 20})
-		var happened strings.Builder // m: a shard was handed over, g: something was granted
+		var happened strings.Builder // trace of events: m for a moved shard, g for a grant
 		routes, acked := uint64(0), int64(0)
 		events := []Event{
 			{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", Cut: tidemill.Cut{0}}},
@@ -49,7 +49,7 @@ func TestTrainingGoesOnBetweenMoves(t *testing.T) {
 					joined = true
 					events = append(events, Event{Kind: Members, Workers: map[string]int{"w": 1}, PS: []string{"p1", "p2"}})
 				}
-				if a := c.Assignment(); a.Routes() != routes { // the partition joins again under each map
+				if a := c.Assignment(); a.Routes() != routes { // the partition must join again after each change of the shard map
 					routes = a.Routes()
 					report(wire.Report{Joined: true, Next: acked})
 				}
@@ -71,7 +71,7 @@ func TestTrainingGoesOnBetweenMoves(t *testing.T) {
 					happened.WriteByte('m')
 					events = append(events, Event{Kind: Settled, Number: e.Number})
 				case Grant:
-					if e.Run.Count > 0 { // else it answers who joined
+					if e.Run.Count > 0 { // an empty grant only acknowledges a join
 						happened.WriteByte('g')
 						acked = e.Next
 					}

@@ -22,7 +22,8 @@ func (c *Core) servers() []string {
 	return []string{c.favourite(candidates, c.asg.Shards)}
 }
 
-// favourite returns the candidate that has the most of owners. The job's lot decides among equals, so that jobs spread over a cluster.
+// favourite returns the candidate that occurs most often in owners. Lot breaks ties, so that jobs spread over a
+// cluster.
 func (c *Core) favourite(candidates []string, owners []tidemill.Owner) string {
 	owns := map[string]int{}
 	for _, o := range owners {
@@ -58,11 +59,12 @@ func (c *Core) shardOwners(now []string) []string {
 	return owners
 }
 
-// worthSwap is the number of dense parameters by which a swap of two shards must relieve a server.
+// worthSwap is the minimum number of dense parameters by which a swap of two shards must relieve a server.
 const worthSwap = 1024
 
-// spreadDense evens out the servers' dense parameters, which every round pulls and pushes. It swaps pairs of shards, so that each
-// server keeps its number of shards, until no swap relieves the more loaded of two servers by worthSwap. dense is by shard.
+// spreadDense evens out the servers' dense parameters, which every round pulls and pushes. It swaps pairs of shards, so
+// that each server keeps its number of shards. It stops when no swap relieves the more loaded of two servers by
+// worthSwap. dense is indexed by shard.
 func spreadDense(owners []string, dense []int) {
 	load := map[string]int{}
 	var heavy []int

@@ -49,8 +49,8 @@ func TestOneNode(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		ps, workers    []string
-		owner          string // of everything so far
-		server, worker string // "": any
+		owner          string // the current owner of all shards and partitions
+		server, worker string // the expected owners; "" accepts any
 	}{
 		{"a node with both roles", []string{"a", "b", "c"}, []string{"b", "d"}, "", "b", "b"},
 		{"the job moves to such a node", []string{"a", "b"}, []string{"b", "d"}, "a", "b", "b"},

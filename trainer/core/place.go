@@ -7,12 +7,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Place assigns items 0…n−1 to members by rendezvous hashing (Thaler, Ravishankar 1998) with
-// bounded loads: nobody gets more than one item above anybody else's share. An item stays with
-// its previous owner while that owner lives and has room, so only what must move moves. weight
-// is a member's share (slots; nil means 1 each). With fewer items than members, the job's name, if given,
-// decides which members get one, so that jobs spread over a large cluster. The result depends
-// on its arguments alone.
+// Place assigns items 0…n−1 to members by rendezvous hashing (Thaler, Ravishankar 1998) with bounded loads: no member
+// gets more than one item above its share. An item stays with its previous owner if that owner is alive and within its
+// quota, so as few items as possible move. weight gives each member's share (its slots); nil means equal shares. If
+// there are fewer items than members, the job's name, if given, decides which members get one, so that jobs spread over
+// a large cluster. The result depends only on the arguments.
 func Place(job string, n int, members []string, weight map[string]int, prev []string) []string {
 	out := make([]string, n)
 	if len(members) == 0 {
@@ -25,7 +24,7 @@ func Place(job string, n int, members []string, weight map[string]int, prev []st
 	for _, m := range members {
 		total += w(m)
 	}
-	// Quotas by largest remainder, ties by name, so that they add up to n.
+	// Compute quotas that add up to n by the largest remainder method, with ties broken by name.
 	quota := map[string]int{}
 	type rem struct {
 		member string
@@ -43,7 +42,7 @@ func Place(job string, n int, members []string, weight map[string]int, prev []st
 		}
 		rems = append(rems, rem{m, claim})
 	}
-	// A previous owner keeps the extra seat if it needs it; then the largest remainders.
+	// The leftover items go first to previous owners that hold more than their quota, and then by largest remainder.
 	held := map[string]int{}
 	for i, m := range prev {
 		if i < n {

@@ -50,7 +50,7 @@ func TestPlaceIsBalancedStableAndComplete(t *testing.T) {
 		if !slices.Equal(first, Place("job", n, members, nil, first)) {
 			t.Fatal("items move although nothing changed")
 		}
-		// Somebody leaves: only what must move moves.
+		// When a member leaves, as few items as possible move.
 		if len(members) > 1 {
 			gone := rapid.SampledFrom(members).Draw(t, "gone")
 			left := slices.DeleteFunc(slices.Clone(members), func(m string) bool { return m == gone })
@@ -62,7 +62,7 @@ func TestPlaceIsBalancedStableAndComplete(t *testing.T) {
 				}
 			}
 		}
-		// Somebody joins: what moves goes to the one who joined.
+		// When a member joins, all items that move go to the new member.
 		more := append(slices.Clone(members), "newcomer")
 		next := Place("job", n, more, nil, first)
 		check(next, more)

@@ -7,36 +7,37 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 )
 
-// This file is the part of Core that changes a job while it is trained. Planned changes wait
-// for a quiet point: nothing is granted, and every ps has everything that was. No round can be
-// torn there, so a change needs no rewind: the next assignment has the same generation.
+// This file is the part of Core that changes a job's owners and partitions during training. Planned changes wait for a
+// quiet point, at which granting is paused and every parameter server has all granted batches. No round is partly
+// applied then, so a change needs no rewind, and the generation stays the same.
 
-// plan is what is to change at the next quiet point.
+// plan lists the changes to make at the next quiet point.
 type plan struct {
 	grow       []tidemill.Origin // partitions to add
-	partitions bool              // some partition's worker lives, and another should have it
-	target     []string          // by shard: the ps that should own it
-	move       *move             // the shard that is being handed over; nil: none
-	moves      int64             // begun so far
-	hold       bool              // begin no other move before members are heard of again
-	inARow     int               // shards that have changed hands since anything was granted
-	heat       int               // reports of loads in a row that found a ps overloaded
+	partitions bool              // some partition should move from a live worker to another
+	target     []string          // the parameter server that should own each shard
+	move       *move             // the handover in progress; nil if there is none
+	moves      int64             // number of moves started so far
+	hold       bool              // a move has failed, so no other starts before the next Members event
+	inARow     int               // number of shards moved since the last grant
+	overloads  int               // number of consecutive load reports that showed an overloaded server
 }
 
-// mostInARow is how many shards change hands before training has its turn: their standstills add up.
+// mostInARow is the maximum number of shards that move before training resumes. Each move pauses training, and the
+// pauses add up.
 const mostInARow = 3
 
-// move is a shard on its way from one ps to another.
+// move is the handover of a shard from one parameter server to another.
 type move struct {
 	number   int64
 	shard    int
 	from, to string
-	copied   bool // the rest can be fetched at a quiet point
-	settling bool // it is being fetched
+	copied   bool // the shard is copied, and its last changes can be fetched at a quiet point
+	settling bool // the shard's last changes are being fetched
 }
 
-// quiet reports whether every ps has everything that was granted and nobody else is at work on
-// the job's state. Partitions that nobody has joined may have more on somebody's hands.
+// quiet reports whether every parameter server has all granted batches, and no snapshot or write of the record is in
+// progress. It is false while a part has not joined, because its previous owner may still be pushing.
 func (c *Core) quiet() bool {
 	for p := range c.parts {
 		if q := &c.parts[p]; !q.joined || q.acked < q.next {
@@ -46,12 +47,11 @@ func (c *Core) quiet() bool {
 	return c.bar == nil && !c.writing
 }
 
-// changing carries out what is planned as soon as it can be. It reports whether nothing may be
-// granted meanwhile.
+// changing carries out the planned changes as soon as possible. It reports whether granting must pause meanwhile.
 func (c *Core) changing() bool {
 	c.nextMove()
-	// A snapshot that is being written is waited for without standing still (PROTOCOL 16), and
-	// a job that has granted everything needs no change any more, but for rows to be replayed.
+	// Training continues while a change waits for a snapshot to be written (PROTOCOL 16). A job that has granted all
+	// its rows needs no more changes, except to add partitions for replayed rows.
 	if !c.ready() || c.bar != nil || c.ending != "" || c.finished() && len(c.plan.grow) == 0 {
 		return false
 	}
@@ -61,8 +61,8 @@ func (c *Core) changing() bool {
 	return c.writing || c.ready() || c.phase != phaseRunning
 }
 
-// heard reports whether every partition has said what it has to train since it was last joined.
-func (c *Core) heard() bool {
+// allReported reports whether every part has joined and has since reported offers or the end of its log.
+func (c *Core) allReported() bool {
 	for p := range c.parts {
 		if q := &c.parts[p]; !q.joined || len(q.offers) == 0 && !q.atEnd {
 			return false
@@ -71,13 +71,14 @@ func (c *Core) heard() bool {
 	return true
 }
 
-// ready reports whether something waits for nothing but a quiet point, or is being done at one.
+// ready reports whether a planned change waits only for a quiet point, or is being made at one.
 func (c *Core) ready() bool {
 	p := &c.plan
 	return len(p.grow) > 0 || p.partitions || p.move != nil && (p.move.copied || p.move.settling)
 }
 
-// change writes an assignment with what is planned, or asks for the rest of a shard first.
+// change writes an assignment with the planned changes. If there are none, it requests the last changes of a copied
+// shard.
 func (c *Core) change() {
 	if m := c.plan.move; m != nil && m.settling {
 		return
@@ -85,7 +86,7 @@ func (c *Core) change() {
 	changed := c.grown()
 	c.plan.partitions = false
 	if changed && c.lanes() == 0 && order.FirstLanes(&c.asg) != nil {
-		c.rewind() // the only partition has got others, and the next generation merges them
+		c.rewind() // the topic has grown beyond one partition, and the next generation merges them
 		return
 	}
 	if len(c.workers) > 0 {
@@ -106,15 +107,15 @@ func (c *Core) change() {
 	}
 }
 
-// retarget finds out which ps should own which shard, after the ps that can own one changed.
+// retarget computes the target owner of each shard, after the set of eligible parameter servers has changed.
 func (c *Core) retarget() {
 	p := &c.plan
-	p.hold, p.heat = false, 0
+	p.hold, p.overloads = false, 0
 	now := make([]string, len(c.asg.Shards))
 	for i, o := range c.asg.Shards {
 		now[i] = o.Member
 	}
-	if len(c.ps) == 0 { // those that leave keep what nobody can take
+	if len(c.ps) == 0 { // no server can take the shards, so the leaving servers keep them
 		p.target = now
 	} else {
 		p.target = c.shardOwners(now)
@@ -124,7 +125,7 @@ func (c *Core) retarget() {
 	}
 }
 
-// nextMove begins to hand over a shard that another ps should own, one at a time.
+// nextMove starts the handover of a shard whose target is another server. Only one shard moves at a time.
 func (c *Core) nextMove() {
 	p := &c.plan
 	if p.move != nil || p.hold || c.end() != "" || len(p.target) != len(c.asg.Shards) {
@@ -141,7 +142,7 @@ func (c *Core) nextMove() {
 	}
 }
 
-// moved takes the news of a handover.
+// moved handles the events that report a handover's progress.
 func (c *Core) moved(ev *Event) {
 	m := c.plan.move
 	if m == nil || m.number != ev.Number {
@@ -155,13 +156,13 @@ func (c *Core) moved(ev *Event) {
 		c.plan.inARow++
 		c.asg.Shards[m.shard] = tidemill.Owner{Member: m.to, Epoch: c.asg.Seq + 1}
 		c.write()
-	default: // it failed, or somebody was lost meanwhile: the shard stays where it is
+	default: // the move failed, or a member was lost meanwhile, so the shard stays with its owner
 		c.plan.move, c.plan.hold = nil, true
 	}
 }
 
-// grown adds the partitions that are waited for, each at the round that is next. Of a bounded
-// job's that is there already it may raise the end.
+// grown adds the planned partitions to the job, starting at the next round. For a partition that a bounded job already
+// reads, it may raise the end. It reports whether the assignment changed.
 func (c *Core) grown() bool {
 	a := &c.asg
 	raised := false
@@ -192,7 +193,7 @@ func (c *Core) grown() bool {
 	return n > was || raised
 }
 
-// origins lists what the job reads, by partition.
+// origins returns the log that each of the job's partitions reads.
 func (c *Core) origins() []tidemill.Origin {
 	all := make([]tidemill.Origin, c.partitions())
 	for p := range all {

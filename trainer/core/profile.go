@@ -8,14 +8,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is the part of Core that pins a job's numeric profile: at staleness 0 all who compute
-// for it do so with the same bits, and a change is made at a cut only (PROTOCOL 18).
+// This file is the part of Core that pins a job's numeric profile. At staleness 0 all members of a job must compute
+// bit-identical results, so the profile changes only at a cut (PROTOCOL 18).
 
-// roster is who is alive, as last heard.
+// roster lists the live members, according to the last Members event.
 type roster struct {
 	workers  map[string]int
 	ps       []string
-	profiles map[string][]string // what each offers, the fastest first; of none: everything
+	profiles map[string][]string // each member's profiles, fastest first; a member without any is assumed to offer all
 }
 
 // offers reports whether a member can compute with a profile.
@@ -24,12 +24,13 @@ func (r *roster) offers(member, profile string) bool {
 	return profile == "" || len(have) == 0 || slices.Contains(have, profile)
 }
 
-// holds reports whether a ps can keep the parameters of a job with a profile: gradients are another's to compute.
+// holds reports whether a parameter server can hold the parameters of a job with a profile. With a GPU profile, the
+// server need not compute with that profile itself.
 func (r *roster) holds(ps, profile string) bool {
 	return r.offers(ps, profile) || strings.HasPrefix(profile, tidemill.OnGPUs) && slices.Contains(r.profiles[ps], tidemill.Holding)
 }
 
-// eligible keeps of the roster those who can compute with the job's profile.
+// eligible sets c.workers and c.ps to the members of the roster that suit the job's profile.
 func (c *Core) eligible() {
 	c.workers = maps.Clone(c.all.workers)
 	if c.workers == nil {
@@ -40,8 +41,8 @@ func (c *Core) eligible() {
 	slices.Sort(c.ps)
 }
 
-// pin chooses the profile of the generation that begins: the one it had, if some worker and some
-// ps offer it; else the one that most workers offer, the fastest of these.
+// pin chooses the profile of a new generation. It keeps the previous profile if some worker and some parameter server
+// offer it. Otherwise it takes the fastest of the profiles that most workers offer.
 func (c *Core) pin() {
 	if c.cfg.Staleness != 0 {
 		c.asg.Profile = ""
@@ -51,7 +52,7 @@ func (c *Core) pin() {
 	c.eligible()
 }
 
-// offering returns how many workers offer a profile, 0 when no ps does.
+// offering returns the number of workers that offer a profile, or 0 if no parameter server suits it.
 func (c *Core) offering(profile string) int {
 	if !slices.ContainsFunc(c.all.ps, func(p string) bool { return c.all.holds(p, profile) }) {
 		return 0
@@ -65,9 +66,9 @@ func (c *Core) offering(profile string) int {
 	return n
 }
 
-// choice returns the profile to begin with; the one pinned when nobody offers another.
+// choice returns the best profile for a new generation, or the current one if no profile is on offer.
 func (c *Core) choice() string {
-	type candidate struct{ workers, rank int } // rank: how many are faster, at whoever has the most
+	type candidate struct{ workers, rank int } // rank is the profile's worst position in any worker's list, where 0 is fastest
 	all := map[string]candidate{}
 	for w := range c.all.workers {
 		for rank, p := range c.all.profiles[w] {
@@ -93,13 +94,12 @@ func (c *Core) choice() string {
 	return c.asg.Profile
 }
 
-// outgrown reports whether nobody is left who computes with the job's profile while others wait
-// who do with another one.
-func (c *Core) outgrown() bool {
+// profileUnavailable reports whether the remaining members cannot run the job with its profile, but could with another.
+func (c *Core) profileUnavailable() bool {
 	return c.cfg.Staleness == 0 && c.asg.Profile != "" && c.offering(c.asg.Profile) == 0 && c.choice() != c.asg.Profile
 }
 
-// ProfileOf returns the profile to record with a snapshot: that of the rounds before it.
+// ProfileOf returns the profile to record with a snapshot: the job's pinned profile, or own if it has none.
 func ProfileOf(a *tidemill.Assignment, own string) string {
 	if a.Profile == "" {
 		return own

@@ -14,7 +14,7 @@ const (
 	next = "native/x/go2/fast"
 )
 
-// profileCore steps a core and answers for records and the store.
+// profileCore steps a core, and simulates the responses of the record store and the object store.
 type profileCore struct {
 	*Core
 	t      *testing.T
@@ -40,7 +40,7 @@ func (p *profileCore) step(ev *Event) {
 	}
 }
 
-// members are nodes that are worker and ps, by what they offer.
+// members reports nodes that are both worker and parameter server, with the profiles that each offers.
 func (p *profileCore) members(offers map[string][]string) {
 	p.t.Helper()
 	ev := &Event{Kind: Members, Workers: map[string]int{}, Profiles: maps.Clone(offers)}
@@ -78,7 +78,7 @@ func TestProfileIsPinned(t *testing.T) {
 	if g := p.Assignment().Generation; g != generation {
 		t.Errorf("who is not eligible raised the generation from %d to %d", generation, g)
 	}
-	// The last that offers it goes: the job goes back to its cut, and on with what there is.
+	// When the last member with the profile leaves, the job rewinds and continues with an available profile.
 	p.members(map[string][]string{"b": {slow}, "c": {next}})
 	if a := p.Assignment(); a.Generation == generation || a.Profile != slow && a.Profile != next {
 		t.Errorf("after the last one left: generation %d, profile %q", a.Generation, a.Profile)
@@ -90,7 +90,7 @@ func TestProfileIsPinned(t *testing.T) {
 	if g := p.Assignment().Generation; g != generation {
 		t.Errorf("its return raised the generation from %d to %d", generation, g)
 	}
-	// Nobody at all: the profile stays.
+	// Without any member, the profile does not change.
 	p.members(nil)
 	if got := p.Assignment().Profile; got != pinned {
 		t.Errorf("with nobody there it became %q", got)
@@ -101,7 +101,7 @@ func TestProfileIsPinned(t *testing.T) {
 
 func TestProfileMostWorkersOffer(t *testing.T) {
 	p := newProfileCore(t, 0)
-	// A job that nobody can work for yet: who comes is not pinned by half.
+	// While the job has a worker but no parameter server, that worker's profile is not pinned.
 	p.step(&Event{Kind: Members, Workers: map[string]int{"a": 1}, Profiles: map[string][]string{"a": {fast, slow}}})
 	p.members(map[string][]string{"a": {fast, slow}, "b": {slow}, "c": {fast, slow}})
 	p.check("three", slow, "a", "b", "c")

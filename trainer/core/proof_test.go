@@ -8,13 +8,13 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// There is a cut where the rows begin that are left to judge by, whatever the interval, and once more where the
-// first one was lost.
+// A cut is taken where the rows reserved for evaluation begin, whatever the interval. It is taken again if its snapshot
+// was lost.
 func TestCutForProof(t *testing.T) {
 	one := []int64{85}
 	for _, test := range []struct {
 		proofs      []int64
-		every, lost int64 // rows between cuts; number of a snapshot that fails
+		every, lost int64 // rows between cuts, and the number of a snapshot that fails
 		want        []int64
 	}{
 		{proofs: one, every: 0, want: []int64{90, 200}},

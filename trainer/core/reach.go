@@ -8,26 +8,25 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Link is a pair of processes of which one has said that it cannot call the other.
+// Link is a pair of processes in which From has reported that it cannot reach To.
 type Link struct {
-	From string `json:"from"` // who said so
+	From string `json:"from"` // ID of the process that reported the failure
 	To   string `json:"to"`
 }
 
-// Unreached is what processes say of whom they cannot call, by id.
+// Unreached maps the ID of each process to the IDs of the processes that it cannot reach.
 type Unreached map[string][]string
 
-// apart reports whether one of two processes cannot call the other.
+// apart reports whether either of two processes cannot reach the other.
 func (u Unreached) apart(a, b string) bool {
 	return slices.Contains(u[a], b) || slices.Contains(u[b], a)
 }
 
-// Within returns those of a job's workers and parameter servers who can all work with each other and with the leader, as far
-// as processes say. A partition is pushed to every parameter server, so a worker that does not reach one of them is of no use
-// beside it: it goes as long as another worker reaches all, and else the parameter server does that fewest workers reach.
-// A parameter server that does not reach the object store goes too. Where nobody would be left all stay, since waiting for
-// the network is then all that can be done. links are the pairs that this was decided by.
-// It is a pure function; neither argument is changed.
+// Within returns a subset of a job's workers and parameter servers that can all reach each other and the leader,
+// according to u. A worker pushes to every server, so it must reach all of them. Workers that do not are dropped, as
+// long as one worker remains; otherwise the server that the fewest workers reach is dropped. A server that cannot reach
+// the object store is dropped too. If no member would remain, all stay, since the job can then only wait for the
+// network. links lists the unreachable pairs behind the result. Within does not modify its arguments.
 func Within(leader string, workers map[string]int, ps []string, u Unreached) (w map[string]int, p []string, links []Link) {
 	if len(u) == 0 {
 		return workers, ps, nil

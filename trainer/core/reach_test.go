@@ -42,7 +42,7 @@ func TestWithin(t *testing.T) {
 	}
 }
 
-// Whoever is left reaches everybody who is left, or nobody was left out.
+// Either all remaining members reach each other, or no member was dropped.
 func TestWithinReaches(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 1))

@@ -2,28 +2,28 @@ package core
 
 import "slices"
 
-// Move gives a shard to another ps.
+// Move reassigns a shard to another parameter server.
 type Move struct {
 	Shard int
 	To    string
 }
 
-// What counts as overloaded, and what is worth a handover. Loads are in rows per second.
+// Thresholds for rebalancing shards. Loads are in rows per second.
 const (
-	overload  = 1.25   // times its share that a ps carries
-	worth     = 0.02   // of a ps's fair share, that a move takes off the more loaded of two
-	leastLoad = 10_000 // of all shards together: below it nobody is busy
-	mostMoves = 4      // at a time
-	mostOwned = 1.5    // times its share of the shards that a ps may hold, for the sake of its memory
+	overload  = 1.25   // a server is overloaded above this multiple of its fair share
+	minGain   = 0.02   // minimum gain of a move for the more loaded server, as a fraction of its fair share
+	leastLoad = 10_000 // total load of all shards below which no shard moves
+	mostMoves = 4      // maximum number of moves per call of Relieve
+	mostOwned = 1.5    // multiple of its share of the shards that a server may hold, to bound its memory
 )
 
-// Relieve returns the moves, at most mostMoves, that take the hottest shards off the ps that
-// carry more than overload times their share, to those with room. load is by shard, not
-// negative; owners by shard; weight is a ps's share (nil means 1 each). Nothing moves unless
-// every owner is one of members. The moves are to be made in order, and each leaves the more
-// loaded of its two ps with less than before: repeated on loads that stay the same, the moves
-// come to an end. A shard that carries more than a ps's share by itself stays where it is. No
-// ps is left without a shard. The result depends on the arguments alone.
+// Relieve returns up to mostMoves moves that take the busiest shards from overloaded servers to servers with spare
+// capacity. load and owners are indexed by shard, and loads are not negative. weight gives each server's share; nil
+// means equal shares. No shard moves unless every owner is in members.
+//
+// The moves must be made in order. Each lowers the higher load of its two servers, so repeated calls with constant
+// loads eventually return none. A shard whose load alone exceeds a server's share is not moved, and no server is left
+// without a shard. The result depends only on the arguments.
 func Relieve(load []int64, owners, members []string, weight map[string]int) []Move {
 	if len(load) != len(owners) || len(members) < 2 {
 		return nil
@@ -53,15 +53,15 @@ func Relieve(load []int64, owners, members []string, weight map[string]int) []Mo
 	if total < leastLoad {
 		return nil
 	}
-	fair := float64(total) / shares // load per share
+	fair := float64(total) / shares // load per unit of weight
 	per := func(i int, l int64) float64 { return float64(l) / share[i] }
 	room := func(i int) bool { return float64(held[i]+1) <= mostOwned*float64(len(owners))*share[i]/shares }
 
-	// best returns the move off b that leaves the more loaded of the two with the least; -1: none
-	// is worth it.
+	// best returns the move from server b that minimizes the higher load of the two servers, or -1 if no move gains
+	// enough.
 	best := func(b int) (shard, to int) {
 		shard, to = -1, -1
-		least := per(b, sum[b]) - worth*fair
+		least := per(b, sum[b]) - minGain*fair
 		for s, i := range at {
 			if i != b || load[s] == 0 || held[b] < 2 {
 				continue

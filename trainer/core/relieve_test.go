@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// drawLoads are loads of which some are far hotter than others.
+// drawLoads returns random shard loads, some of which are far higher than the others.
 func drawLoads(t *rapid.T, shards int) []int64 {
 	load := make([]int64, shards)
 	for s := range load {
@@ -31,8 +31,8 @@ func sums(load []int64, owners []string) map[string]int64 {
 	return sum
 }
 
-// On loads that stay the same each move takes load off the more loaded of two, nobody is given
-// more shards than there is room for or left with none, no state comes back, and it ends.
+// With constant loads, each move lowers the higher load of its two servers. No server gets too many shards or loses
+// all, no placement recurs, and the moves end.
 func TestRelieveConverges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		shards := rapid.IntRange(1, 80).Draw(t, "shards")
@@ -79,7 +79,7 @@ func TestRelieveConverges(t *testing.T) {
 	})
 }
 
-// Nothing moves as long as nobody carries clearly more than a share, and where no move helps.
+// No shard moves unless a server is clearly overloaded and a move would help.
 func TestRelieveLeavesAlone(t *testing.T) {
 	two := []string{"a", "b"}
 	four := []string{"a", "a", "b", "b"}
@@ -109,8 +109,8 @@ func TestRelieveLeavesAlone(t *testing.T) {
 	}
 }
 
-// Shards move once the loads were out of balance for several reports, not while any are
-// moving, and stay moved until members change.
+// Shards move after several consecutive reports of unbalanced load, but not while others are moving. They keep their
+// new owners until the members change.
 func TestLoadMovesShards(t *testing.T) {
 	c := New(Config{Batch: 10, Every: 1000, Partitions: 1, Shards: 8})
 	var moves []Effect
@@ -129,7 +129,7 @@ func TestLoadMovesShards(t *testing.T) {
 		a := c.Assignment()
 		r := wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Joined: true}
 		step(Event{Kind: ReportIn, Report: r})
-		r.Joined, r.AtEnd = false, true // there is nothing to train
+		r.Joined, r.AtEnd = false, true // the partition has no rows to train
 		step(Event{Kind: ReportIn, Report: r})
 	}
 	step(Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", Cut: tidemill.Cut{0}}})
@@ -148,26 +148,26 @@ func TestLoadMovesShards(t *testing.T) {
 		step(Event{Kind: Loaded, Routes: a.Routes(), Loads: load})
 	}
 	even := slices.Repeat([]int64{10_000}, 8)
-	for range patience - 1 {
+	for range overloadReports - 1 {
 		report()
 	}
 	a := c.Assignment()
-	step(Event{Kind: Loaded, Routes: a.Routes(), Loads: even}) // which begins the count again
-	for range patience - 1 {
+	step(Event{Kind: Loaded, Routes: a.Routes(), Loads: even}) // a balanced report restarts the count
+	for range overloadReports - 1 {
 		report()
 	}
 	if len(moves) > 0 {
 		t.Fatalf("moved too soon: %v", moves)
 	}
-	step(Event{Kind: Loaded, Routes: a.Routes() - 1, Loads: load}) // of an older map: it begins again too
-	for range patience {
+	step(Event{Kind: Loaded, Routes: a.Routes() - 1, Loads: load}) // a report from an older shard map restarts the count too
+	for range overloadReports {
 		report()
 	}
 	moved := 0
 	for len(moves) > 0 {
 		m := moves[0]
 		moves = moves[1:]
-		for range 2 * patience { // measured while they move
+		for range 2 * overloadReports { // loads measured during a move are ignored
 			report()
 		}
 		if m.Kind == CopyShard {
@@ -181,7 +181,7 @@ func TestLoadMovesShards(t *testing.T) {
 	if moved != 2 {
 		t.Fatalf("%d of four hot shards have moved to the other server", moved)
 	}
-	for range 10 * patience {
+	for range 10 * overloadReports {
 		report()
 		step(Event{Kind: Members, Workers: map[string]int{"w": 1}, PS: []string{"p1", "p2"}})
 	}

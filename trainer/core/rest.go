@@ -1,8 +1,7 @@
 package core
 
-// Rested reports whether a core that was asked to Rest has nothing to lose any more: all that was
-// trained is in a committed snapshot, or it cannot be, because the job is not running here or
-// somebody whom a cut needs is missing.
+// Rested reports whether a core that received Rest can stop. That is so if all trained rows are in a committed
+// snapshot, or if no snapshot is possible because the job is not running here or a worker is missing.
 func (c *Core) Rested() bool {
 	if !c.resting {
 		return false

@@ -7,15 +7,15 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A core that rests takes a cut at all that is granted, grants nothing more, and has nothing to
-// lose once that is committed.
+// After Rest, a core takes a cut that covers all granted rows and grants no more. It is Rested once that snapshot is
+// committed.
 func TestRest(t *testing.T) {
 	c, step := bounded(t, 1000, tidemill.BadBudget{})
-	step(Event{Kind: Loaded}) // anything
+	step(Event{Kind: Loaded}) // any event will do
 	if c.Rested() {
 		t.Fatal("rests unasked")
 	}
-	cut(t, c, step, 1, 10, 0) // after which the next batch is granted
+	cut(t, c, step, 1, 10, 0) // after this cut, the next batch is granted
 	step(Event{Kind: Rest})
 	if c.Rested() {
 		t.Fatal("rests before its cut is committed")
@@ -39,7 +39,7 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// Where no cut can be taken there is nothing to wait for.
+// If no cut is possible, the core is Rested at once.
 func TestRestWithoutWorkers(t *testing.T) {
 	c, step := bounded(t, 1000, tidemill.BadBudget{})
 	step(Event{Kind: Rest})

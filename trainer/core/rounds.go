@@ -7,10 +7,10 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 )
 
-// This file is the half of Core that decides what is trained when: which batches make up each
-// round, and where cuts lie.
+// This file is the part of Core that schedules training: it decides the batches of each round, and the positions of
+// cuts.
 
-// regrant repeats what was granted to a partition's former owner and not finished by it.
+// regrant sends a part's new owner the granted batches that its former owner did not finish.
 func (c *Core) regrant(partition int, next int64) {
 	p := &c.parts[partition]
 	c.emit(Effect{Kind: Grant, Member: p.owner.Member, Partition: partition, Next: p.next})
@@ -32,7 +32,7 @@ func (c *Core) regrant(partition int, next int64) {
 			continue
 		}
 		if partition < c.lanes() {
-			skip = 0 // the span is of the whole run, and the lane skips the finished batches itself
+			skip = 0 // the span covers the whole run, and the lane skips the finished batches itself
 		}
 		c.emit(c.grantTo(partition, cutRun(run, skip), span))
 	}
@@ -47,7 +47,7 @@ func cutRun(run tidemill.Run, k int64) tidemill.Run {
 	return tidemill.Run{Round: run.Round + k, Count: run.Count - k, Parts: parts}
 }
 
-// schedule grants what may be granted, and takes a cut when one is due.
+// schedule grants as much work as the limits allow, and takes a cut when one is due.
 func (c *Core) schedule() {
 	if c.writing {
 		return
@@ -56,9 +56,9 @@ func (c *Core) schedule() {
 	c.offerLanes()
 	c.watchBacklog()
 	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
-		return // draining to the cut
+		return // wait until all servers have reached the cut
 	}
-	turn := c.plan.inARow >= mostInARow // training's
+	turn := c.plan.inARow >= mostInARow // training gets a turn before further shards move
 	if !turn && c.changing() {
 		return
 	}
@@ -74,11 +74,11 @@ func (c *Core) schedule() {
 	case c.cfg.Staleness == 0:
 		c.grantRounds()
 	default:
-		c.grantFree() // first, or a backlog would keep replayed rows waiting
+		c.grantFree() // directly read partitions come first, or a backlog would keep replayed rows waiting
 		for c.grantLanesFree() {
 		}
 	}
-	if turn && c.plan.inARow > 0 && (still || c.heard()) { // there is nothing to train
+	if turn && c.plan.inARow > 0 && (still || c.allReported()) { // training had its turn, but there are no rows to train
 		c.plan.inARow = 0
 		if c.changing() {
 			return
@@ -92,7 +92,7 @@ func (c *Core) schedule() {
 	}
 }
 
-// finished reports whether a bounded job has granted everything.
+// finished reports whether a bounded job has granted all its rows.
 func (c *Core) finished() bool {
 	if c.cfg.End == nil {
 		return false
@@ -124,8 +124,8 @@ func (c *Core) end() string {
 	return ""
 }
 
-// reached reports whether everything is granted that was when the job was told to end; after a rewind it
-// takes a while. Of a paused job nothing more is.
+// reached reports whether all rows are granted that had been granted when the job was ordered to finish. After a
+// rewind, they must first be granted again. A paused job grants no more, so it counts as having reached them.
 func (c *Core) reached() bool {
 	if c.lanes() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.lanes())].Rows() {
 		return c.paused
@@ -150,7 +150,7 @@ func (c *Core) cutDue() bool {
 	return c.wanted || c.untilCut() <= 0
 }
 
-// untilCut returns how many rows may be granted before the next cut that comes without being asked for.
+// untilCut returns how many rows may be granted before the next scheduled cut.
 func (c *Core) untilCut() int64 {
 	left := int64(1) << 40
 	if c.cfg.Every > 0 {
@@ -161,7 +161,7 @@ func (c *Core) untilCut() int64 {
 		left = min(left, rows)
 	}
 	for _, proof := range c.cfg.Proofs {
-		if at-c.rows < proof { // the last cut was before it
+		if at-c.rows < proof { // the last cut was before this position
 			left = min(left, proof-at)
 			break
 		}
@@ -173,7 +173,7 @@ func (c *Core) takeCut() {
 	cut := make(tidemill.Cut, len(c.parts))
 	for p := range c.parts {
 		if !c.parts[p].joined {
-			return // its grants may be on nobody's hands
+			return // the part's grants may not have reached any worker
 		}
 		cut[p] = c.parts[p].next
 	}
@@ -190,9 +190,9 @@ func (c *Core) takeCut() {
 	c.emit(Effect{Kind: TakeSnapshot, Number: c.bar.number, Base: base, Round: c.bar.round, Cut: cut.Clone(), PS: c.psIDs})
 }
 
-// damaged takes the news that a snapshot is. Those after it are written on top of it, up to the
-// next one that is written whole; that one does not wait for rows, but where it was damaged itself
-// its successor does: a disk that damages everything is not written to all the time.
+// damaged handles the report of a damaged snapshot. Later incremental snapshots depend on it, so the next one is
+// written whole, without waiting for new rows. If that whole snapshot is damaged too, its successor does wait for rows,
+// so that a failing disk is not written to continuously.
 func (c *Core) damaged(number int64) {
 	if number >= c.whole {
 		c.renew, c.wanted = true, c.wanted || number > c.whole
@@ -219,9 +219,9 @@ func (c *Core) committed(ev *Event) {
 	c.bar = nil
 	c.base = b.number
 	c.number++
-	// A bounded job with too many bad rows does not end: they may be mended and replayed first.
-	// A paused job does not end by itself: somebody has to say first that it is all right.
-	if spent := c.spent(ev); !spent && c.end() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.granted()) {
+	// A bounded job with too many bad rows does not finish, so that they can be fixed and replayed first. A paused job
+	// does not finish by itself either: an operator must resume or finish it.
+	if spent := c.pauseIfOverBudget(ev); !spent && c.end() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.granted()) {
 		if c.asg.State = c.end(); c.ending == "" && ev.NoExamples != "" {
 			c.asg.State, c.asg.Reason = tidemill.JobFailed, ev.NoExamples
 		}
@@ -237,17 +237,16 @@ func (c *Core) granted() tidemill.Cut {
 	return cut
 }
 
-// grantRounds forms rounds: each takes one batch of every partition that has one. A partition
-// whose worker has not said that its log ends here is waited for, so that what is in a round
-// depends on the stream and not on who was quick.
+// grantRounds forms rounds, each with one batch of every partition that has one. It waits for a partition whose worker
+// has not reported the end of its log, so that a round's content depends on the stream and not on the workers' speed.
 func (c *Core) grantRounds() {
 	for c.formRounds(false) || c.formRounds(true) {
 	}
 }
 
-// formRounds grants the next run and reports whether there was one. A partition that is to
-// take part only from a later round on is left out, unless early: when no other has anything
-// left, that round would never come.
+// formRounds grants the next run, and reports whether there was one. A partition whose first round is still ahead is
+// left out, unless early is true. That is needed when no other partition has rows, because its first round would then
+// never come.
 func (c *Core) formRounds(early bool) bool {
 	var run tidemill.Run
 	run.Round = c.round
@@ -271,7 +270,7 @@ func (c *Core) formRounds(early bool) bool {
 		}
 		o := q.offers[0]
 		run.Parts = append(run.Parts, tidemill.PartRun{Partition: p, First: o.First, Step: o.Step})
-		run.Count = min(run.Count, o.Count, c.room(q)/o.Step)
+		run.Count = min(run.Count, o.Count, c.grantable(q)/o.Step)
 		perRound += o.Step
 	}
 	if len(run.Parts) == 0 || run.Count <= 0 {
@@ -283,7 +282,7 @@ func (c *Core) formRounds(early bool) bool {
 	}
 	run.Count = min(run.Count, (left+perRound-1)/perRound)
 	if early {
-		run.Count = 1 // so that the others are back with their next row
+		run.Count = 1 // grant a single round, so that the other partitions take part again as soon as they have a row
 	}
 	for _, p := range run.Parts {
 		c.take(p.Partition, run.Count)
@@ -302,13 +301,12 @@ func (c *Core) firstRound(part int) int64 {
 	return c.asg.Origin(c.partitionOf(part)).Round
 }
 
-// whileMoving is how many batches of a partition may be outstanding while a shard is on its way: the next
-// quiet point is never further away.
+// whileMoving is the maximum number of outstanding batches per partition while a shard moves. It keeps the next quiet
+// point near.
 const whileMoving = 16
 
-// room returns how many more rows may be granted to a partition: never less than one batch
-// when nothing is outstanding.
-func (c *Core) room(q *part) int64 {
+// grantable returns how many more rows may be granted to a part. It is at least one batch if none is outstanding.
+func (c *Core) grantable(q *part) int64 {
 	window := c.cfg.Window
 	if c.plan.move != nil && len(q.offers) > 0 {
 		window = min(window, whileMoving*q.offers[0].Step)
@@ -320,8 +318,8 @@ func (c *Core) room(q *part) int64 {
 	return room
 }
 
-// grantFree grants to each partition by itself, at most Staleness batches ahead of the
-// slowest that is under way (Ho et al., NIPS 2013), or without that bound when negative.
+// grantFree grants batches to each partition independently, at most Staleness batches ahead of the slowest active
+// partition (Ho et al., NIPS 2013). A negative staleness removes that bound.
 func (c *Core) grantFree() {
 	left := c.untilCut()
 	for progress := true; progress; {
@@ -342,7 +340,7 @@ func (c *Core) grantFree() {
 				q.issued, q.done = slowest, slowest
 			}
 			o := q.offers[0]
-			n := min(o.Count, c.room(q)/o.Step)
+			n := min(o.Count, c.grantable(q)/o.Step)
 			if c.cfg.Staleness > 0 {
 				n = min(n, slowest+int64(c.cfg.Staleness)+1-q.issued)
 			}
@@ -375,7 +373,7 @@ func (c *Core) take(partition int, n int64) {
 func (c *Core) grant(run tidemill.Run) {
 	c.plan.inARow = 0
 	c.tail = append(c.tail, run)
-	if c.cfg.Staleness == 0 { // elsewhere there are no rounds that could be gone through again
+	if c.cfg.Staleness == 0 { // only at staleness 0 are there rounds that can be replayed
 		c.sched = c.sched.Append(cutRun(run, 0))
 	}
 	span := c.takeSpan(&run)
@@ -384,11 +382,11 @@ func (c *Core) grant(run tidemill.Run) {
 	}
 }
 
-// trim forgets runs that every part has on every ps, and counts finished batches.
+// trim drops the runs whose batches have all reached every parameter server, and counts the finished batches.
 func (c *Core) trim() {
 	keep, spans := c.tail[:0], 0
 	for _, run := range c.tail {
-		open := spans > 0 && c.hasLanes(&run) // the lanes' runs are forgotten in their order
+		open := spans > 0 && c.hasLanes(&run) // the lanes' runs are dropped only in order
 		for _, p := range run.Parts {
 			if c.parts[p.Partition].acked < p.First+run.Count*p.Step {
 				open = true

@@ -18,16 +18,15 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// NewClient returns the trainer at the other end of conn, which stays the caller's, as workers
-// see it. It is safe for concurrent use. tidemill.ErrNotReady means that another trainer
-// leads, tidemill.ErrUnavailable that this one cannot be reached.
+// NewClient returns a worker's client of the trainer at the other end of conn. The caller still owns conn. The client
+// is safe for concurrent use. tidemill.ErrNotReady means that another trainer leads, and tidemill.ErrUnavailable that
+// this one cannot be reached.
 func NewClient(conn grpc.ClientConnInterface) wire.Coordinator {
 	return &remote{trainerpb.NewTrainerClient(conn)}
 }
 
-// NewCommander returns the trainer at the other end of conn, which stays the caller's, as
-// operators see it. It is safe for concurrent use. After tidemill.ErrUnavailable a command may
-// or may not have been carried out.
+// NewCommander returns an operator's client of the trainer at the other end of conn. The caller still owns conn. The
+// client is safe for concurrent use. After tidemill.ErrUnavailable, a command may or may not have been carried out.
 func NewCommander(conn grpc.ClientConnInterface) Commander {
 	return &remote{trainerpb.NewTrainerClient(conn)}
 }
@@ -47,7 +46,7 @@ func (c *remote) Connect(ctx context.Context, member string) (wire.Link, error) 
 		l.Close()
 		return nil, rpc.Failed("connect", err)
 	}
-	// A stream that was refused has neither headers nor an error here: Recv says why.
+	// A refused stream has neither headers nor an error here. Recv returns the reason.
 	head, err := stream.Header()
 	if err == nil && head == nil {
 		if _, err = stream.Recv(); err == nil || errors.Is(err, io.EOF) {
@@ -75,10 +74,10 @@ func (l *remoteLink) up(m *trainerpb.Up) error {
 	return l.stream.Send(m)
 }
 
-// Send implements wire.Link. It returns once the report is on its way.
+// Send implements wire.Link. It does not wait for the trainer to receive the report.
 func (l *remoteLink) Send(job string, r *wire.Report) error {
 	err := l.up(&trainerpb.Up{Kind: &trainerpb.Up_Report{Report: encodeReport(job, r)}})
-	if errors.Is(err, io.EOF) { // Recv says why
+	if errors.Is(err, io.EOF) { // Recv returns the reason
 		return fmt.Errorf("trainer: report: the link has ended: %w", tidemill.ErrUnavailable)
 	}
 	if err != nil {
@@ -111,7 +110,7 @@ func encodeReport(job string, r *wire.Report) *trainerpb.Report {
 		Job: job, Generation: r.Generation, Partition: int32(r.Partition), Epoch: r.Epoch, Routes: r.Routes,
 		Joined: r.Joined, Next: r.Next, Acked: r.Acked,
 		AtEnd: r.AtEnd, End: r.End, Torn: r.Torn,
-		// Said in part rather than not at all: a job must not hang for the length of its fault.
+		// Truncate a long fault. The trainer would refuse the whole report, and the job would hang.
 		Fault: strings.ToValidUTF8(r.Fault[:min(len(r.Fault), maxFault)], ""),
 	}
 	for _, o := range r.Offers {
@@ -137,10 +136,10 @@ func decodeGrant(m *trainerpb.Grant) (wire.Grant, error) {
 	for i, p := range m.GetRun().GetParts() {
 		q := tidemill.PartRun{Partition: int(p.GetPartition()), First: p.GetFirst(), Step: p.GetStep()}
 		if q.Partition < 0 || q.Partition >= maxPartitions || i > 0 && q.Partition <= g.Run.Parts[i-1].Partition {
-			return bad("the partitions of a round do not ascend")
+			return bad("the partitions of a round are not in ascending order")
 		}
 		if q.First < 0 || q.Step < 1 || g.Run.Count > (1<<63-1-q.First)/q.Step {
-			return bad("a run leaves the range of offsets")
+			return bad("a run's offsets are out of range")
 		}
 		g.Run.Parts = append(g.Run.Parts, q)
 	}

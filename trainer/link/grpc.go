@@ -14,43 +14,41 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// Limits of one message, far above what a worker or an operator sends.
+// Limits on one message. They are far above the sizes that workers and operators send.
 const (
 	maxPartitions = 1 << 16
 	maxOffers     = 1 << 16
-	maxFault      = 1 << 14 // bytes
+	maxFault      = 1 << 14 // maximum length of a report's fault, in bytes
 	maxArgs       = 64
-	maxArg        = 1 << 21 // bytes of a name and its value; the largest is a spec
+	maxArg        = 1 << 21 // maximum bytes of an argument's name and value; the largest argument is a spec
 )
 
-// Commander carries out what people tell the trainer to do; job may be empty where the verb is
-// not about one, and args["by"] names who says so. The answer is JSON, its form depends on the
-// verb.
+// Commander carries out users' commands. job may be empty if the verb needs none, and args["by"] names the user. The
+// answer is JSON, in a form that depends on the verb.
 //
-// Errors: ErrInvalid for an unknown verb or bad arguments, ErrNotFound for a job or model that
-// is not there, ErrNotReady where another trainer leads (ask that one).
+// It returns ErrInvalid for an unknown verb or bad arguments, ErrNotFound for a missing job or model, and ErrNotReady
+// if another trainer leads. In the last case, send the command to that trainer.
 type Commander interface {
 	Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error)
 }
 
-// argBy is the argument that names who gives a command.
+// argBy is the argument that names the user who gives a command.
 const argBy = "by"
 
-// Register offers links to c and commands to cmd over gRPC. r is a server of internal/rpc,
-// which gives errors their codes and decides who may call.
+// Register serves workers' links with c and commands with cmd, over gRPC. r must be a server of internal/rpc, which
+// maps errors to status codes and authorizes callers.
 func Register(r grpc.ServiceRegistrar, c wire.Coordinator, cmd Commander) {
 	trainerpb.RegisterTrainerServer(r, &grpcService{links: c, commands: cmd})
 }
 
-// grpcService converts messages to what the trainer's own twin takes, and back.
+// grpcService converts between protobuf messages and the types of the in-process interfaces.
 type grpcService struct {
 	trainerpb.UnimplementedTrainerServer
 	links    wire.Coordinator
 	commands Commander
 }
 
-// Link implements trainerpb.TrainerServer. It ends when the worker goes, or when the
-// coordinator ends the link.
+// Link implements trainerpb.TrainerServer. It returns when the worker disconnects or the coordinator closes the link.
 func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainerpb.Down]) error {
 	up, err := stream.Recv()
 	if errors.Is(err, io.EOF) {
@@ -60,7 +58,7 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 		return err
 	}
 	if up.GetHello() == nil {
-		return tidemill.Invalid("a link begins with something else than its hello", "send the member's name first")
+		return tidemill.Invalid("the first message of a link is not a hello", "send the member's name first")
 	}
 	member := up.GetHello().GetMember()
 	if err := snapshot.CheckName("member", member); err != nil {
@@ -73,16 +71,16 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 		return err
 	}
 	defer link.Close()
-	// The headers tell the client that the link stands.
+	// The headers signal to the client that the link is established.
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
-	// Only the end of this function ends stream.Recv, so the goroutine outlives it by a moment;
-	// a link that is closed refuses what it still brings.
+	// stream.Recv returns only after this function does, so the goroutine briefly outlives it. The closed link refuses
+	// any report that the goroutine still delivers.
 	ended := make(chan error, 1)
 	go func() {
 		ended <- takeReports(stream, link)
-		cancel() // ends the link, and so Recv below
+		cancel() // closes the link, which ends link.Recv below
 	}()
 	for {
 		g, err := link.Recv()
@@ -93,7 +91,7 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 			continue
 		}
 		select {
-		case first := <-ended: // the worker's end is why Recv failed
+		case first := <-ended: // Recv failed because the worker's side of the stream ended
 			return first
 		default:
 			return err
@@ -101,7 +99,7 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 	}
 }
 
-// takeReports delivers what the worker says until it has said everything.
+// takeReports forwards the worker's reports to link until the stream ends.
 func takeReports(stream grpc.BidiStreamingServer[trainerpb.Up, trainerpb.Down], link wire.Link) error {
 	for {
 		up, err := stream.Recv()
@@ -123,19 +121,19 @@ func takeReports(stream grpc.BidiStreamingServer[trainerpb.Up, trainerpb.Down], 
 
 func decodeReport(m *trainerpb.Report) (job string, r *wire.Report, err error) {
 	if m == nil {
-		return "", nil, tidemill.Invalid("a link has a message that is no report", "send the hello once, then reports")
+		return "", nil, tidemill.Invalid("a message on the link is not a report", "send the hello once, then reports")
 	}
 	if err := snapshot.CheckName("job", m.GetJob()); err != nil {
 		return "", nil, err
 	}
 	if p := m.GetPartition(); p < 0 || p >= maxPartitions {
-		return "", nil, tidemill.Invalid("report on partition %d", "partitions are 0 to 65535", p)
+		return "", nil, tidemill.Invalid("a report names the invalid partition %d", "partitions are 0 to 65535", p)
 	}
 	if m.GetNext() < 0 || m.GetAcked() < 0 || m.GetEnd() < 0 {
-		return "", nil, tidemill.Invalid("report with next %d, acknowledged %d and end %d", "offsets begin at 0", m.GetNext(), m.GetAcked(), m.GetEnd())
+		return "", nil, tidemill.Invalid("a report has a negative offset: next %d, acknowledged %d, end %d", "offsets begin at 0", m.GetNext(), m.GetAcked(), m.GetEnd())
 	}
 	if len(m.GetOffers()) > maxOffers || len(m.GetFault()) > maxFault {
-		return "", nil, tidemill.Invalid("report with %d offers and a fault of %d bytes", "send at most 65536 and 16384", len(m.GetOffers()), len(m.GetFault()))
+		return "", nil, tidemill.Invalid("a report is too large: %d offers and a fault of %d bytes", "send at most 65536 offers and 16384 bytes", len(m.GetOffers()), len(m.GetFault()))
 	}
 	r = &wire.Report{
 		Generation: m.GetGeneration(), Partition: int(m.GetPartition()), Epoch: m.GetEpoch(),
@@ -145,9 +143,9 @@ func decodeReport(m *trainerpb.Report) (job string, r *wire.Report, err error) {
 	}
 	for _, o := range m.GetOffers() {
 		f := wire.Offer{First: o.GetFirst(), Step: o.GetStep(), Count: o.GetCount()}
-		// The last test is First+Step·Count ≤ MaxInt64 without the overflow.
+		// The last condition checks First+Step·Count ≤ MaxInt64 without overflowing.
 		if f.First < 0 || f.Step < 1 || f.Count < 0 || f.Count > (1<<63-1-f.First)/f.Step {
-			return "", nil, tidemill.Invalid("offer of %d batches of %d from offset %d", "offsets are 0 to 9223372036854775807", f.Count, f.Step, f.First)
+			return "", nil, tidemill.Invalid("invalid offer of %d batches of %d rows from offset %d", "offsets are 0 to 9223372036854775807", f.Count, f.Step, f.First)
 		}
 		r.Offers = append(r.Offers, f)
 	}
@@ -181,9 +179,9 @@ func (s *grpcService) Command(ctx context.Context, m *trainerpb.CommandRequest) 
 	return &trainerpb.CommandReply{Json: data}, nil
 }
 
-// decodeCommand returns the arguments of a command that keeps to the limits.
+// decodeCommand checks a command against the limits, and returns its arguments.
 func decodeCommand(m *trainerpb.CommandRequest) (map[string]string, error) {
-	if m.GetJob() != "" { // some verbs are about none
+	if m.GetJob() != "" { // some verbs take no job
 		if err := snapshot.CheckName("job", m.GetJob()); err != nil {
 			return nil, err
 		}
@@ -192,10 +190,10 @@ func decodeCommand(m *trainerpb.CommandRequest) (map[string]string, error) {
 		return nil, err
 	}
 	if len(m.GetArgs()) > maxArgs || len(m.GetBy()) > maxArg {
-		return nil, tidemill.Invalid("a command with %d arguments, by a name of %d bytes", "give at most 64, and 2 MiB each", len(m.GetArgs()), len(m.GetBy()))
+		return nil, tidemill.Invalid("the command is too large: %d arguments and a user name of %d bytes", "give at most 64 arguments, of at most 2 MiB each", len(m.GetArgs()), len(m.GetBy()))
 	}
 	if _, twice := m.GetArgs()[argBy]; twice {
-		return nil, tidemill.Invalid("a command with %q among its arguments", "name who gives it in the field of its own", argBy)
+		return nil, tidemill.Invalid("the command has %q among its arguments", "put the user name in the request's own field for it", argBy)
 	}
 	args := maps.Clone(m.GetArgs())
 	if args == nil {

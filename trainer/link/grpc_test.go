@@ -30,14 +30,13 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// desk is a coordinator that leaves all decisions to the test, and a commander that answers
-// with what it was asked.
-type desk struct {
+// fakeTrainer is a coordinator that leaves all decisions to the test, and a commander that echoes its request.
+type fakeTrainer struct {
 	refuse error
-	links  chan *deskLink
+	links  chan *fakeLink
 }
 
-type deskLink struct {
+type fakeLink struct {
 	member  string
 	ctx     context.Context
 	end     context.CancelFunc
@@ -50,17 +49,17 @@ type said struct {
 	report wire.Report
 }
 
-func (d *desk) Connect(ctx context.Context, member string) (wire.Link, error) {
+func (d *fakeTrainer) Connect(ctx context.Context, member string) (wire.Link, error) {
 	if d.refuse != nil {
 		return nil, d.refuse
 	}
 	ctx, end := context.WithCancel(ctx)
-	l := &deskLink{member: member, ctx: ctx, end: end, reports: make(chan said, 1000), grants: make(chan wire.Grant, 1000)}
+	l := &fakeLink{member: member, ctx: ctx, end: end, reports: make(chan said, 1000), grants: make(chan wire.Grant, 1000)}
 	d.links <- l
 	return l, nil
 }
 
-func (l *deskLink) Send(job string, r *wire.Report) error {
+func (l *fakeLink) Send(job string, r *wire.Report) error {
 	if l.ctx.Err() != nil {
 		return fmt.Errorf("gone: %w", tidemill.ErrUnavailable)
 	}
@@ -73,7 +72,7 @@ func (l *deskLink) Send(job string, r *wire.Report) error {
 	return nil
 }
 
-func (l *deskLink) Recv() (wire.Grant, error) {
+func (l *fakeLink) Recv() (wire.Grant, error) {
 	select {
 	case g := <-l.grants:
 		return g, nil
@@ -82,9 +81,9 @@ func (l *deskLink) Recv() (wire.Grant, error) {
 	}
 }
 
-func (l *deskLink) Close() { l.end() }
+func (l *fakeLink) Close() { l.end() }
 
-func (d *desk) Command(_ context.Context, job, verb string, args map[string]string) ([]byte, error) {
+func (d *fakeTrainer) Command(_ context.Context, job, verb string, args map[string]string) ([]byte, error) {
 	if d.refuse != nil {
 		return nil, d.refuse
 	}
@@ -92,7 +91,7 @@ func (d *desk) Command(_ context.Context, job, verb string, args map[string]stri
 }
 
 // dial serves d until the test ends.
-func dial(t testing.TB, d *desk) (conn *grpc.ClientConn, stop func()) {
+func dial(t testing.TB, d *fakeTrainer) (conn *grpc.ClientConn, stop func()) {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
@@ -112,14 +111,14 @@ func dial(t testing.TB, d *desk) (conn *grpc.ClientConn, stop func()) {
 	return conn, srv.Stop
 }
 
-// both runs a test on a desk in process and over gRPC.
-func both(t *testing.T, f func(t *testing.T, d *desk, c wire.Coordinator)) {
+// both runs a test against a fakeTrainer, once in process and once over gRPC.
+func both(t *testing.T, f func(t *testing.T, d *fakeTrainer, c wire.Coordinator)) {
 	t.Run("in process", func(t *testing.T) {
-		d := &desk{links: make(chan *deskLink, 10)}
+		d := &fakeTrainer{links: make(chan *fakeLink, 10)}
 		f(t, d, d)
 	})
 	t.Run("gRPC", func(t *testing.T) {
-		d := &desk{links: make(chan *deskLink, 10)}
+		d := &fakeTrainer{links: make(chan *fakeLink, 10)}
 		conn, _ := dial(t, d)
 		f(t, d, NewClient(conn))
 	})
@@ -156,9 +155,9 @@ func anyGrant(r *rapid.T) wire.Grant {
 	return g
 }
 
-// TestLinkCarries: everything said on a link arrives whole and in order.
+// All reports and grants on a link arrive unchanged and in order.
 func TestLinkCarries(t *testing.T) {
-	both(t, func(t *testing.T, d *desk, c wire.Coordinator) {
+	both(t, func(t *testing.T, d *fakeTrainer, c wire.Coordinator) {
 		worker, err := c.Connect(context.Background(), "w1")
 		check(t, err)
 		defer worker.Close()
@@ -183,9 +182,9 @@ func TestLinkCarries(t *testing.T) {
 	})
 }
 
-// TestManyTalkAtOnce: a link takes reports of several goroutines, and keeps each one's order.
+// A link accepts reports from several goroutines, and preserves each goroutine's order.
 func TestManyTalkAtOnce(t *testing.T) {
-	both(t, func(t *testing.T, d *desk, c wire.Coordinator) {
+	both(t, func(t *testing.T, d *fakeTrainer, c wire.Coordinator) {
 		worker, err := c.Connect(context.Background(), "w1")
 		check(t, err)
 		defer worker.Close()
@@ -214,19 +213,19 @@ func TestManyTalkAtOnce(t *testing.T) {
 	})
 }
 
-// TestLinkEnds: whoever ends a link, both sides hear of it.
+// Both sides notice the end of a link, whichever side closes it.
 func TestLinkEnds(t *testing.T) {
-	both(t, func(t *testing.T, d *desk, c wire.Coordinator) {
+	both(t, func(t *testing.T, d *fakeTrainer, c wire.Coordinator) {
 		ctx, cancel := context.WithCancel(context.Background())
-		connect := func(ctx context.Context) (wire.Link, *deskLink) {
+		connect := func(ctx context.Context) (wire.Link, *fakeLink) {
 			l, err := c.Connect(ctx, "w1")
 			check(t, err)
 			return l, <-d.links
 		}
-		for name, end := range map[string]func(wire.Link, *deskLink){
-			"the worker":  func(w wire.Link, _ *deskLink) { w.Close() },
-			"the trainer": func(_ wire.Link, d *deskLink) { d.end() },
-			"the context": func(wire.Link, *deskLink) { cancel() },
+		for name, end := range map[string]func(wire.Link, *fakeLink){
+			"the worker":  func(w wire.Link, _ *fakeLink) { w.Close() },
+			"the trainer": func(_ wire.Link, d *fakeLink) { d.end() },
+			"the context": func(wire.Link, *fakeLink) { cancel() },
 		} {
 			worker, desk := connect(context.Background())
 			if name == "the context" {
@@ -246,9 +245,9 @@ func TestLinkEnds(t *testing.T) {
 	})
 }
 
-// TestLinkRefused: a trainer that does not lead says so, and a worker without a name is none.
+// A link is refused if the trainer does not lead, or if the worker has no name.
 func TestLinkRefused(t *testing.T) {
-	d := &desk{links: make(chan *deskLink, 10), refuse: fmt.Errorf("another one leads: %w", tidemill.ErrNotReady)}
+	d := &fakeTrainer{links: make(chan *fakeLink, 10), refuse: fmt.Errorf("another one leads: %w", tidemill.ErrNotReady)}
 	conn, stop := dial(t, d)
 	c := NewClient(conn)
 	ctx := context.Background()
@@ -290,9 +289,9 @@ func TestLinkRefused(t *testing.T) {
 	}
 }
 
-// TestHello: a stream that begins with anything else is refused, one that says nothing ends.
+// A stream whose first message is not a hello is refused. A stream without messages ends normally.
 func TestHello(t *testing.T) {
-	conn, _ := dial(t, &desk{links: make(chan *deskLink, 10)})
+	conn, _ := dial(t, &fakeTrainer{links: make(chan *fakeLink, 10)})
 	for name, first := range map[string]*trainerpb.Up{
 		"a report": {Kind: &trainerpb.Up_Report{Report: &trainerpb.Report{Job: "job"}}},
 		"nothing":  {},
@@ -312,7 +311,7 @@ func TestHello(t *testing.T) {
 	}
 }
 
-// TestLongFault: a fault is said in part rather than refused.
+// A long fault is truncated, and the report is not refused.
 func TestLongFault(t *testing.T) {
 	m := encodeReport("job", &wire.Report{Fault: strings.Repeat("é", maxFault)})
 	if _, err := proto.Marshal(m); err != nil {
@@ -324,7 +323,7 @@ func TestLongFault(t *testing.T) {
 }
 
 func TestCommands(t *testing.T) {
-	d := &desk{}
+	d := &fakeTrainer{}
 	conn, stop := dial(t, d)
 	c := NewCommander(conn)
 	ctx := context.Background()
@@ -379,7 +378,7 @@ func TestCommands(t *testing.T) {
 
 func failure[T any](_ T, err error) error { return err }
 
-// FuzzMessages: whatever arrives is refused, or understood and the same when sent again.
+// Any message is either refused, or decodes to a value that survives another round trip unchanged.
 func FuzzMessages(f *testing.F) {
 	for _, m := range []proto.Message{
 		encodeReport("job", &wire.Report{Joined: true, Next: 3, Offers: []wire.Offer{{First: 1, Step: 2, Count: 3}}, Fault: "x"}),

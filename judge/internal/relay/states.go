@@ -75,7 +75,7 @@ func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.read[partition] = max(r.read[partition], next)
 }
 
-// pushState appends r.state to the states, and frees those that will answer no row any more. work and mu are held.
+// pushState appends r.state to the states, and frees the states that will answer no more rows. work and mu are held.
 func (r *Relay) pushState() {
 	v, topic := r.state.Version(), r.state.Spec().Stream.Topic
 	r.trained = v.Cut.OfTopic(topic, topic, v.Origins)

@@ -10,8 +10,8 @@ import (
 
 // stateSize describes the tables in a job's last snapshot.
 type stateSize struct {
-	bytes   int64 // the least memory that they need
-	servers int   // the number of parameter servers that held them
+	bytes   int64 // lower bound on the memory that the tables need
+	servers int   // number of parameter servers that held the tables
 }
 
 func sizeOf(m *snapshot.Manifest) (s stateSize) {
@@ -25,9 +25,10 @@ func sizeOf(m *snapshot.Manifest) (s stateSize) {
 	return s
 }
 
-// lacksRoom returns the reason to wait if a job has lost a server and the others lack the memory for its shards, and otherwise "".
-// servers lists the possible owners of shards. room returns the bytes that a server has for the job, if it reports them.
-func lacksRoom(size stateSize, owners []tidemill.Owner, servers []string, room func(id string) (int64, bool)) string {
+// memoryShortage returns the reason to wait if a job has lost a server and the others lack the memory for its shards,
+// and otherwise "". servers lists the possible owners of shards. room returns the bytes that a server has for the job,
+// if it reports them.
+func memoryShortage(size stateSize, owners []tidemill.Owner, servers []string, room func(id string) (int64, bool)) string {
 	lost := len(owners) == 0 || slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return !slices.Contains(servers, o.Member) })
 	if !lost || len(servers) == 0 || len(servers) >= size.servers {
 		return ""
