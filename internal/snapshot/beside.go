@@ -17,35 +17,36 @@ import (
 	"github.com/tidemill/tidemill/internal/hugepage"
 )
 
-// Beside is how a version is read beside other work: into memory that an earlier one has left, and with rests. It is of one version,
-// and one goroutine at a time uses it; whoever uses the version keeps it reachable. nil means as fast as possible, into new memory of Go's.
+// Beside configures loading a version in the background: the load reuses the memory of earlier versions and pauses
+// regularly. A Beside belongs to one version and is used by one goroutine at a time. Users of the version must keep the
+// Beside reachable. With a nil Beside, the version is loaded at full speed into the Go heap.
 type Beside struct {
-	// Memory is where the version goes; nil means Go's heap.
+	// Memory is the pool from which the version is allocated; nil means the Go heap.
 	Memory *Memory
-	// Pause is called after about every tenth of a millisecond of work, and may sleep. nil: as fast as possible.
+	// Pause is called after about every 0.1 ms of work, and may sleep. If it is nil, the load runs at full speed.
 	Pause func()
 
 	held   []*slab
-	shares atomic.Int32 // how many others are to call Free too
+	shares atomic.Int32 // number of additional users that must also call Free
 }
 
-// Share says that somebody else uses the memory too, and will call Free.
+// Share registers an additional user of the memory, which must also call Free.
 func (b *Beside) Share() {
 	if b != nil {
 		b.shares.Add(1)
 	}
 }
 
-// Rest lets others go on, for as long as Pause wants.
+// Rest calls Pause, if it is set, so that other goroutines can run.
 func (b *Beside) Rest() {
 	if b != nil && b.Pause != nil {
 		b.Pause()
 	}
 }
 
-// Words returns memory for n words, with any content, until Free.
+// Words returns an uninitialized slice of n words that is valid until Free.
 func (b *Beside) Words(n int) []uint64 {
-	if b == nil || b.Memory == nil || n < fewWords {
+	if b == nil || b.Memory == nil || n < minPooledWords {
 		return make([]uint64, n)
 	}
 	s := b.Memory.take(n)
@@ -53,7 +54,7 @@ func (b *Beside) Words(n int) []uint64 {
 	return s.words[:n]
 }
 
-// Free gives back the memory of the version, once all who share it have said so.
+// Free returns the version's memory to the pool once all of its users have called Free.
 func (b *Beside) Free() {
 	if b != nil && b.shares.Add(-1) < 0 && len(b.held) > 0 {
 		b.Memory.give(b.held)
@@ -61,10 +62,11 @@ func (b *Beside) Free() {
 	}
 }
 
-// fewWords is how much memory is not worth being kept.
-const fewWords = 4 << 10
+// minPooledWords is the smallest allocation that is worth pooling.
+const minPooledWords = 4 << 10
 
-// slab is memory for words, outside Go's heap where the system allows that. It goes back to the system once nobody refers to the slab.
+// slab is a block of words, allocated outside the Go heap if the operating system allows it. It is unmapped once the
+// slab is unreachable.
 type slab struct{ words []uint64 }
 
 func newSlab(n int) *slab {
@@ -79,14 +81,15 @@ func newSlab(n int) *slab {
 	return s
 }
 
-// Memory keeps the memory of versions that went for the next ones that come, as much as the largest of them had: versions that take over
-// every second then leave nothing for the garbage collector, and the system has no pages to clear for them. Nor does a collector that lets Go's heap double
-// before it runs count their size. It is safe for concurrent use.
+// Memory is a pool that keeps the memory of unloaded versions for reuse, up to the size of the largest of them.
+// Replacing a version every second then creates no garbage, and the operating system has no pages to clear. The memory
+// also does not count toward the heap size, which the garbage collector lets double between runs. Memory is safe for
+// concurrent use.
 type Memory struct {
-	mu   sync.Mutex
-	free []*slab
-	most int    // words of the largest version
-	file []byte // what files are read into
+	mu       sync.Mutex
+	free     []*slab
+	maxWords int    // size of the largest version so far, in words
+	file     []byte // cached buffer for reading files
 }
 
 func (m *Memory) take(n int) *slab {
@@ -106,7 +109,8 @@ func (m *Memory) take(n int) *slab {
 	return s
 }
 
-// give keeps held, and of what was there before as much as there is room for: it did not fit the versions that came since.
+// give returns the slabs in held to the pool. Older free slabs did not fit the recent versions, so they are kept only
+// while the total stays within maxWords.
 func (m *Memory) give(held []*slab) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -114,9 +118,9 @@ func (m *Memory) give(held []*slab) {
 	for _, s := range held {
 		size += len(s.words)
 	}
-	m.most = max(m.most, size)
+	m.maxWords = max(m.maxWords, size)
 	for _, s := range m.free {
-		if size += len(s.words); size > m.most {
+		if size += len(s.words); size > m.maxWords {
 			break
 		}
 		held = append(held, s)
@@ -124,7 +128,7 @@ func (m *Memory) give(held []*slab) {
 	m.free = held
 }
 
-// Kept is how many bytes wait for the next version.
+// Kept returns the number of bytes in the pool that are free for the next version.
 func (m *Memory) Kept() (n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -134,15 +138,15 @@ func (m *Memory) Kept() (n int64) {
 	return n
 }
 
-// Drop keeps nothing any more.
+// Drop empties the pool.
 func (m *Memory) Drop() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.free, m.most, m.file = nil, 0, nil
+	m.free, m.maxWords, m.file = nil, 0, nil
 }
 
-// room lends out the one buffer for files, which goes back by setting it.
-func (m *Memory) room(n int64) []byte {
+// takeBuffer returns a buffer of n bytes, reusing the cached one if it is large enough. Return it with putBuffer.
+func (m *Memory) takeBuffer(n int64) []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	buf := m.file
@@ -153,22 +157,23 @@ func (m *Memory) room(n int64) []byte {
 	return buf[:n]
 }
 
-func (m *Memory) back(buf []byte) {
+func (m *Memory) putBuffer(buf []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.file = buf
 }
 
-// pieceBytes is how much of a file is read between two rests.
+// pieceBytes is the number of bytes that are read from a file between two pauses.
 const pieceBytes = 256 << 10
 
-// with calls use with the bytes of a blob once they are verified; it is fetch for those who rest. use keeps the bytes only where
-// the blob is of a kind that is kept as it is.
-func (b *Beside) with(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
+// withBlob reads a blob with pauses, verifies it as fetch does, and calls use with its bytes. For tables, tensors and
+// expected predictions the buffer is reused, so use must not keep it.
+func (b *Beside) withBlob(ctx context.Context, bucket *blob.Bucket, info Blob, use func(data []byte) error) error {
 	into := func(n int64) []byte { return make([]byte, n) }
-	reused := b.Memory != nil && (info.Kind == KindTable || info.Kind == KindDense || info.Kind == KindExpected) // these are copied out of the file
+	// blobs of these kinds are copied out of the file buffer
+	reused := b.Memory != nil && (info.Kind == KindTable || info.Kind == KindDense || info.Kind == KindExpected)
 	if reused {
-		into = b.Memory.room
+		into = b.Memory.takeBuffer
 	}
 	h, want := quickHash(info)
 	data, err := readPieces(ctx, bucket, info.Name, info.Bytes, into, func(piece []byte) {
@@ -181,18 +186,18 @@ func (b *Beside) with(ctx context.Context, bucket *blob.Bucket, info Blob, use f
 	case err != nil:
 		return err
 	case int64(len(data)) != info.Bytes:
-		return Corrupt(info.Name, "it has %d bytes, and %d were written", len(data), info.Bytes)
+		return Corrupt(info.Name, "it has %d bytes, but %d were written", len(data), info.Bytes)
 	case hex.EncodeToString(h.Sum(nil)) != want:
-		return Corrupt(info.Name, "its checksum is another one")
+		return Corrupt(info.Name, "its checksum does not match the manifest")
 	}
 	err = use(data)
 	if reused {
-		b.Memory.back(data)
+		b.Memory.putBuffer(data)
 	}
 	return err
 }
 
-// floatsOf is memory for twice as many floats as there are words.
+// floatsOf reinterprets words as a float32 slice of twice the length.
 func floatsOf(words []uint64) []float32 {
 	return arrow.Float32Traits.CastFromBytes(arrow.Uint64Traits.CastToBytes(words))
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// largeVersion has a table of several files and one that is too small for its memory to be kept.
+// largeVersion returns a version with one table that spans several files and one that is too small for the memory pool.
 func largeVersion(number int64) *VersionFiles {
 	v := testVersion(number)
 	r := rand.New(rand.NewPCG(uint64(number), 1))
@@ -23,7 +23,7 @@ func largeVersion(number int64) *VersionFiles {
 	return v
 }
 
-// Beside other work the same is read, with rests, and into the memory of a version that went.
+// A background load gives the same result as a normal one, pauses regularly, and reuses the memory of a freed version.
 func TestReadBeside(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -58,19 +58,19 @@ func TestReadBeside(t *testing.T) {
 	}
 }
 
-// Memory is of one version at a time.
+// Pooled memory belongs to only one version at a time.
 func TestMemoryIsNotShared(t *testing.T) {
 	var memory Memory
 	a, b := &Beside{Memory: &memory}, &Beside{Memory: &memory}
-	first := a.Words(fewWords)
+	first := a.Words(minPooledWords)
 	a.Free()
-	second, third := a.Words(fewWords), b.Words(fewWords)
+	second, third := a.Words(minPooledWords), b.Words(minPooledWords)
 	if &first[0] != &second[0] || &second[0] == &third[0] {
 		t.Error("two versions have one memory, or what went is not used again")
 	}
 }
 
-// A damaged file is found beside other work too.
+// A background load also detects a damaged file.
 func TestDamageBeside(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

@@ -25,7 +25,7 @@ type Cache struct {
 	loading map[string]chan struct{} // closed when the load of that key ends
 }
 
-// find returns the table with a key, or nil.
+// find returns the cached table with the given key, or nil.
 func (c *Cache) find(key string) *sparse.Table {
 	if c == nil {
 		return nil
@@ -51,7 +51,8 @@ func (c *Cache) put(key string, t *sparse.Table) {
 	}, key)
 }
 
-// load returns the table with a key. If the cache lacks it, one caller at a time calls read.
+// load returns the table with the given key. If it is not cached, load calls read; only one caller at a time does so
+// for a key.
 func (c *Cache) load(ctx context.Context, key string, read func() (*sparse.Table, error)) (*sparse.Table, error) {
 	if c == nil {
 		return read()
@@ -99,7 +100,7 @@ func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version 
 	return c.ReadFiles(ctx, b, m, nil)
 }
 
-// ReadFiles is Read for a manifest. pause is as in Beside.
+// ReadFiles is like Read, but takes the version's manifest. pause has the meaning of Beside.Pause.
 func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
 	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
 		return ReadVersionBeside(ctx, b, m, nil)
@@ -118,7 +119,7 @@ func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	return v, nil
 }
 
-// readThin gives the tables of v their layers.
+// readThin loads the layers of a thin version into the tables of v.
 func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
 	v.Thin, v.stored = true, map[*sparse.Table]Layer{}
 	for _, l := range m.Layers {
@@ -128,7 +129,7 @@ func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest
 			return err
 		}
 		if top.Top().Dim != t.Dim {
-			return Corrupt(l.Blobs[0].Name, "it is a layer of two tables")
+			return Corrupt(l.Blobs[0].Name, "two tables list it as a layer")
 		}
 		if top.Below() != t.Stack { // a lower layer was loaded twice
 			top = top.Onto(1, t.Stack)
@@ -138,20 +139,21 @@ func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest
 	return nil
 }
 
-// tableFiles returns those blobs that hold rows of a table, as a layer.
+// tableFiles returns a Layer with the blobs that hold rows of the named table.
 func tableFiles(blobs []Blob, table string) *Layer {
 	return &Layer{Table: table, Blobs: slices.DeleteFunc(slices.Clone(blobs), func(b Blob) bool { return b.Kind != KindTable || b.Table != table })}
 }
 
-// readWhole gives v the tables of a version that is not thin. Where the base of the version's delta is in memory, it reads only the delta.
+// readWhole loads the tables of a version that is not thin into v. If the base of the version's delta is in memory, it
+// decodes only the delta.
 func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
 	var base *VersionManifest
 	if m.Delta != nil {
-		base, _ = ReadVersionManifest(ctx, b, m.Version.Model, m.Delta.Base) // without it, the whole tables are read
+		base, _ = ReadVersionManifest(ctx, b, m.Version.Model, m.Delta.Base) // if the base cannot be read, the tables are read in full
 	}
 	for _, info := range m.Blobs {
 		if at := v.table(info.Table); info.Kind == KindTable && (at < 0 || info.Rows < 1 || info.Rows > info.Bytes/int64(8+4*v.Tables[at].Dim)) {
-			return Corrupt(info.Name, "it is to have %d rows of table %q in %d bytes", info.Rows, Clip(info.Table), info.Bytes)
+			return Corrupt(info.Name, "the manifest lists an impossible %d rows of table %q in %d bytes", info.Rows, Clip(info.Table), info.Bytes)
 		}
 	}
 	for i := range v.Tables {
@@ -162,7 +164,7 @@ func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifes
 		}
 		t.Stack, err = c.load(ctx, whole.key(), func() (*sparse.Table, error) {
 			if top := c.readOver(ctx, b, t.TableSpec, m, base, pause); top != nil {
-				// Other processes may read the whole files, so they have to be intact too.
+				// Other processes may read the full table files, so verify those too.
 				return top, CheckBlobs(ctx, b, whole.Blobs)
 			}
 			return readLayer(ctx, b, t.TableSpec, whole, nil, pause)
@@ -174,7 +176,8 @@ func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	return nil
 }
 
-// readOver returns a table of m as its delta on top of the table of base. It returns nil if that one is not in memory, or after an error.
+// readOver builds a table of version m by applying its delta to the cached table of version base. It returns nil if the
+// base table is not in memory or an error occurs.
 func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, m, base *VersionManifest, pause func()) *sparse.Table {
 	if base == nil || base.Version.Lineage != m.Version.Lineage || base.Version.SpecHash != m.Version.SpecHash {
 		return nil
@@ -197,8 +200,9 @@ func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.Tabl
 	return top
 }
 
-// Write is WriteVersion. It verifies the new layers of a thin version in the store, and shares them before the version exists, so that
-// no reader loads them a second time. A layer that fails the check is not shared, and readers find the damage.
+// Write is like WriteVersion, but also caches the new layers of a thin version. It verifies them in the store and
+// caches them before the version exists, so that no reader loads them a second time. A layer that fails verification is
+// not cached, so readers detect the damage.
 func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(l *Layer, top *sparse.Table) {
 		if c != nil && l.Version == v.Version.Number && CheckBlobs(ctx, b, l.Blobs) == nil {
@@ -220,7 +224,8 @@ func (c *Cache) Missing(m *VersionManifest) int64 {
 	return n
 }
 
-// retiredOr returns the error of CheckNotRetired if err is the damage that retiring a version causes, and otherwise err.
+// retiredOr returns the error of CheckNotRetired if err reports corruption and the version is retired, which explains
+// its missing files. Otherwise it returns err.
 func retiredOr(ctx context.Context, b *blob.Bucket, m *VersionManifest, err error) error {
 	if errors.Is(err, tidemill.ErrCorrupt) {
 		if rerr := CheckNotRetired(ctx, b, m.Version.Model, m.Version.Number); rerr != nil {

@@ -26,7 +26,7 @@ type Chain struct {
 	prefix, suffix string
 
 	mu   sync.Mutex
-	last int64 // a record that existed when last looked for; 0: none known
+	last int64 // highest record number known to have existed; 0 if none is known
 }
 
 // NewChain returns the chain of records named prefix + nine digits + suffix. It reads nothing.
@@ -37,9 +37,9 @@ func NewChain(b *blob.Bucket, prefix, suffix string) *Chain {
 // Name returns the name of record n's blob.
 func (c *Chain) Name(n int64) string { return c.prefix + Number(n) + c.suffix }
 
-// Last returns the number and bytes of the last record; 0 and nil when there is none. The
-// first call lists the whole chain and verifies that it has no gap (tidemill.ErrCorrupt);
-// later ones look for successors only, so polling costs one look-up.
+// Last returns the number and bytes of the last record, or 0 and nil if the chain is empty. The first call lists the
+// whole chain and returns tidemill.ErrCorrupt if it has a gap. Later calls check only for successors, so polling costs
+// one existence check.
 func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 	c.mu.Lock()
 	n := c.last
@@ -70,8 +70,8 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 		if !errors.Is(err, tidemill.ErrNotFound) {
 			return 0, nil, err
 		}
-		// It was there. Either the front was removed, up to beyond it, since we looked last, or
-		// somebody removed the last record.
+		// Record n existed earlier. Either the front of the chain was removed past n since the last call, or the last
+		// record was deleted.
 		if all, lerr := c.List(ctx, 0); lerr != nil || len(all) == 0 || all[len(all)-1] <= n || tries == 10 {
 			return 0, nil, errors.Join(fmt.Errorf("chain is %w: its last record, %s, was removed", tidemill.ErrCorrupt, c.Name(n)), lerr)
 		}
@@ -79,7 +79,7 @@ func (c *Chain) Last(ctx context.Context) (int64, []byte, error) {
 	}
 }
 
-// Saw tells the chain that record n exists, or did. Last then begins there instead of listing all records.
+// Saw notes that record n exists or once existed. Last then starts at n instead of listing all records.
 func (c *Chain) Saw(n int64) {
 	c.mu.Lock()
 	c.last = max(c.last, n)
@@ -94,16 +94,18 @@ func (c *Chain) Read(ctx context.Context, n int64) ([]byte, error) {
 	return readAll(ctx, c.bucket, c.Name(n), maxRecord)
 }
 
-// Append creates record n. Its predecessor must exist, unless n is 1: else the caller is wrong
-// (tidemill.ErrInvalid), or the store has lost what it had (tidemill.ErrCorrupt). tidemill.ErrExists means that n is taken: read it, then decide.
-// After tidemill.ErrUnavailable or a context error the record may or may not have been
-// created: read n to find out before anything else is done.
+// Append creates record n. Unless n is 1, its predecessor must exist. Otherwise Append returns tidemill.ErrInvalid for
+// a wrong n, or tidemill.ErrCorrupt if the store has lost the predecessor.
+//
+// tidemill.ErrExists means that record n already exists; the caller should read it before deciding how to continue.
+// After tidemill.ErrUnavailable or a context error the record may or may not have been created, so the caller must
+// first read it to find out.
 func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 	if n < 1 || n > maxNumber {
-		return tidemill.Invalid("record number %d", "numbers are 1 to 999999999", n)
+		return tidemill.Invalid("record number %d is out of range", "use a number from 1 to 999999999", n)
 	}
 	if n == 1 {
-		// Others may have gone on from an empty chain, and have removed its front.
+		// Since the caller saw an empty chain, other writers may have appended records and removed the oldest ones.
 		if all, err := c.List(ctx, 0); err != nil {
 			return err
 		} else if len(all) > 0 {
@@ -115,7 +117,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 			return StoreError("look for", c.Name(n-1), err)
 		}
 		if !ok {
-			// The chain may have gone on, and its front may be gone up to here.
+			// The chain may have grown, and its oldest records, including n-1, may have been removed.
 			if all, err := c.List(ctx, n); err != nil {
 				return err
 			} else if len(all) > 0 {
@@ -125,7 +127,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 			seen := c.last
 			c.mu.Unlock()
 			if seen >= n-1 {
-				return fmt.Errorf("chain is %w: the store has lost its last record, %s, which was there", tidemill.ErrCorrupt, c.Name(n-1))
+				return fmt.Errorf("chain is %w: the store has lost its last record, %s", tidemill.ErrCorrupt, c.Name(n-1))
 			}
 			return tidemill.Invalid("record %d cannot be appended: record %d does not exist", "read the chain's last record again", n, n-1)
 		}
@@ -140,7 +142,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 // List returns the numbers of all records from number from on, ascending. A gap between them
 // wraps tidemill.ErrCorrupt and names the missing record.
 func (c *Chain) List(ctx context.Context, from int64) ([]int64, error) {
-	var gap int64 // that the look before found
+	var gap int64 // missing record number found by the previous listing
 	for {
 		all, err := c.numbers(ctx)
 		if err != nil {
@@ -155,8 +157,8 @@ func (c *Chain) List(ctx context.Context, from int64) ([]int64, error) {
 		if i >= len(all) {
 			return all, nil
 		}
-		// Stores are listed while others add to the end and take from the front: a record may be listed
-		// before it is removed, the next one removed before it is listed. A true gap is there again.
+		// A listing is not atomic. While another process removes old records, one record may be listed and its
+		// successor removed, which looks like a gap. A real gap shows up again in the next listing.
 		missing := all[i-1] + 1
 		if missing == gap {
 			return all[:i], fmt.Errorf("chain is %w: record %s is missing, and a later one exists", tidemill.ErrCorrupt, c.Name(missing))
@@ -192,21 +194,21 @@ func List(ctx context.Context, b *blob.Bucket, prefix string, f func(key string)
 	return StoreError("list", prefix, listErr())
 }
 
-// create writes a blob that must not exist yet (tidemill.ErrExists).
+// Create writes a new blob. It returns tidemill.ErrExists if the blob already exists.
 func Create(ctx context.Context, b *blob.Bucket, name string, data []byte) error {
 	return createError(name, b.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: contentType, IfNotExist: true}))
 }
 
-// contentType spares the store from guessing.
+// contentType is set on every write so that the store does not have to detect it.
 const contentType = "application/octet-stream"
 
-// readAll returns a blob whole. One of more than limit bytes is tidemill.ErrCorrupt.
+// readAll returns the contents of a blob, or tidemill.ErrCorrupt if it has more than limit bytes.
 func readAll(ctx context.Context, b *blob.Bucket, name string, limit int64) ([]byte, error) {
 	return readPieces(ctx, b, name, limit, func(n int64) []byte { return make([]byte, n) }, nil)
 }
 
-// readPieces is readAll into memory that into returns, for a number of bytes. Where piece is given it is called with each part of at
-// most pieceBytes once that is there.
+// readPieces is like readAll, but calls into to obtain a buffer of the blob's size. If piece is not nil, it is called
+// after each read of at most pieceBytes, with the bytes just read.
 func readPieces(ctx context.Context, b *blob.Bucket, name string, limit int64, into func(n int64) []byte, piece func([]byte)) ([]byte, error) {
 	r, err := b.NewReader(ctx, name, nil)
 	if err != nil {
@@ -214,7 +216,7 @@ func readPieces(ctx context.Context, b *blob.Bucket, name string, limit int64, i
 	}
 	defer r.Close()
 	if r.Size() > limit {
-		return nil, Corrupt(name, "it has %d bytes, and at most %d are expected", r.Size(), limit)
+		return nil, Corrupt(name, "it has %d bytes, but at most %d are expected", r.Size(), limit)
 	}
 	data := into(r.Size())
 	size := len(data)

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A record that is missing is so at every look, unlike one that is removed during one.
+// List reports a real gap, which shows up in every listing, unlike a record that is removed during one listing.
 func TestListFindsGaps(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -27,7 +27,7 @@ func TestListFindsGaps(t *testing.T) {
 	}
 }
 
-// What the store has lost is not taken for a wrong number.
+// Append reports a record that the store has lost as corruption, not as a wrong record number.
 func TestAppendBehindALostRecord(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -45,7 +45,8 @@ func TestAppendBehindALostRecord(t *testing.T) {
 	}
 }
 
-// Who last saw a chain empty does not begin it again when others have gone on and removed its front.
+// A writer that last saw an empty chain cannot append record 1 after other writers have extended the chain and removed
+// its oldest records.
 func TestAppendInFrontOfAChain(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -60,7 +61,7 @@ func TestAppendInFrontOfAChain(t *testing.T) {
 	}
 }
 
-// What a collector has recorded too late, in front of what others have recorded since, hides nothing.
+// A collection record that a delayed collector writes under an old number does not hide newer records.
 func TestStrayCollection(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

@@ -30,7 +30,7 @@ func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionF
 	if prev != nil && prev.Thin && prev.Version.Model == m.Model && prev.Version.Lineage == m.Lineage && prev.Version.SpecHash == m.SpecHash {
 		since, v.stored = prev.Version.Snapshot, prev.stored
 		for i := range min(len(v.Tables), len(prev.Tables)) {
-			if !m.Layout.Tables[i].Average { // an average changes with every example, so such a table is always whole
+			if !m.Layout.Tables[i].Average { // an average changes with every example, so an averaged table is always exported in full
 				e.old[i] = prev.Tables[i].Stack
 			}
 		}
@@ -47,7 +47,7 @@ func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionF
 	return v, v.readGraph(ctx, b)
 }
 
-// stack returns the old rows of a table with the changes on top.
+// stack returns the table's previous layers with the changed rows as a new top layer.
 func (e *exporter) stack(table int) (*sparse.Table, error) {
 	t, changes := e.old[table], e.merged(table)
 	if len(changes.IDs)+len(changes.Gone) == 0 {
@@ -63,8 +63,8 @@ func (e *exporter) stack(table int) (*sparse.Table, error) {
 	return t, err
 }
 
-// ChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its lineage, and the ids
-// that were deleted. old has the tables of the version of that snapshot.
+// ChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its
+// lineage, and the ids that were deleted. old holds the tables of the version made from that earlier snapshot.
 func ChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64, old []*sparse.Table) ([]sparse.Rows, error) {
 	e, err := newExporter(m)
 	if err != nil {
@@ -113,7 +113,7 @@ func (m *Manifest) RowsByShard() map[int]int64 {
 	return bytes
 }
 
-// currentRows returns the number of rows that the blob has of its listed shards.
+// currentRows returns the number of rows in the blob that belong to the shards listed in b.Shards.
 func (b *Blob) currentRows() (n int64) {
 	if len(b.ShardRows) == 0 {
 		return b.Rows
@@ -131,10 +131,10 @@ func (m *Manifest) writtenAfter(info *Blob, since int64) bool {
 	return !ok || n > since
 }
 
-// maxAncestors bounds the manifests that descends reads.
+// maxAncestors is the maximum number of manifests that descends reads.
 const maxAncestors = 1000
 
-// descends reports whether m is known to continue snapshot number since.
+// descends reports whether m is known to be snapshot number since or one of its descendants.
 func descends(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bool, error) {
 	chain, err := Snapshots(b, m.Job)
 	if err != nil {
@@ -154,8 +154,8 @@ func descends(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bo
 	return false, nil
 }
 
-// read reads all of m but its tables, and of these the blobs that were written after snapshot since. If it has to read everything, it
-// also verifies the digest.
+// read reads the state of m. For tables it reads only the blobs written after snapshot number since, if m descends from
+// that snapshot. Otherwise it reads everything and also verifies the digest.
 func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
 	if since > 0 {
 		ok, err := descends(ctx, b, m, since)
@@ -172,7 +172,8 @@ func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since 
 	return e.compare(m)
 }
 
-// readChanges is read for a snapshot that continues snapshot since. Of a shard that was written whole since then, it reads all rows.
+// readChanges implements read for a snapshot that descends from snapshot number since. If a shard was rewritten in full
+// after that snapshot, all its rows are read.
 func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
 	e.continues = true
 	var changed []Blob
@@ -185,7 +186,7 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 				continue
 			}
 			table := e.files.table(info.Table)
-			if table < 0 { // pages are not served
+			if table < 0 { // tables of windowed aggregates are not part of a version
 				continue
 			}
 			newer := m.Layout.Tables[table].Average || m.writtenAfter(&info, since)
@@ -225,7 +226,8 @@ func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest,
 	return nil
 }
 
-// eachPage verifies a blob of a snapshot's table, and calls f with each batch of the shards that it lists. The page is reused.
+// eachPage verifies a table blob of a snapshot, and calls f with each record batch of the shards in info.Shards. The
+// page is reused between calls.
 func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f func(p *tablePage) error) error {
 	l := newLayer(info, func(ctx context.Context) ([]byte, error) { return fetch(ctx, b, info) })
 	var page tablePage
@@ -246,7 +248,7 @@ func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f f
 	return nil
 }
 
-// merged returns the rows that were read of a table as one run, with the ids that are deleted from its old rows.
+// merged returns the rows read for a table as one sorted run, together with the ids deleted since the earlier snapshot.
 func (e *exporter) merged(table int) sparse.Rows {
 	dim := e.files.Tables[table].Dim
 	changes := sparse.Merge(dim, e.changes[table], sparse.Heap{})
@@ -258,12 +260,14 @@ func (e *exporter) merged(table int) sparse.Rows {
 	return sparse.Merge(dim, runs, sparse.Heap{})
 }
 
-// mayLoseRows reports whether the snapshot may lack old rows of a table. Within one history, only expiry removes rows.
+// mayLoseRows reports whether rows of the earlier snapshot's table may be missing from this snapshot. If this snapshot
+// descends from the earlier one, only expiry removes rows.
 func (e *exporter) mayLoseRows(table int) bool {
 	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
 }
 
-// vanished returns the ids of old rows that a shard no longer had when it was written whole, ascending.
+// vanished returns the ids, in ascending order, of earlier rows that are missing from shards that were rewritten in
+// full.
 func (e *exporter) vanished(table int) (gone []uint64) {
 	old, layered := e.old[table], make([]bool, e.shards)
 	for s := range layered {
@@ -273,7 +277,7 @@ func (e *exporter) vanished(table int) (gone []uint64) {
 		return nil
 	}
 	for _, l := range old.Layers() {
-		next := make([]int, e.shards) // by shard: the position in wholeIDs
+		next := make([]int, e.shards) // next position in wholeIDs, indexed by shard
 		for _, id := range l.Top().IDs {
 			s := sparse.ShardOf(id, e.shards)
 			if layered[s] {

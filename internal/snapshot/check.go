@@ -16,8 +16,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// CheckBlob reads a blob that a manifest names and compares it with all that this says of it. Other bytes, or
-// none, wrap tidemill.ErrCorrupt and are named; a missing one wraps tidemill.ErrNotFound too.
+// CheckBlob reads a blob and verifies its size and both checksums against its manifest entry. A damaged or missing blob
+// causes an error that names it and wraps tidemill.ErrCorrupt. For a missing blob the error also wraps
+// tidemill.ErrNotFound.
 func CheckBlob(ctx context.Context, b *blob.Bucket, info Blob) error {
 	data, err := fetch(ctx, b, info)
 	if err != nil || info.XXH3 == "" {
@@ -26,10 +27,9 @@ func CheckBlob(ctx context.Context, b *blob.Bucket, info Blob) error {
 	return checkSHA(info, data)
 }
 
-// CheckFile reads a file of a store that tells by itself whether it is what was written: a record,
-// which has its checksum in it, or a graph file, which has it in its name. Any difference wraps
-// tidemill.ErrCorrupt and is named. Of any other file only a manifest can tell: then known is false,
-// and nothing is read.
+// CheckFile verifies a file that carries its own checksum: a record, which contains it, or a graph file, which has it
+// in its name. A mismatch causes an error that names the file and wraps tidemill.ErrCorrupt. Other files can be
+// verified only against a manifest; for them CheckFile reads nothing and known is false.
 func CheckFile(ctx context.Context, b *blob.Bucket, name string) (known bool, err error) {
 	if graph, ok := strings.CutSuffix(name, graphSuffix); ok && strings.HasPrefix(name, graphPrefix) {
 		_, err := readGraphFile(ctx, b, graph)
@@ -48,7 +48,8 @@ func CheckFile(ctx context.Context, b *blob.Bucket, name string) (known bool, er
 	return true, nil
 }
 
-// CheckBlobs verifies blobs by their quicker checksum, one at a time. Its errors are those of CheckBlob.
+// CheckBlobs verifies blobs one at a time, using the faster of their checksums. It returns the same errors as
+// CheckBlob.
 func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 	for _, info := range blobs {
 		h, want := quickHash(info)
@@ -59,7 +60,7 @@ func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 			return err
 		}
 		n, err := io.CopyBuffer(h, io.LimitReader(r, info.Bytes+1), make([]byte, min(info.Bytes+1, pieceBytes)))
-		_ = r.Close() // nothing was written
+		_ = r.Close() // closing a reader cannot lose data
 		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 			return StoreError("read", info.Name, err)
 		}
@@ -70,7 +71,7 @@ func CheckBlobs(ctx context.Context, b *blob.Bucket, blobs []Blob) error {
 	return nil
 }
 
-// quickHash returns the quicker hash that a blob has a checksum of, and that checksum.
+// quickHash returns the fastest hash for which the blob has a checksum, and that checksum.
 func quickHash(info Blob) (h hash.Hash, want string) {
 	if info.XXH3 == "" {
 		return sha256.New(), info.SHA256
@@ -84,7 +85,7 @@ func CheckVersion(ctx context.Context, b *blob.Bucket, model string, version int
 	if err != nil {
 		return err
 	}
-	if m.TableBytes() < LargeTables { // decoding costs little, and finds more
+	if m.TableBytes() < LargeTables { // a small version is cheap to decode, and decoding detects more errors
 		_, err = ReadVersionBeside(ctx, b, m, nil)
 		return err
 	}

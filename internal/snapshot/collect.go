@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// collectionRecord is a record of a job's chain of collections: the last one says what was
-// taken so far.
+// collectionRecord is a record in a job's chain of garbage collections. The last record lists all snapshots collected
+// so far.
 type collectionRecord struct {
 	Format int    `json:"format"`
 	Job    string `json:"job"`
@@ -27,13 +27,12 @@ type collectionRecord struct {
 
 const collectionFormat = 1
 
-// Collector removes what of a job's snapshots nobody needs. Any number of them, in any number
-// of processes, may run at the same time; one that was deposed or paused does no harm.
+// Collector deletes the snapshot files of a job that are no longer needed. Any number of collectors may run at the same
+// time, in any processes. A collector that was paused or lost leadership does no harm.
 //
-// It is safe against whoever takes up an older snapshot because both write before they look: the
-// collector records what it is about to take, and then lists the savepoints; NewSavepoint
-// writes its record, and then asks whether the snapshot was taken. At least one of them sees the
-// other and gives way.
+// A collector cannot race with NewSavepoint, because both write before they read. The collector records the snapshots
+// that it will delete, and then lists the savepoints. NewSavepoint writes its record, and then checks whether the
+// snapshot was collected. So at least one of them sees the other and backs off.
 type Collector struct {
 	bucket *blob.Bucket
 	job    string
@@ -41,12 +40,12 @@ type Collector struct {
 	chain  *Chain
 	taken  *Chain
 	seen   map[int64]ChainRecord
-	// unread holds the savepoints whose records are damaged, by name, each with the numbers that the
-	// chain had when that was found: it keeps one of them, and none that came later.
-	unread map[string][]int64
+	// damaged maps the name of each damaged savepoint to the snapshot numbers that existed when the damage was found.
+	// The savepoint pins one of those snapshots, but no later one.
+	damaged map[string][]int64
 }
 
-// NewCollector returns a collector of a job's snapshots that signs with by.
+// NewCollector returns a collector for a job's snapshots. by identifies the collector in the records that it writes.
 func NewCollector(b *blob.Bucket, job, by string) (*Collector, error) {
 	chain, err := Snapshots(b, job)
 	if err != nil {
@@ -56,7 +55,7 @@ func NewCollector(b *blob.Bucket, job, by string) (*Collector, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Collector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, unread: map[string][]int64{}}, nil
+	return &Collector{bucket: b, job: job, by: by, chain: chain, taken: taken, seen: map[int64]ChainRecord{}, damaged: map[string][]int64{}}, nil
 }
 
 func collections(b *blob.Bucket, job string) (*Chain, error) {
@@ -66,10 +65,10 @@ func collections(b *blob.Bucket, job string) (*Chain, error) {
 	return NewChain(b, "jobs/"+job+"/collected/", ".json"), nil
 }
 
-// keptCollections is how many records of what was collected stay.
+// keptCollections is the number of collection records that are retained.
 const keptCollections = 16
 
-// Taken returns what collectors have taken of a job's snapshots.
+// Taken returns the set of a job's snapshots that have been garbage-collected.
 func Taken(ctx context.Context, b *blob.Bucket, job string) (Collection, error) {
 	c, err := collections(b, job)
 	if err != nil {
@@ -79,8 +78,8 @@ func Taken(ctx context.Context, b *blob.Bucket, job string) (Collection, error) 
 	return taken, err
 }
 
-// lastCollection returns the last record of a chain of collections and its number, which is known
-// of a damaged one too.
+// lastCollection returns the number and contents of the last record in a chain of collections. It returns the number
+// even if the record cannot be decoded.
 func lastCollection(ctx context.Context, c *Chain, job string) (int64, Collection, error) {
 	all, err := c.numbers(ctx)
 	if err != nil || len(all) == 0 {
@@ -88,8 +87,8 @@ func lastCollection(ctx context.Context, c *Chain, job string) (int64, Collectio
 	}
 	n := all[len(all)-1]
 	data, err := c.Read(ctx, n)
-	if errors.Is(err, tidemill.ErrNotFound) { // nobody removes one of the last keptCollections
-		err = Corrupt(c.Name(n), "it is listed and not there")
+	if errors.Is(err, tidemill.ErrNotFound) { // collectors never remove the last keptCollections records
+		err = Corrupt(c.Name(n), "the store lists it, but it does not exist")
 	}
 	if err != nil {
 		return 0, Collection{}, err
@@ -99,7 +98,7 @@ func lastCollection(ctx context.Context, c *Chain, job string) (int64, Collectio
 		return n, Collection{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if rec.Job != job {
-		return n, Collection{}, Corrupt(c.Name(n), "it is about job %q", Clip(rec.Job))
+		return n, Collection{}, Corrupt(c.Name(n), "it belongs to job %q", Clip(rec.Job))
 	}
 	return n, rec.Collection, nil
 }
@@ -110,20 +109,19 @@ func decodeCollection(data []byte) (*collectionRecord, error) {
 		return nil, err
 	}
 	if rec.Format != collectionFormat {
-		return nil, tidemill.Invalid("record of what was collected has format %d, and this program reads format %d", "use the program that wrote it, or a newer one", rec.Format, collectionFormat)
+		return nil, tidemill.Invalid("garbage collection record has format %d, but this program reads format %d", "use the program that wrote it, or a newer one", rec.Format, collectionFormat)
 	}
 	for i, n := range rec.Snapshots {
 		if n < rec.Below || i > 0 && n <= rec.Snapshots[i-1] {
-			return nil, fmt.Errorf("record is %w: what was collected is not ascending", tidemill.ErrCorrupt)
+			return nil, fmt.Errorf("record is %w: the collected snapshot numbers are not in ascending order", tidemill.ErrCorrupt)
 		}
 	}
 	return rec, nil
 }
 
-// CheckKept reports whether collectors have left snapshot n of a job alone; if not the error
-// wraps tidemill.ErrNotFound. While the record of what they took is damaged it forbids nothing:
-// whether the blobs are there tells as much, but for those that a collector is removing right now,
-// and whoever reads them finds out.
+// CheckKept returns an error that wraps tidemill.ErrNotFound if snapshot n of a job has been collected. If the
+// collection record is damaged, it returns nil. The presence of the snapshot's blobs then gives the same answer, except
+// for blobs that are being deleted right now, and reading those fails.
 func CheckKept(ctx context.Context, b *blob.Bucket, job string, n int64) error {
 	taken, err := Taken(ctx, b, job)
 	if errors.Is(err, tidemill.ErrCorrupt) {
@@ -133,33 +131,33 @@ func CheckKept(ctx context.Context, b *blob.Bucket, job string, n int64) error {
 		return err
 	}
 	if taken.Has(n) {
-		return fmt.Errorf("snapshot %d of job %s is no longer kept: take one of the newest, which train.snapshot.keep counts, or a savepoint: %w", n, job, tidemill.ErrNotFound)
+		return fmt.Errorf("snapshot %d of job %s is no longer kept; use a savepoint or a recent snapshot (train.snapshot.keep sets how many are kept): %w", n, job, tidemill.ErrNotFound)
 	}
 	return nil
 }
 
-// Collected is what a run of a Collector removed.
+// Collected counts the items that one run of a Collector removed.
 type Collected struct {
-	Snapshots int // that are whole no more
-	Records   int // of the chain
+	Snapshots int // number of snapshots that can no longer be restored
+	Records   int // number of manifests and fences removed from the chain
 	Blobs     int
-	// Trouble names damaged records for which more stays than has to; "": there is none.
+	// Trouble describes damaged records that force the collector to keep more than necessary. It is empty if there are
+	// none.
 	Trouble string
 }
 
-// Run takes what nobody needs: keep snapshots stay, those of savepoints, and those that needed
-// returns (nil: none); it is asked again after what is to be taken was recorded. At is the time
-// of the record. After an error some of the garbage is still there, and another run removes it.
+// Run deletes the snapshots that are no longer needed. It retains the newest keep snapshots, those pinned by
+// savepoints, and those that needed returns. needed may be nil; it is called a second time after the collection has
+// been recorded. at is the timestamp of that record. After an error some garbage remains, and a later run removes it.
 //
-// As long as the newest manifest cannot be read nothing is taken, and tidemill.ErrCorrupt says
-// so: nobody knows which blobs it names.
+// If the newest manifest cannot be read, its blobs are unknown, so Run deletes nothing and returns tidemill.ErrCorrupt.
 func (c *Collector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (Collected, error) {
 	for {
 		out, err := c.run(ctx, keep, needed, at)
 		if !errors.Is(err, tidemill.ErrExists) {
 			return out, err
 		}
-		// Another collector recorded something meanwhile: look again.
+		// Another collector appended a record in the meantime, so start over.
 	}
 }
 
@@ -171,7 +169,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 	}
 	for _, r := range slices.Backward(records) {
 		if r.Damaged {
-			return done, fmt.Errorf("nothing of job %s is collected: %w", c.job, Corrupt(c.chain.Name(r.Number), "it is the newest snapshot"))
+			return done, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, Corrupt(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
 		}
 		if !r.Fence {
 			break
@@ -186,13 +184,13 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		return done, err
 	}
 	if unknown != nil {
-		was = missing(records, names)
+		was = inferCollection(records, names)
 	}
 	held, err := c.held(ctx, needed)
 	if err != nil {
 		return done, err
 	}
-	done.Trouble = c.trouble(unknown)
+	done.Trouble = c.warning(unknown)
 	taken, gone := Decide(records, was, names, c.chain.prefix, Needs{Keep: keep, Held: held})
 	first := records[0].Number
 	if len(gone) == 0 && first >= taken.Below && unknown == nil {
@@ -213,7 +211,8 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		}
 		seq++
 	}
-	// Only now, see above; and the chain after the savepoints.
+	// List the savepoints again now that the collection is recorded (see Collector). The chain must be read after the
+	// savepoints.
 	if held, err = c.held(ctx, needed); err != nil {
 		return Collected{}, err
 	}
@@ -223,7 +222,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 	}
 	for _, r := range now {
 		if r.Damaged && r.Number > records[len(records)-1].Number {
-			return Collected{}, fmt.Errorf("nothing of job %s is collected: %w", c.job, Corrupt(c.chain.Name(r.Number), "it is the newest snapshot"))
+			return Collected{}, fmt.Errorf("cannot delete old snapshots of job %s: %w", c.job, Corrupt(c.chain.Name(r.Number), "it is the manifest of the newest snapshot"))
 		}
 	}
 	gone = Confirm(gone, now, records[len(records)-1].Number, held)
@@ -239,7 +238,7 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 		}
 		done.Blobs++
 	}
-	// From the front, so that what is left is a chain without a gap whenever this ends.
+	// Delete the oldest records first, so that an interruption leaves no gap in the chain.
 	for _, r := range records {
 		if r.Number >= below {
 			break
@@ -258,8 +257,8 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 			done.Blobs++
 		}
 	}
-	// The last record says it all. A few more stay, so that a collector that comes late finds its number
-	// taken; one that comes later still adds a record in front of them, which says nothing to anybody.
+	// Only the last collection record matters. A few more are retained so that a delayed collector finds its record
+	// number in use. A collector that is delayed even longer adds a record before them, which readers ignore.
 	old, err := c.taken.numbers(ctx)
 	if err != nil {
 		return done, err
@@ -275,16 +274,16 @@ func (c *Collector) run(ctx context.Context, keep int, needed func(context.Conte
 	return done, nil
 }
 
-// held returns what savepoints and the caller hold.
+// held returns the numbers of the snapshots that savepoints pin or that the caller needs.
 func (c *Collector) held(ctx context.Context, needed func(context.Context) (map[int64]bool, error)) (map[int64]bool, error) {
 	held, unread, err := PinnedSnapshots(ctx, c.bucket, c.job)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.spare(ctx, unread); err != nil {
+	if err := c.trackDamaged(ctx, unread); err != nil {
 		return nil, err
 	}
-	for _, numbers := range c.unread {
+	for _, numbers := range c.damaged {
 		for _, n := range numbers {
 			held[n] = true
 		}
@@ -299,37 +298,38 @@ func (c *Collector) held(ctx context.Context, needed func(context.Context) (map[
 	return held, err
 }
 
-// spare notes what savepoints may keep whose records are damaged: anything that is there now, after
-// they were listed.
-func (c *Collector) spare(ctx context.Context, unread []string) error {
-	maps.DeleteFunc(c.unread, func(name string, _ []int64) bool { return !slices.Contains(unread, name) })
+// trackDamaged updates c.damaged from the names of the damaged savepoints. A newly found one may pin any snapshot that
+// exists now, after the savepoints were listed.
+func (c *Collector) trackDamaged(ctx context.Context, unread []string) error {
+	maps.DeleteFunc(c.damaged, func(name string, _ []int64) bool { return !slices.Contains(unread, name) })
 	for _, name := range unread {
-		if c.unread[name] != nil {
+		if c.damaged[name] != nil {
 			continue
 		}
 		numbers, err := c.chain.List(ctx, 0)
 		if err != nil {
 			return err
 		}
-		c.unread[name] = numbers
+		c.damaged[name] = numbers
 	}
 	return nil
 }
 
-// trouble says which damaged records are in the way; unknown is the error of that of what was taken.
-func (c *Collector) trouble(unknown error) string {
+// warning returns a message about the damaged records that hinder collection, or "". unknown is the error from reading
+// the last collection record.
+func (c *Collector) warning(unknown error) string {
 	var out []string
 	if unknown != nil {
-		out = append(out, "what was taken is told by the blobs that are gone: "+unknown.Error())
+		out = append(out, "the garbage collection record is damaged, so the deleted snapshots were inferred from missing files: "+unknown.Error())
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.unread)) {
-		all := c.unread[name]
-		out = append(out, fmt.Sprintf("savepoint %s is damaged: what it may keep, all snapshots up to %d, stays until it is deleted", name, all[len(all)-1]))
+	for _, name := range slices.Sorted(maps.Keys(c.damaged)) {
+		all := c.damaged[name]
+		out = append(out, fmt.Sprintf("savepoint %s is damaged: all snapshots up to %d are retained until it is deleted", name, all[len(all)-1]))
 	}
 	return strings.Join(out, "; ")
 }
 
-// records reads the chain; what was read before is remembered, since records never change.
+// records returns a summary of each record in the chain. Records never change, so they are cached.
 func (c *Collector) records(ctx context.Context) ([]ChainRecord, error) {
 	numbers, err := c.chain.List(ctx, 0)
 	if err != nil {
@@ -341,11 +341,11 @@ func (c *Collector) records(ctx context.Context) ([]ChainRecord, error) {
 		if !ok {
 			m, err := ReadManifest(ctx, c.chain, n)
 			if errors.Is(err, tidemill.ErrNotFound) && len(out) == 0 {
-				continue // another collector is removing the front
+				continue // another collector is removing the oldest records
 			}
 			switch {
 			case errors.Is(err, tidemill.ErrCorrupt):
-				r = ChainRecord{Number: n, Damaged: true} // somebody may yet mend it
+				r = ChainRecord{Number: n, Damaged: true} // not cached, because the record may still be repaired
 			case err != nil:
 				return nil, err
 			default:

@@ -18,26 +18,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// past is a random history of a chain, as Decide sees it, with what really is in the store.
-type past struct {
+// chainHistory is a random history of a chain: the records that Decide sees, and the blobs that really exist.
+type chainHistory struct {
 	records []ChainRecord
 	taken   Collection
 	blobs   map[string]bool
-	base    *ChainRecord // what the next snapshot is written on top of
+	base    *ChainRecord // snapshot on which the next snapshot is based
 	held    map[int64]bool
 }
 
 const pastPrefix = "jobs/j/snapshot/"
 
-func (p *past) last() int64 {
+func (p *chainHistory) last() int64 {
 	if len(p.records) == 0 {
 		return 0
 	}
 	return p.records[len(p.records)-1].Number
 }
 
-// attempt writes the blobs of a next snapshot: some of the base's stay in use.
-func (p *past) attempt(rng *rand.Rand, id int) ChainRecord {
+// attempt writes the blobs of the next snapshot, which also reuses some blobs of the base.
+func (p *chainHistory) attempt(rng *rand.Rand, id int) ChainRecord {
 	r := ChainRecord{Number: p.last() + 1}
 	if p.base != nil {
 		for _, b := range p.base.Blobs {
@@ -54,7 +54,7 @@ func (p *past) attempt(rng *rand.Rand, id int) ChainRecord {
 	return r
 }
 
-func (p *past) record(n int64) *ChainRecord {
+func (p *chainHistory) record(n int64) *ChainRecord {
 	for i := range p.records {
 		if p.records[i].Number == n {
 			return &p.records[i]
@@ -63,27 +63,26 @@ func (p *past) record(n int64) *ChainRecord {
 	return nil
 }
 
-// plan is a collector between its decision and its removals.
+// plan is the state of a collector that has decided but not yet deleted anything.
 type plan struct {
 	records []ChainRecord
 	was     Collection
-	names   []string // nil: confirmed
+	names   []string // listed blob names; nil once the plan is confirmed
 	taken   Collection
 	gone    []string
 }
 
-// TestNothingReachableIsTaken runs random histories of commits, failed attempts, fence records,
-// rewinds, savepoints and forks from them, with several collectors that stop anywhere and go on
-// at any time, deposed or not. What may be restored must be there, always; and in the end,
-// one undisturbed run leaves nothing that nobody needs.
+// TestNothingReachableIsTaken runs random histories of commits, failed attempts, fences, rewinds, savepoints and forks.
+// Several collectors, including former leaders, pause and resume at any point. Every restorable snapshot must always
+// have all its blobs. At the end, one uninterrupted run must remove all garbage.
 func TestNothingReachableIsTaken(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 8))
-		p := &past{blobs: map[string]bool{}, held: map[int64]bool{}}
+		p := &chainHistory{blobs: map[string]bool{}, held: map[int64]bool{}}
 		keep := 1 + rng.IntN(4)
-		var open []plan         // decided, not yet recorded
-		var recorded []plan     // recorded, removals to come
-		var pending ChainRecord // blobs written, not committed
+		var open []plan         // collections that are decided but not yet recorded
+		var recorded []plan     // collections that are recorded but whose blobs are not yet deleted
+		var pending ChainRecord // snapshot whose blobs are written but not yet committed
 		list := func() (names []string) {
 			for b := range p.blobs {
 				names = append(names, b)
@@ -101,7 +100,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 		remove := func(c plan) {
 			gone := slices.Clone(c.gone)
 			rng.Shuffle(len(gone), func(i, k int) { gone[i], gone[k] = gone[k], gone[i] })
-			for _, b := range gone[:len(gone)-rng.IntN(len(gone)+1)/2] { // it may crash on the way
+			for _, b := range gone[:len(gone)-rng.IntN(len(gone)+1)/2] { // the collector may crash before it has deleted everything
 				delete(p.blobs, b)
 			}
 		}
@@ -148,11 +147,11 @@ func TestNothingReachableIsTaken(t *testing.T) {
 					p.base = &rec
 				}
 			case 4:
-				what = "fence" // and go back to the last manifest before it
+				what = "fence" // the job also rewinds to the last manifest before the fence
 				p.records = append(p.records, ChainRecord{Number: p.last() + 1, Fence: true})
 				pending = ChainRecord{}
 			case 5:
-				what = "savepoint" // its record first, then a look at what was taken
+				what = "savepoint" // writes the savepoint first, then checks whether the snapshot was collected
 				if len(p.records) > 0 {
 					if rec := p.records[rng.IntN(len(p.records))]; !rec.Fence && !p.taken.Has(rec.Number) {
 						p.held[rec.Number] = true
@@ -165,7 +164,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 					break
 				}
 			case 7:
-				what = "fork" // training goes on from a savepoint, in a new lineage
+				what = "fork" // training continues from a savepoint, in a new lineage
 				for n := range p.held {
 					rec := *p.record(n)
 					pending, p.base = ChainRecord{}, &rec
@@ -185,10 +184,11 @@ func TestNothingReachableIsTaken(t *testing.T) {
 				if len(open) > 0 {
 					c := open[0]
 					open = open[1:]
-					// Create-only: who decided on an older collection than the last one begins again.
+					// Collection records are create-only, so a collector that decided on an outdated collection starts
+					// over.
 					if c.was.Below == p.taken.Below && slices.Equal(c.was.Snapshots, p.taken.Snapshots) {
 						p.taken = c.taken
-						// Savepoints and chain are looked at again after the record, at some time.
+						// The collector rereads the savepoints and the chain at some later step.
 						recorded = append(recorded, c)
 					}
 				}
@@ -208,7 +208,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 			}
 			check(what)
 		}
-		// Everything that nobody needs goes in the end.
+		// A final run deletes all garbage.
 		pending = ChainRecord{}
 		c := decide()
 		p.taken = c.taken
@@ -238,8 +238,8 @@ func TestNothingReachableIsTaken(t *testing.T) {
 	})
 }
 
-// TestDecideWhenDamaged: nothing is taken while nobody knows what the newest snapshot needs; an
-// older one that is damaged is passed over.
+// TestDecideWhenDamaged checks that nothing is collected while the newest snapshot is damaged, and that an older
+// damaged snapshot is skipped.
 func TestDecideWhenDamaged(t *testing.T) {
 	name := func(n int) string { return fmt.Sprintf("%s%09d/x.arrow", pastPrefix, n) }
 	records := func(damaged int64) (out []ChainRecord) {
@@ -262,9 +262,8 @@ func TestDecideWhenDamaged(t *testing.T) {
 	}
 }
 
-// TestCollectors runs several collectors at once on a real chain while snapshots are committed
-// and savepoints come and go: every savepoint that was granted can be restored, and so can the
-// newest snapshots.
+// TestCollectors runs several collectors concurrently on a real chain while snapshots are committed and savepoints are
+// created and deleted. Every successfully created savepoint must be restorable, and so must the newest snapshots.
 func TestCollectors(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -349,8 +348,8 @@ func TestCollectors(t *testing.T) {
 	}
 }
 
-// spoil flips a bit in the middle of a blob.
-func spoil(t *testing.T, b *blob.Bucket, name string) {
+// flipBit flips a bit in the middle of a blob.
+func flipBit(t *testing.T, b *blob.Bucket, name string) {
 	t.Helper()
 	data, err := b.ReadAll(ctx, name)
 	must(t, err)
@@ -358,8 +357,8 @@ func spoil(t *testing.T, b *blob.Bucket, name string) {
 	must(t, b.WriteAll(ctx, name, data, nil))
 }
 
-// growing is a job whose snapshots are collected, keep of them staying.
-type growing struct {
+// collectedJob is a test job whose old snapshots are collected after each commit.
+type collectedJob struct {
 	t     *testing.T
 	b     *blob.Bucket
 	chain *Chain
@@ -368,19 +367,19 @@ type growing struct {
 	last  *Manifest
 }
 
-func newGrowing(t *testing.T) *growing {
+func newCollectedJob(t *testing.T) *collectedJob {
 	b := memblob.OpenBucket(nil)
 	t.Cleanup(func() { must(t, b.Close()) })
 	chain, err := Snapshots(b, "job")
 	must(t, err)
 	c, err := NewCollector(b, "job", "t")
 	must(t, err)
-	return &growing{t: t, b: b, chain: chain, c: c, state: oneTable(3)}
+	return &collectedJob{t: t, b: b, chain: chain, c: c, state: oneTable(3)}
 }
 
-// to commits snapshots up to n, collects after each so that two are kept, and returns what the last
-// run did.
-func (g *growing) to(n int64) (done Collected) {
+// commitUpTo commits snapshots up to number n. After each commit it collects all but the newest two. It returns the
+// result of the last collection.
+func (g *collectedJob) commitUpTo(n int64) (done Collected) {
 	g.t.Helper()
 	for next := int64(1); next <= n; next++ {
 		if g.last != nil && next <= g.last.Number {
@@ -395,8 +394,8 @@ func (g *growing) to(n int64) (done Collected) {
 	return done
 }
 
-// whole returns which snapshots up to the last can be restored.
-func (g *growing) whole() (out []int64) {
+// whole returns the numbers of the snapshots that can still be restored.
+func (g *collectedJob) whole() (out []int64) {
 	g.t.Helper()
 	for n := int64(1); n <= g.last.Number; n++ {
 		m, err := ReadManifest(ctx, g.chain, n)
@@ -407,19 +406,19 @@ func (g *growing) whole() (out []int64) {
 	return out
 }
 
-// A damaged record of what was taken stops neither the collectors nor who takes up a snapshot. What
-// it said is told by the blobs, and the next record says it again.
+// A damaged collection record blocks neither collectors nor new savepoints. Its contents are inferred from the missing
+// blobs and written to the next record.
 func TestDamagedCollection(t *testing.T) {
-	g := newGrowing(t)
-	g.to(1)
+	g := newCollectedJob(t)
+	g.commitUpTo(1)
 	_, err := NewSavepoint(ctx, g.b, g.last, "kept", "me", "", time.Unix(1, 0))
 	must(t, err)
-	g.to(6)
+	g.commitUpTo(6)
 	before, err := Taken(ctx, g.b, "job")
 	must(t, err)
 	n, _, err := g.c.taken.Last(ctx)
 	must(t, err)
-	spoil(t, g.b, g.c.taken.Name(n))
+	flipBit(t, g.b, g.c.taken.Name(n))
 
 	for at, want := range map[int64]error{5: nil, 3: tidemill.ErrNotFound} {
 		m, err := ReadManifest(ctx, g.chain, at)
@@ -439,7 +438,7 @@ func TestDamagedCollection(t *testing.T) {
 	if after.Below != before.Below || !slices.Equal(after.Snapshots, before.Snapshots) {
 		t.Errorf("taken %+v, before the damage %+v", after, before)
 	}
-	if done := g.to(8); done.Trouble != "" {
+	if done := g.commitUpTo(8); done.Trouble != "" {
 		t.Errorf("trouble: %q", done.Trouble)
 	}
 	if got := g.whole(); !slices.Equal(got, []int64{1, 7, 8}) {
@@ -447,24 +446,24 @@ func TestDamagedCollection(t *testing.T) {
 	}
 }
 
-// Of a savepoint whose record is damaged nobody knows what it keeps: all that was there stays, what
-// came later is collected, and so is everything once the savepoint is deleted.
+// A damaged savepoint may pin any snapshot that existed when the damage was found, so those are all kept. Later
+// snapshots are collected normally, and so are the earlier ones once the savepoint is deleted.
 func TestCollectorsSpareWhatADamagedSavepointMayKeep(t *testing.T) {
-	g := newGrowing(t)
-	g.to(1)
+	g := newCollectedJob(t)
+	g.commitUpTo(1)
 	_, err := NewSavepoint(ctx, g.b, g.last, "kept", "me", "", time.Unix(1, 0))
 	must(t, err)
-	g.to(4)
-	spoil(t, g.b, "jobs/job/savepoint/kept.json")
-	if done := g.to(9); !strings.Contains(done.Trouble, "savepoint kept is damaged") {
+	g.commitUpTo(4)
+	flipBit(t, g.b, "jobs/job/savepoint/kept.json")
+	if done := g.commitUpTo(9); !strings.Contains(done.Trouble, "savepoint kept is damaged") {
 		t.Errorf("trouble: %q", done.Trouble)
 	}
-	// 5 was committed before the damage was found, and 3 was whole until then.
+	// Snapshot 5 was committed before the damage was found, and snapshot 3 was still restorable at that time.
 	if got := g.whole(); !slices.Equal(got, []int64{1, 3, 4, 5, 8, 9}) {
 		t.Errorf("whole are %v", got)
 	}
 	must(t, DeleteSavepoint(ctx, g.b, "job", "kept"))
-	if done := g.to(10); done.Trouble != "" {
+	if done := g.commitUpTo(10); done.Trouble != "" {
 		t.Errorf("trouble: %q", done.Trouble)
 	}
 	if got := g.whole(); !slices.Equal(got, []int64{9, 10}) {

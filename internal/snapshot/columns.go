@@ -15,12 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// Format is the highest number of a manifest's format that this package writes: 6 for a job with lanes, 5 or WholeSumsFormat where there
-// are tables of pages, 3 where rows have uses, else 2. It also reads format 1, in which every blob belonged to the snapshot that named it.
+// Format is the highest manifest format that this package writes. A manifest has format 6 if the job has lanes, 5 or
+// WholeSumsFormat if it has page tables (windowed aggregates), 3 if its rows have a uses word, and 2 otherwise. The
+// package also reads format 1, in which a snapshot shared no blobs with older ones.
 const Format = lanesFormat
 
-// WholeSumsFormat is the first format with tables of pages. Its sums are whole numbers of units. A job that began with it keeps it, so
-// that the program which started the job can still continue it.
+// WholeSumsFormat is the first format with page tables. It stores windowed sums as integer multiples of a unit. A job
+// that started with this format keeps it, so that the program which started the job can still continue it.
 const WholeSumsFormat = 4
 
 const (
@@ -28,11 +29,11 @@ const (
 	lanesFormat = 6
 )
 
-// fileFormat is in the metadata of every Arrow file.
+// fileFormat is the format number stored in the metadata of every Arrow file.
 const fileFormat = 1
 
-// Columns are built over the caller's slices without a copy: an array made here is valid for
-// as long as its slices are left alone, and needs no Release.
+// The functions below build Arrow arrays over the caller's slices without copying. Such an array is valid while its
+// slices are unchanged, and needs no Release.
 
 func fixed(t arrow.FixedWidthDataType, n int, bytes []byte) arrow.Array {
 	return array.MakeFromData(array.NewData(t, n, []*memory.Buffer{nil, memory.NewBufferBytes(bytes)}, nil, 0, 0))
@@ -62,7 +63,7 @@ func floats(v []float32) arrow.Array {
 	return fixed(arrow.PrimitiveTypes.Float32.(*arrow.Float32Type), len(v), arrow.Float32Traits.CastToBytes(v))
 }
 
-// vectors makes len(v)/dim lists of dim floats each.
+// vectors returns an array of len(v)/dim lists with dim floats each.
 func vectors(dim int, v []float32) arrow.Array {
 	t := vectorType(dim)
 	return array.MakeFromData(array.NewData(t, len(v)/dim, []*memory.Buffer{nil}, []arrow.ArrayData{floats(v).Data()}, 0, 0))
@@ -74,7 +75,7 @@ func vectorType(dim int) arrow.DataType {
 
 var listType = arrow.ListOfNonNullable(arrow.PrimitiveTypes.Float32)
 
-// lists makes one list of floats of each of v.
+// lists returns an array with one list of floats for each element of v.
 func lists(v [][]float32) arrow.Array {
 	offsets := make([]int32, 1, len(v)+1)
 	var all []float32
@@ -86,7 +87,7 @@ func lists(v [][]float32) arrow.Array {
 		[]*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int32Traits.CastToBytes(offsets))}, []arrow.ArrayData{floats(all).Data()}, 0, 0))
 }
 
-// texts makes an array of t (utf8 or binary) of v, which together are less than 2 GiB.
+// texts returns an array of type t (utf8 or binary) with the values v, whose total size must be below 2 GiB.
 func texts(t arrow.DataType, v ...[]byte) arrow.Array {
 	offsets := make([]int32, 1, len(v)+1)
 	all := v[0]
@@ -105,7 +106,7 @@ func texts(t arrow.DataType, v ...[]byte) arrow.Array {
 
 func field(name string, t arrow.DataType) arrow.Field { return arrow.Field{Name: name, Type: t} }
 
-// schema is a file's, marked with the format and what the file holds.
+// schema returns the schema of a file, with the format, kind and table name in its metadata.
 func schema(kind, table string, fields ...arrow.Field) *arrow.Schema {
 	keys, values := []string{"tidemill.format", "tidemill.kind"}, []string{strconv.Itoa(fileFormat), kind}
 	if table != "" {
@@ -115,7 +116,8 @@ func schema(kind, table string, fields ...arrow.Field) *arrow.Schema {
 	return arrow.NewSchema(fields, &md)
 }
 
-// tableSchema is that of a table in a snapshot. Groups that the layout lacks have no column.
+// tableSchema returns the schema of a table in a snapshot. It has columns only for the parts of a row that the layout
+// includes.
 func tableSchema(t TableLayout) *arrow.Schema {
 	fields := []arrow.Field{
 		field("shard", arrow.PrimitiveTypes.Uint16),
@@ -134,12 +136,12 @@ func tableSchema(t TableLayout) *arrow.Schema {
 	return schema(KindTable, t.Name, fields...)
 }
 
-// removedSchema is that of the rows of a table that are gone.
+// removedSchema returns the schema of a snapshot file that lists a table's deleted rows.
 func removedSchema(table string) *arrow.Schema {
 	return schema(KindRemoved, table, field("shard", arrow.PrimitiveTypes.Uint16), field("id", arrow.PrimitiveTypes.Uint64))
 }
 
-// denseSchema is that of dense tensors in a snapshot.
+// denseSchema returns the schema of dense tensors in a snapshot.
 func denseSchema() *arrow.Schema {
 	return schema(KindDense, "",
 		field("shard", arrow.PrimitiveTypes.Uint16),
@@ -152,7 +154,7 @@ func denseSchema() *arrow.Schema {
 		field("average_at", arrow.PrimitiveTypes.Uint64))
 }
 
-// auxSchema is that of named bytes in a snapshot.
+// auxSchema returns the schema of the named auxiliary byte strings in a snapshot.
 func auxSchema() *arrow.Schema {
 	return schema(KindAux, "",
 		field("shard", arrow.PrimitiveTypes.Uint16),
@@ -160,7 +162,7 @@ func auxSchema() *arrow.Schema {
 		field("bytes", arrow.BinaryTypes.Binary))
 }
 
-// frozenTableSchema is that of a table in a version, with its weights in format f.
+// frozenTableSchema returns the schema of a table in a version, with its weights in format f.
 func frozenTableSchema(t tidemill.TableSpec, f quant.Format) *arrow.Schema {
 	values := field("weight", vectorType(t.Dim))
 	if f != quant.Float32 {
@@ -173,18 +175,18 @@ func packedType(words int) arrow.DataType {
 	return arrow.FixedSizeListOfNonNullable(int32(words), arrow.PrimitiveTypes.Uint32)
 }
 
-// packedVectors is vectors for packed weights, which a file holds as integers.
+// packedVectors is like vectors, but for packed weights, which a file stores as integers.
 func packedVectors(words int, v []float32) arrow.Array {
 	values := uint32s(arrow.Uint32Traits.CastFromBytes(arrow.Float32Traits.CastToBytes(v)))
 	return array.MakeFromData(array.NewData(packedType(words), len(v)/words, []*memory.Buffer{nil}, []arrow.ArrayData{values.Data()}, 0, 0))
 }
 
-// goneSchema is that of the ids that a layer of a version deletes.
+// goneSchema returns the schema of a file that lists the ids that a version's layer deletes.
 func goneSchema(table string) *arrow.Schema {
 	return schema(KindRemoved, table, field("id", arrow.PrimitiveTypes.Uint64))
 }
 
-// frozenTensorSchema is that of dense tensors in a version.
+// frozenTensorSchema returns the schema of dense tensors in a version.
 func frozenTensorSchema() *arrow.Schema {
 	return schema(KindDense, "",
 		field("tensor", arrow.BinaryTypes.String),
@@ -193,7 +195,7 @@ func frozenTensorSchema() *arrow.Schema {
 		field("weight", listType))
 }
 
-// expectedSchema is that of the predictions that a version's probe rows must give.
+// expectedSchema returns the schema of the expected predictions for a version's probe rows.
 func expectedSchema() *arrow.Schema {
 	return schema(KindExpected, "", field("prediction", arrow.PrimitiveTypes.Float32))
 }
@@ -221,7 +223,7 @@ func (a *arrowWriter) write(columns ...arrow.Array) error {
 
 func (a *arrowWriter) close() error { return a.w.Close() }
 
-// errShape is what a decoder returns for bytes that are no Arrow file of the wanted schema.
+// errShape is returned for bytes that are not an Arrow file with the expected schema.
 var errShape = errors.New("not the expected Arrow file")
 
 // arrowFile reads an Arrow IPC file held in memory. Whatever the bytes are, its methods return
@@ -229,12 +231,12 @@ var errShape = errors.New("not the expected Arrow file")
 type arrowFile struct {
 	r    *ipc.FileReader
 	data []byte
-	at   []int64 // where each batch begins
+	at   []int64 // file offset of each record batch
 }
 
 // openArrow opens a file whose schema must be want, metadata included.
 func openArrow(data []byte, want *arrow.Schema) (f *arrowFile, err error) {
-	defer notPanic(&err)
+	defer recoverMalformed(&err)
 	at := checkFooter(data)
 	r, err := ipc.NewMappedFileReader(data, ipc.WithAllocator(noMemory{}))
 	if err != nil {
@@ -248,10 +250,10 @@ func openArrow(data []byte, want *arrow.Schema) (f *arrowFile, err error) {
 
 func (f *arrowFile) batches() int { return len(f.at) }
 
-// read calls decode with batch i. Slices of its columns refer to the file's bytes and stay
-// valid. decode must not call into other people's code: its panics are taken for the file's.
+// read calls decode with batch i. Slices of the batch's columns refer to the file's bytes and stay valid. A panic in
+// decode is reported as a malformed file, so decode must not call caller-supplied code.
 func (f *arrowFile) read(i int, decode func(rec arrow.RecordBatch) error) (err error) {
-	defer notPanic(&err)
+	defer recoverMalformed(&err)
 	checkMessage(f.data, f.at[i])
 	rec, err := f.r.RecordBatchAt(i)
 	if err != nil {
@@ -266,16 +268,16 @@ func (f *arrowFile) read(i int, decode func(rec arrow.RecordBatch) error) (err e
 	return decode(rec)
 }
 
-// noMemory refuses to allocate. What this package writes is read in place; only compressed
-// buffers would be allocated, of whatever size the file claims.
+// noMemory is an Arrow allocator that panics on any allocation. Files written by this package are read in place. Only a
+// compressed buffer needs an allocation, and a damaged file could claim any size for it.
 type noMemory struct{}
 
 func (noMemory) Allocate(int) []byte           { panic("a buffer is compressed") }
 func (noMemory) Reallocate(int, []byte) []byte { panic("a buffer is compressed") }
 func (noMemory) Free([]byte)                   {}
 
-// notPanic turns the panic of a library that trips over bad bytes into an error.
-func notPanic(err *error) {
+// recoverMalformed converts a panic caused by a malformed file into an error that wraps errShape. It must be deferred.
+func recoverMalformed(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("%w: %v", errShape, p)
 	}

@@ -1,45 +1,44 @@
 package snapshot
 
-// Every snapshot writes the rows that changed. What was written before stays in use until
-// restoring would read too much of it; then a shard is written whole, and what it had is no
-// longer needed by it.
+// Every snapshot writes only the rows that changed. Older blobs stay in use until a restore would have to read too much
+// data. The shard is then rewritten in full, and no longer needs its older blobs.
 
-// rowBytes is what a row of a table costs in a file.
+// rowBytes returns the size of one row of the table in a file.
 func rowBytes(t TableLayout) int64 { return 4*int64(t.Width()) + 10 }
 
-// Compaction is what Limits.Compact looks at, of one shard and table.
+// Compaction is the input of Limits.Compact for one shard of one table.
 type Compaction struct {
 	Shard         int
 	Rows, Changed int64
 	Base          []Blob
 }
 
-// Limits say when what was written before is written again.
+// Limits are the thresholds at which unchanged rows are rewritten.
 type Limits struct {
-	// Layers bounds the blobs that hold one shard of a table; shard s may have Layers plus
-	// s mod Spread, so that shards do not reach the bound together.
+	// Layers limits the number of blobs that hold one shard of a table. Shard s may have Layers + s mod Spread blobs,
+	// so that the shards do not all reach the limit at once.
 	Layers, Spread int
-	// Slack, in bytes, is what a table may have beyond twice its live size: files have a size
-	// without rows too.
+	// Slack is the number of bytes by which a table's files may exceed twice its live size. It allows for the fixed
+	// overhead of each file.
 	Slack int64
-	// Small is the live size in bytes below which a table is always written whole: a file costs
-	// more than that.
+	// Small is the live size in bytes below which a table is always written in full, because an extra file would cost
+	// more.
 	Small int64
-	// Merged is the live size in bytes from which a table's layers are merged before they reach their bound (mergeLayers).
+	// Merged is the minimum live size in bytes at which a table's layers are merged (see mergeLayers) instead of being
+	// rewritten in full.
 	Merged int64
 }
 
-// limits are those that WritePart keeps to.
+// limits holds the Limits that WritePart uses.
 var limits = Limits{Layers: 48, Spread: 16, Slack: 256 << 10, Small: 64 << 10, Merged: 16 << 20}
 
-// Compact decides which shards of a table are written whole, by rows of rowBytes:
-//
-//   - those without a base,
-//   - those whose changes since they were last whole reach their live size, or half of it: the
-//     share differs from shard to shard, so that they are not all due in the same snapshot,
-//   - those with too many layers,
-//   - all of them, if the table is small, or if otherwise what a restore of the table reads (every blob that is kept, to its
-//     full size) were more than twice what is live.
+// Compact decides which shards of a table are written in full. rowBytes is the size of a row. It selects:
+//   - shards without a base;
+//   - shards whose changes since the last full write reach a fraction of their live size. The fraction is between a
+//     half and one and differs by shard, so that they are not all due in the same snapshot;
+//   - shards with too many layers;
+//   - all shards, if the table is small, or if a restore would otherwise read more than twice the live size, counting
+//     every retained blob in full.
 func (l Limits) Compact(rowBytes int64, shards []Compaction) []bool {
 	whole := make([]bool, len(shards))
 	var live int64
@@ -81,7 +80,8 @@ func (l Limits) Compact(rowBytes int64, shards []Compaction) []bool {
 	return whole
 }
 
-// dueAt spreads shards evenly over [0.5, 1): multiples of the golden ratio, modulo 1.
+// dueAt returns the fraction of changed data at which a shard is rewritten in full. Multiples of the golden ratio
+// modulo 1 spread the shards evenly over [0.5, 1).
 func dueAt(shard int) float64 {
 	return 0.5 + 0.5*float64(uint32(shard)*2654435769)/(1<<32)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// small is a state with something of every kind in it.
+// small returns a small state that contains every kind of data.
 func small() state {
 	for seed := uint64(0); ; seed++ {
 		s := randomState(seed, 12)
@@ -45,7 +45,7 @@ func committed(t testing.TB) map[string][]byte {
 	return contents(t, b)
 }
 
-// readEverything reads all that committed wrote.
+// readEverything reads the snapshot and the version that the function committed wrote.
 func readEverything(b *blob.Bucket) error {
 	chain, err := Snapshots(b, "job")
 	if err != nil {
@@ -65,7 +65,7 @@ func readEverything(b *blob.Bucket) error {
 	return err
 }
 
-// TestFlippedBits flips single bits all over a store: each must be found, and the blob named.
+// TestFlippedBits flips single bits throughout a store. Each flip must cause an error that names the blob.
 func TestFlippedBits(t *testing.T) {
 	good := committed(t)
 	b := fill(t, good)
@@ -78,7 +78,7 @@ func TestFlippedBits(t *testing.T) {
 			positions[rng.IntN(8*len(data))] = true
 		}
 		if strings.HasSuffix(name, ".json") {
-			for p := range 8 * min(len(data), recordMid+8) { // the checksum itself, bit by bit
+			for p := range 8 * min(len(data), recordMid+8) { // also flip every bit of the record's checksum
 				positions[p] = true
 			}
 		}
@@ -125,9 +125,8 @@ func TestTruncated(t *testing.T) {
 	must(t, errors.Join(readEverything(b), b.Close()))
 }
 
-// withPyarrow returns a Python that has pyarrow, or skips the test. With
-// TIDEMILL_REQUIRE_CLIENTS=1, as the checks of every change set it, it is installed into a
-// folder of the test's where it is missing, and not to have it is a failure.
+// withPyarrow returns the path of a Python that has pyarrow, or skips the test. With TIDEMILL_REQUIRE_CLIENTS=1, which
+// CI sets, it installs a missing pyarrow into a temporary directory, and fails the test instead of skipping it.
 func withPyarrow(t *testing.T) string {
 	t.Helper()
 	python, err := exec.LookPath("python3")
@@ -151,7 +150,7 @@ func withPyarrow(t *testing.T) string {
 	return python
 }
 
-// TestArrowTools lets pyarrow read every Arrow file of a store: the formats are open.
+// TestArrowTools checks that pyarrow can read every Arrow file in a store.
 func TestArrowTools(t *testing.T) {
 	python := withPyarrow(t)
 	dir := filepath.Join(t.TempDir(), "store")

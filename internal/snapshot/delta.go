@@ -16,24 +16,26 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// Delta lists the rows in which a version differs from an earlier one, for processes that have that one in memory. The version is whole
-// without it. Thin versions have none.
+// Delta lists the rows in which a version differs from an earlier one, for processes that have the earlier version in
+// memory. The version is complete without its delta. Thin versions have no delta.
 type Delta struct {
 	Base int64 `json:"base"` // number of the earlier version
-	// Blobs are of kind table: rows that the base lacks, or has with other weights. A table without one is the same.
+	// Blobs are table blobs with the rows that are new or changed since the base version. A table without a blob is
+	// unchanged.
 	Blobs []Blob `json:"blobs"`
 }
 
-// A table has a delta if at most one in deltaShare of its rows differ, or at most deltaFew.
+// A table gets a delta if at most 1/deltaShare of its rows differ, or at most deltaFew rows.
 const (
 	deltaShare = 8
 	deltaFew   = 1 << 10
 )
 
-// errNoDelta is why there is none.
+// errNoDelta reports that a version gets no delta.
 var errNoDelta = errors.New("the versions differ in more than a few rows")
 
-// changes returns the rows of v's tables, which are in the order of their ids, that differ from those of version v.Over.
+// changes returns the rows of tables that differ from those of version v.Over. tables holds the tables of v, sorted by
+// id.
 func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Frozen) ([]Frozen, error) {
 	size := 0
 	for _, t := range tables {
@@ -63,7 +65,7 @@ func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Fro
 				return nil, err
 			}
 		}
-		if err := d.upTo(len(t.IDs)); err != nil {
+		if err := d.addUpTo(len(t.IDs)); err != nil {
 			return nil, err
 		}
 		out[i] = d.out
@@ -71,15 +73,15 @@ func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Fro
 	return out, nil
 }
 
-// differ collects what is new in a table, while the old one passes by.
+// differ collects the new and changed rows of a table while the rows of the old table are streamed in id order.
 type differ struct {
 	new Frozen
-	at  int // row of new
+	at  int // index of the next unprocessed row of the new table
 	out Frozen
 }
 
-// upTo takes the rows of new below end.
-func (d *differ) upTo(end int) error {
+// addUpTo adds the rows [d.at, end) of the new table to the output. It returns errNoDelta if the output gets too large.
+func (d *differ) addUpTo(end int) error {
 	t := &d.new
 	d.out.IDs = append(d.out.IDs, t.IDs[d.at:end]...)
 	d.out.Weights = append(d.out.Weights, t.Weights[d.at*t.Dim:end*t.Dim]...)
@@ -103,7 +105,7 @@ func (d *differ) blob(ctx context.Context, b *blob.Bucket, info Blob) error {
 	return err
 }
 
-// rows compares rows of the old table.
+// rows compares a batch of the old table's rows with the new table.
 func (d *differ) rows(ids []uint64, weights []float32) error {
 	t := &d.new
 	for i, id := range ids {
@@ -112,23 +114,23 @@ func (d *differ) rows(ids []uint64, weights []float32) error {
 			next++
 		}
 		if next == len(t.IDs) || t.IDs[next] != id {
-			return errNoDelta // a row is gone
+			return errNoDelta // a delta cannot express a deleted row
 		}
 		if next > d.at {
-			if err := d.upTo(next); err != nil {
+			if err := d.addUpTo(next); err != nil {
 				return err
 			}
 		}
 		if bytes.Equal(arrow.Float32Traits.CastToBytes(weights[i*t.Dim:(i+1)*t.Dim]), arrow.Float32Traits.CastToBytes(t.Weights[next*t.Dim:(next+1)*t.Dim])) {
 			d.at++
-		} else if err := d.upTo(next + 1); err != nil {
+		} else if err := d.addUpTo(next + 1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// check refuses a delta that says what cannot be.
+// check rejects a delta whose blobs have impossible kinds or sizes.
 func (d *Delta) check() error {
 	for _, info := range d.Blobs {
 		if info.Kind != KindTable || info.Bytes < 0 || info.Rows < 0 || info.Rows > info.Bytes/4 {
@@ -138,7 +140,8 @@ func (d *Delta) check() error {
 	return nil
 }
 
-// ReadDelta is ReadVersionBeside of a version with a delta: its tables have only the rows that differ from those of Delta.Base.
+// ReadDelta is like ReadVersionBeside, but the returned tables contain only the rows that differ from version
+// m.Delta.Base. m must have a delta.
 func ReadDelta(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	part := *m
 	part.Blobs = slices.Clone(m.Delta.Blobs)

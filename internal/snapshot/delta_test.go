@@ -7,7 +7,8 @@ import (
 	"gocloud.dev/blob/memblob"
 )
 
-// A version that differs in a few rows from the one before has them beside its whole tables; one that lacks a row, or differs in many, has not.
+// A version that differs from its predecessor in a few rows gets a delta in addition to its full tables. A version that
+// deletes a row or changes many rows gets no delta.
 func TestDelta(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

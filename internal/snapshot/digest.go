@@ -13,12 +13,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Digest is a 128-bit number, low word first, that stands for a set of rows, blocks and
-// named bytes: the sum, modulo 2^128, of a hash of each. Sums do not depend on order, so the
-// digest of a job is the sum of the digests of its shards, however they are spread; and a
-// change to one row costs one subtraction and one addition. The zero Digest is the empty set.
+// Digest is a 128-bit checksum, low word first, of a set of rows, blocks and aux entries. It is the sum of their hashes
+// modulo 2^128. Sums do not depend on order, so the digest of a job is the sum of the digests of its shards, however
+// they are distributed. Changing one row costs one subtraction and one addition. The zero Digest is that of the empty
+// set.
 //
-// It finds accidents, not adversaries: the hash is not cryptographic.
+// The hash is not cryptographic: it detects accidental damage, not tampering.
 type Digest [2]uint64
 
 // Add adds o to d.
@@ -28,40 +28,41 @@ func (d *Digest) Add(o Digest) {
 	d[1], _ = bits.Add64(d[1], o[1], carry)
 }
 
-// Sub takes o out of d: the inverse of Add.
+// Sub subtracts o from d. It is the inverse of Add.
 func (d *Digest) Sub(o Digest) {
 	var borrow uint64
 	d[0], borrow = bits.Sub64(d[0], o[0], 0)
 	d[1], _ = bits.Sub64(d[1], o[1], borrow)
 }
 
-// AddRow adds row id of a table, laid out as TableLayout says. table is tidemill.Hash of the
-// table's name.
+// AddRow adds a table row, laid out as TableLayout describes, to the digest. table is tidemill.Hash of the table's
+// name.
 func (d *Digest) AddRow(table, id uint64, row []float32) { d.Add(RowDigest(table, id, row)) }
 
-// SubRow takes a row out again; row must have the bits it was added with.
+// SubRow removes a row from the digest. row must have the same bits as when it was added.
 func (d *Digest) SubRow(table, id uint64, row []float32) { d.Sub(RowDigest(table, id, row)) }
 
 // AddBlock adds a block of the dense tensor whose name hashes to tensor.
 func (d *Digest) AddBlock(tensor uint64, b Block) { d.Add(BlockDigest(tensor, b)) }
 
-// SubBlock takes a block out again; b must have the bits it was added with.
+// SubBlock removes a block from the digest. b must have the same bits as when it was added.
 func (d *Digest) SubBlock(tensor uint64, b Block) { d.Sub(BlockDigest(tensor, b)) }
 
-// AddAux adds named bytes.
+// AddAux adds an aux entry (a named byte string) to the digest.
 func (d *Digest) AddAux(name string, data []byte) { d.Add(AuxDigest(name, data)) }
 
-// Kinds keep a row, a block and named bytes apart that happen to have equal contents.
+// These tags are hashed with the contents, so that a row, a block and an aux entry with equal contents have different
+// digests.
 const (
 	digestRow uint64 = 1 + iota
 	digestBlock
 	digestAux
 )
 
-// RowDigest is what one row contributes: XXH3-128 over kind, table, id and the raw bits of
-// the whole row, all little-endian. It allocates only for rows of more than 1000 floats.
+// RowDigest returns the digest of one row: the XXH3-128 of the kind, table, id and raw bits of the whole row, all
+// little-endian. It allocates only for rows of more than 1000 floats.
 func RowDigest(table, id uint64, row []float32) Digest {
-	if len(row) <= 40 { // clearing more takes longer than hashing
+	if len(row) <= 40 { // zeroing a larger buffer would take longer than the hash
 		var buf [24 + 4*40]byte
 		return rowDigest(buf[:], table, id, row)
 	}
@@ -76,10 +77,10 @@ func RowDigest(table, id uint64, row []float32) Digest {
 	return rowDigest(make([]byte, rowDigestBytes(len(row))), table, id, row)
 }
 
-// rowDigestBytes is how much memory rowDigest needs for a row of width floats.
+// rowDigestBytes returns the buffer size that rowDigest needs for a row of width floats.
 func rowDigestBytes(width int) int { return 24 + 4*width }
 
-// rowDigest uses buf, which must hold rowDigestBytes(len(row)).
+// rowDigest is RowDigest with a caller-supplied buffer of at least rowDigestBytes(len(row)) bytes.
 func rowDigest(buf []byte, table, id uint64, row []float32) Digest {
 	binary.LittleEndian.PutUint64(buf, digestRow)
 	binary.LittleEndian.PutUint64(buf[8:], table)
@@ -101,9 +102,8 @@ func putFloats(dst []byte, src []float32) {
 
 func fromHash(h xxh3.Uint128) Digest { return Digest{h.Lo, h.Hi} }
 
-// BlockDigest is what one block contributes: XXH3-128 over kind, tensor, block number, the
-// count at which the average was caught up, and weight, state and average, each after its
-// length.
+// BlockDigest returns the digest of one block: the XXH3-128 of the kind, tensor, block number and b.At, followed by the
+// weights, state and averages, each preceded by its length.
 func BlockDigest(tensor uint64, b Block) Digest {
 	h := xxh3.New128()
 	var buf [4096]byte
@@ -125,7 +125,7 @@ func BlockDigest(tensor uint64, b Block) Digest {
 	return fromHash(h.Sum128())
 }
 
-// AuxDigest is what named bytes contribute.
+// AuxDigest returns the digest of one aux entry.
 func AuxDigest(name string, data []byte) Digest {
 	h := xxh3.New128()
 	var buf [16]byte
@@ -145,7 +145,7 @@ func (d Digest) String() string {
 	return hex.EncodeToString(b[:])
 }
 
-// ParseDigest reads what String wrote. Anything else wraps tidemill.ErrInvalid.
+// ParseDigest parses the output of Digest.String. For any other input, the error wraps tidemill.ErrInvalid.
 func ParseDigest(s string) (Digest, error) {
 	var b [16]byte
 	if len(s) != 2*len(b) {
@@ -157,7 +157,7 @@ func ParseDigest(s string) (Digest, error) {
 	return Digest{binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[:])}, nil
 }
 
-// Clip shortens text of unknown origin before it goes into an error.
+// Clip truncates untrusted text for use in an error message.
 func Clip(s string) string {
 	if len(s) > 64 {
 		return s[:64] + "…"
@@ -165,10 +165,10 @@ func Clip(s string) string {
 	return s
 }
 
-// MarshalText makes a Digest its String in JSON.
+// MarshalText encodes d in the format of String.
 func (d Digest) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText is ParseDigest.
+// UnmarshalText decodes text as ParseDigest does.
 func (d *Digest) UnmarshalText(text []byte) error {
 	v, err := ParseDigest(string(text))
 	if err != nil {

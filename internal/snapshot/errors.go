@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// StoreError gives an error of a bucket its kind and says what was being done to which blob.
-// Context errors stay what they are.
+// StoreError wraps a bucket's error with the operation, the blob name and the matching tidemill error kind. Context
+// errors get no kind.
 func StoreError(op, name string, err error) error {
 	if err == nil {
 		return nil
@@ -32,7 +32,7 @@ func StoreError(op, name string, err error) error {
 	case gcerrors.InvalidArgument, gcerrors.Unimplemented:
 		return fmt.Errorf("%s %s: %w: %w", op, name, tidemill.ErrInvalid, err)
 	case gcerrors.PermissionDenied:
-		return fmt.Errorf("%s %s: the store does not let this node do that, see its rights there: %w: %w", op, name, tidemill.ErrDenied, err)
+		return fmt.Errorf("%s %s: the store denied this node access; check the node's permissions in the store: %w: %w", op, name, tidemill.ErrDenied, err)
 	case gcerrors.ResourceExhausted:
 		return fmt.Errorf("%s %s: %w: %w", op, name, tidemill.ErrFull, err)
 	default:
@@ -40,8 +40,7 @@ func StoreError(op, name string, err error) error {
 	}
 }
 
-// createError is StoreError for a create-only write, where a failed precondition means that
-// the name is taken.
+// createError is StoreError for a create-only write, where a failed precondition means that the blob already exists.
 func createError(name string, err error) error {
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition && !errors.Is(err, tidemill.ErrUnavailable) {
 		return fmt.Errorf("create blob %s: %w", name, tidemill.ErrExists)
@@ -49,14 +48,14 @@ func createError(name string, err error) error {
 	return StoreError("create", name, err)
 }
 
-// kinds are the error kinds that a driver of ours may already have chosen.
+// kinds lists the error kinds that Tidemill's own store drivers may already have attached.
 var kinds = []error{
 	tidemill.ErrInvalid, tidemill.ErrNotFound, tidemill.ErrExists, tidemill.ErrFenced,
 	tidemill.ErrNotReady, tidemill.ErrConflict, tidemill.ErrCorrupt, tidemill.ErrFull,
 	tidemill.ErrUnavailable, tidemill.ErrDenied,
 }
 
-// Corrupt names the blob and what is wrong with it, and wraps tidemill.ErrCorrupt.
+// Corrupt returns an error that names the blob, describes the damage and wraps tidemill.ErrCorrupt.
 func Corrupt(name, format string, args ...any) error {
 	return fmt.Errorf("blob %s is %w: %s", name, tidemill.ErrCorrupt, fmt.Sprintf(format, args...))
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// CatchUp writes to dst the average of a weight that stood still for the last age examples:
+// CatchUp writes to dst the moving average of a weight that was constant for the last age examples:
 //
 //	dst[i] = average[i] + (weight[i] − average[i])·(1 − decay^age)
 //
@@ -27,12 +27,12 @@ func CatchUp(dst, weight, average []float32, decay float64, age uint64) {
 	}
 }
 
-// Export reads a committed snapshot and returns what serving needs of it: of each parameter
-// its average caught up to m.Examples where averaging is on, else its weight. A block that
-// no shard holds has its initial values, as a pull of it would give.
+// Export reads a committed snapshot and returns the files that serving needs. With averaging, each parameter's value is
+// its average, caught up to m.Examples; otherwise it is its weight. A block that no shard holds gets its initial
+// values, as it would from a pull.
 //
-// Version.Number, Version.Parent and Probes are left for the caller to fill in. Every blob is
-// verified, and the state's digest is compared with the manifest's (tidemill.ErrCorrupt).
+// The caller must fill in Version.Number, Version.Parent and Probes. Export verifies every blob and compares the
+// state's digest with the manifest's; a mismatch wraps tidemill.ErrCorrupt.
 func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, error) {
 	e, err := newExporter(m)
 	if err != nil {
@@ -48,13 +48,13 @@ func Export(ctx context.Context, b *blob.Bucket, m *Manifest) (*VersionFiles, er
 	return e.files, e.files.readGraph(ctx, b)
 }
 
-// newExporter returns an exporter whose files have everything of m that is not in its blobs.
+// newExporter returns an exporter whose VersionFiles are initialized from the manifest. It reads no blobs.
 func newExporter(m *Manifest) (*exporter, error) {
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
 	if m.Fence != nil {
-		return nil, tidemill.Invalid("record %d of job %s is a fence", "export a snapshot", m.Number, m.Job)
+		return nil, tidemill.Invalid("record %d of job %s is a fence, not a snapshot", "export a snapshot", m.Number, m.Job)
 	}
 	e := &exporter{digestSink: digestSink{layout: m.Layout}, examples: uint64(m.Examples), files: &VersionFiles{
 		Version: tidemill.Version{
@@ -71,7 +71,7 @@ func newExporter(m *Manifest) (*exporter, error) {
 		e.decay, e.averaged = a.Decay, true
 	}
 	for _, t := range m.Layout.Tables {
-		if t.Lasts > 0 { // pages come last, and are not served
+		if t.Lasts > 0 { // page tables come last in the layout and are not part of a version
 			break
 		}
 		if t.Average && !e.averaged {
@@ -97,11 +97,11 @@ func newExporter(m *Manifest) (*exporter, error) {
 }
 
 func errNoDecay(what, name string) error {
-	return tidemill.Invalid("%s %q has averages, and the spec says nothing of them", "set optimizer.average", what, name)
+	return tidemill.Invalid("%s %q has averaged weights, but the spec does not configure averaging", "set optimizer.average", what, name)
 }
 
-// Verify reads a committed snapshot whole and compares its digest with the manifest's. Damage
-// wraps tidemill.ErrCorrupt and names the blob.
+// Verify reads a committed snapshot in full and compares its digest with the manifest's. If it finds damage, the error
+// names the blob and wraps tidemill.ErrCorrupt.
 func Verify(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 	if err := m.Validate(); err != nil {
 		return err
@@ -113,7 +113,7 @@ func Verify(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 	return s.compare(m)
 }
 
-// digestSink sums the digest of what it receives.
+// digestSink is a Sink that computes the digest of the state.
 type digestSink struct {
 	layout Layout
 	digest Digest
@@ -142,12 +142,12 @@ func (s *digestSink) Aux(shard int, name string, data []byte) error {
 
 func (s *digestSink) compare(m *Manifest) error {
 	if s.digest != m.Digest {
-		return fmt.Errorf("snapshot %d of job %s is %w: its state has digest %s, and its manifest says %s", m.Number, m.Job, tidemill.ErrCorrupt, s.digest, m.Digest)
+		return fmt.Errorf("snapshot %d of job %s is %w: its state has digest %s, but its manifest has %s", m.Number, m.Job, tidemill.ErrCorrupt, s.digest, m.Digest)
 	}
 	return nil
 }
 
-// exporter is a Sink that keeps what serving needs.
+// exporter is a Sink that collects the weights and transform state that serving needs.
 type exporter struct {
 	digestSink
 	files    *VersionFiles
@@ -156,22 +156,22 @@ type exporter struct {
 	examples uint64
 	shards   int
 
-	pack          bool // weights are kept in the precision of their table
-	onlyDiffering bool // rows that equal those in old are left out
-	continues     bool // the snapshot is known to continue that of old
+	pack          bool // whether weights are packed to the precision of their table
+	onlyDiffering bool // whether rows that are equal in the old tables are omitted
+	continues     bool // whether the snapshot is known to descend from the snapshot of the old tables
 
-	// The remaining fields are by table.
-	old      []*sparse.Table    // the rows at an earlier snapshot
-	layered  []map[int]bool     // the shards of which only changes are read
-	changes  [][]sparse.Rows    // the changes of those shards, oldest first
-	whole    [][]sparse.Rows    // the rows of the other shards
-	wholeIDs []map[int][]uint64 // all ids of the other shards, ascending; only if mayLoseRows
+	// The remaining fields are indexed by table.
+	old      []*sparse.Table    // rows of each table at an earlier snapshot
+	layered  []map[int]bool     // set of shards for which only the changed rows are read
+	changes  [][]sparse.Rows    // changed rows of the layered shards, oldest first
+	whole    [][]sparse.Rows    // rows of the shards that are read in full
+	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if mayLoseRows
 }
 
-// age returns for how many examples an average has not been caught up.
+// age returns the number of examples trained since an average was last caught up.
 func (e *exporter) age(at uint64) (uint64, error) {
 	if at > e.examples {
-		return 0, fmt.Errorf("snapshot is %w: an average is of example %d, and %d are in", tidemill.ErrCorrupt, at, e.examples)
+		return 0, fmt.Errorf("snapshot is %w: an average was updated at example %d, but the snapshot has only %d examples", tidemill.ErrCorrupt, at, e.examples)
 	}
 	return e.examples - at, nil
 }
@@ -194,7 +194,7 @@ func (e *exporter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	return err
 }
 
-// weights returns a copy of the served weights in rows of a snapshot's table.
+// weights returns a copy of the weights to serve, extracted from rows of a snapshot's table.
 func (e *exporter) weights(table int, ids []uint64, rows []float32) (sparse.Rows, error) {
 	t := &e.layout.Tables[table]
 	run, width := sparse.Rows{Dim: t.Dim, IDs: slices.Clone(ids), Values: make([]float32, len(ids)*t.Dim)}, t.Width()

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// target is where files go that are written at the same time.
+// target is the destination of files that are written concurrently: a bucket and their shared SHA-256 computation.
 type target struct {
 	bucket *blob.Bucket
 	sums   *sums
@@ -26,27 +26,27 @@ func newTarget(b *blob.Bucket) target { return target{b, newSums()} }
 // arrowBlob is an Arrow file being written to the store. It is created by the first batch, so
 // that a file without rows never exists.
 type arrowBlob struct {
-	ctx    context.Context // of the one call that this writer lives in
+	ctx    context.Context // context of the single call that uses this writer
 	cancel context.CancelFunc
 	bucket *blob.Bucket
 	schema *arrow.Schema
 	info   *Blob
 
-	page  *[]byte // not yet written
+	page  *[]byte // buffered bytes that are not yet written to the store
 	sum   *fileSum
 	quick hash.Hash
 	w     *blob.Writer
 	arrow *arrowWriter
 }
 
-// newArrowBlob begins a file and fills in info as it goes on, but for SHA256, which is there when the
-// target's sums are finished.
+// newArrowBlob starts a file. The writer fills in info as it writes, except for SHA256, which is set by the time
+// to.sums.finish returns.
 func newArrowBlob(ctx context.Context, to target, s *arrow.Schema, info *Blob) *arrowBlob {
 	ctx, cancel := context.WithCancel(ctx)
 	return &arrowBlob{ctx: ctx, cancel: cancel, bucket: to.bucket, schema: s, info: info, sum: to.sums.file(), quick: xxh3.New128()}
 }
 
-// Write takes the file's bytes and passes them on by pages.
+// Write buffers the file's bytes and writes each full page to the store.
 func (a *arrowBlob) Write(p []byte) (int, error) {
 	written := len(p)
 	for {
@@ -70,7 +70,7 @@ func (a *arrowBlob) flush() error {
 	return err
 }
 
-// batch appends a record batch of one shard; shard < 0 where there are none.
+// batch appends a record batch that belongs to one shard. shard is negative for files that are not divided by shard.
 func (a *arrowBlob) batch(shard int, columns ...arrow.Array) error {
 	if err := a.ctx.Err(); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (a *arrowBlob) batch(shard int, columns ...arrow.Array) error {
 	return nil
 }
 
-// close finishes the blob, or discards it when err, the fate of the batches, is not nil.
+// close commits the blob. If err, the result of writing the batches, is not nil, it discards the blob instead.
 func (a *arrowBlob) close(err error) error {
 	defer a.cancel()
 	if a.w == nil {
@@ -118,7 +118,7 @@ func (a *arrowBlob) close(err error) error {
 		err = createError(a.info.Name, err)
 	}
 	if err != nil {
-		a.cancel() // a writer whose context has ended publishes nothing
+		a.cancel() // cancelling the writer's context discards the blob
 		_ = a.w.Close()
 		return err
 	}
@@ -128,15 +128,15 @@ func (a *arrowBlob) close(err error) error {
 	if errors.Is(err, tidemill.ErrExists) {
 		a.sum.in.finish()
 		if CheckBlob(a.ctx, a.bucket, *a.info) != nil {
-			return fmt.Errorf("%w, with other bytes", err)
+			return fmt.Errorf("%w, with different contents", err)
 		}
 		return nil
 	}
 	return err
 }
 
-// fetch returns the bytes of a blob after it has verified them, by the quicker of its checksums. A
-// blob that is missing or has other bytes wraps tidemill.ErrCorrupt and is named.
+// fetch reads a blob and verifies it with the faster of its checksums. If the blob is missing or damaged, the error
+// names it and wraps tidemill.ErrCorrupt.
 func fetch(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
 	data, err := readAll(ctx, b, info.Name, info.Bytes)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -146,12 +146,12 @@ func fetch(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
 		return nil, err
 	}
 	if int64(len(data)) != info.Bytes {
-		return nil, Corrupt(info.Name, "it has %d bytes, and %d were written", len(data), info.Bytes)
+		return nil, Corrupt(info.Name, "it has %d bytes, but %d were written", len(data), info.Bytes)
 	}
 	if info.XXH3 == "" {
 		err = checkSHA(info, data)
 	} else if fromHash(xxh3.Hash128(data)).String() != info.XXH3 {
-		err = Corrupt(info.Name, "its XXH3 is another one")
+		err = Corrupt(info.Name, "its XXH3 checksum does not match the manifest")
 	}
 	if err != nil {
 		return nil, err
@@ -161,13 +161,13 @@ func fetch(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
 
 func checkSHA(info Blob, data []byte) error {
 	if sum := sha256.Sum256(data); hex.EncodeToString(sum[:]) != info.SHA256 {
-		return Corrupt(info.Name, "its SHA-256 is another one")
+		return Corrupt(info.Name, "its SHA-256 checksum does not match the manifest")
 	}
 	return nil
 }
 
-// put creates a blob of data and describes it. One that is there already with the same bytes
-// counts as written.
+// put creates a blob with the given data, and returns info with the size and checksums set. It also succeeds if the
+// blob already exists with the same bytes.
 func put(ctx context.Context, b *blob.Bucket, info Blob, data []byte) (Blob, error) {
 	sum := sha256.Sum256(data)
 	info.Bytes, info.SHA256, info.XXH3 = int64(len(data)), hex.EncodeToString(sum[:]), fromHash(xxh3.Hash128(data)).String()
@@ -176,7 +176,7 @@ func put(ctx context.Context, b *blob.Bucket, info Blob, data []byte) (Blob, err
 		if same := CheckBlob(ctx, b, info); same == nil {
 			return info, nil
 		}
-		return Blob{}, fmt.Errorf("%w, with other bytes", err)
+		return Blob{}, fmt.Errorf("%w, with different contents", err)
 	}
 	return info, err
 }

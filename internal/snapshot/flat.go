@@ -5,13 +5,12 @@ import (
 	"fmt"
 )
 
-// The Arrow library allocates as much as the metadata of a file claims to need, and a claim
-// of more than the machine has ends the process. So the claims are compared with the size of
-// the metadata first. The metadata is a flatbuffer (Arrow's File.fbs, Schema.fbs, Message.fbs),
-// of which only the vectors that the library allocates for are looked at: fields and key-value
-// pairs. Anything out of place panics, like the library does; callers recover (notPanic).
+// The Arrow library allocates as much memory as a file's metadata requests, so a damaged file could crash the process.
+// The code in this file first checks those requests against the size of the metadata. The metadata is a flatbuffer
+// (Arrow's File.fbs, Schema.fbs, Message.fbs). Only the vectors that cause allocations are checked: fields and
+// key-value pairs. Malformed input panics, as it does in the library, and callers recover with recoverMalformed.
 
-// flat is a flatbuffer; its tables are known by their position.
+// flat is a flatbuffer. Its tables are identified by their byte position.
 type flat []byte
 
 func (b flat) u32(at int) int { return int(binary.LittleEndian.Uint32(b[at:])) }
@@ -32,11 +31,11 @@ func (b flat) field(table, n int) int {
 	return 0
 }
 
-// follow returns what the reference at a field points to.
+// follow returns the position that the reference stored at position at points to.
 func (b flat) follow(at int) int { return at + b.u32(at) }
 
-// vector returns the position of the first element of a table's vector field and how many
-// elements of size bytes there are: 0 when it is absent.
+// vector returns the position of the first element of a table's vector field, and the number of elements. size is the
+// size of an element in bytes. Both results are 0 if the field is absent.
 func (b flat) vector(table, n, size int) (first, count int) {
 	at := b.field(table, n)
 	if at == 0 {
@@ -61,7 +60,7 @@ const (
 
 // checkFooter checks the footer of an Arrow file and returns where its record batches begin.
 func checkFooter(data []byte) (batches []int64) {
-	end := len(data) - 10 // length of the footer, then "ARROW1"
+	end := len(data) - 10 // the file ends with the footer's 4-byte length and "ARROW1"
 	size := flat(data).u32(end)
 	footer := flat(data[end-size : end])
 	root := footer.root()
@@ -81,8 +80,8 @@ func checkFooter(data []byte) (batches []int64) {
 	return batches
 }
 
-// checkFields checks the fields in a vector of a table, and their children. left bounds their
-// number, which keeps a buffer that refers to itself from being walked for ever.
+// checkFields checks the Arrow fields in vector n of a table, and their children. left limits the number of fields,
+// which prevents endless recursion in a buffer that refers to itself.
 func (b flat) checkFields(table, n int, left *int) {
 	first, count := b.vector(table, n, 4)
 	for i := range count {
@@ -98,7 +97,7 @@ func (b flat) checkFields(table, n int, left *int) {
 // checkMessage checks the metadata of the message that begins at a position of a file.
 func checkMessage(data []byte, at int64) {
 	message := flat(data[at:])
-	if message.u32(0) == 0xffffffff { // the marker that newer writers put first
+	if message.u32(0) == 0xffffffff { // skip the continuation marker that newer Arrow writers put first
 		message = message[4:]
 	}
 	size := message.u32(0)

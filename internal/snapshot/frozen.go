@@ -11,8 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// room makes room for the rows of a version's tables, and returns where those of each blob begin in their table.
-func (v *VersionFiles) room(blobs []Blob) ([]int, error) {
+// allocate allocates the tables and tensors of a version. For each blob, it returns the index of the blob's first row
+// in its table.
+func (v *VersionFiles) allocate(blobs []Blob) ([]int, error) {
 	begin := make([]int, len(blobs))
 	rows := make([]int, len(v.Tables))
 	seen := map[string]bool{}
@@ -22,19 +23,19 @@ func (v *VersionFiles) room(blobs []Blob) ([]int, error) {
 			at = v.table(info.Table)
 		}
 		if at < 0 {
-			// Each blob is decoded into a part of v of its own.
+			// Two blobs of the same kind would be decoded into the same field of v.
 			if seen[info.Kind] {
 				return nil, Corrupt(info.Name, "the version has two blobs of kind %s", Clip(info.Kind))
 			}
 			seen[info.Kind] = true
 			if info.Kind == KindDense {
-				v.tensorRoom(info)
+				v.allocateTensors(info)
 			}
 			continue
 		}
-		// What is allocated for rows is bounded by what is stored.
+		// Limit the allocation to the number of rows that the blob's size can hold.
 		if info.Rows < 1 || info.Rows > info.Bytes/int64(8+4*v.Tables[at].Dim) {
-			return nil, Corrupt(info.Name, "it is to have %d rows in %d bytes", info.Rows, info.Bytes)
+			return nil, Corrupt(info.Name, "the manifest lists an impossible %d rows in %d bytes", info.Rows, info.Bytes)
 		}
 		begin[i] = rows[at]
 		rows[at] += int(info.Rows)
@@ -47,8 +48,8 @@ func (v *VersionFiles) room(blobs []Blob) ([]int, error) {
 	return begin, nil
 }
 
-// tensorRoom makes room for the values of tensors, if there can be as many in the blob.
-func (v *VersionFiles) tensorRoom(info Blob) {
+// allocateTensors allocates the values of the tensors, but no more than the blob's size can hold.
+func (v *VersionFiles) allocateTensors(info Blob) {
 	left := info.Bytes / 4
 	for i := range v.Tensors {
 		n := v.Tensors[i].Len()
@@ -64,7 +65,8 @@ func (v *VersionFiles) table(name string) int {
 	return slices.IndexFunc(v.Tables, func(t Frozen) bool { return t.Name == name })
 }
 
-// decode puts the contents of one verified blob of a version where they belong; rows of a table from at on.
+// decode stores the contents of one verified blob in v. For a table blob, at is the index of its first row in the
+// table.
 func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 	switch info.Kind {
 	case KindTable:
@@ -83,12 +85,12 @@ func (v *VersionFiles) decode(info Blob, data []byte, at int) error {
 	case KindSchema:
 		v.SchemaIPC = data
 	default:
-		return fmt.Errorf("kind %q is not known", Clip(info.Kind))
+		return fmt.Errorf("unknown blob kind %q", Clip(info.Kind))
 	}
 	return nil
 }
 
-// decodeRows fills in the rows of t from at on, for which there is room.
+// decodeRows decodes a table blob into t, starting at row at. The rows must already be allocated.
 func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, at int, how sparse.Memory) error {
 	f, err := openArrow(data, frozenTableSchema(spec, t.Format))
 	if err != nil {
@@ -116,7 +118,7 @@ func decodeRows(t sparse.Rows, spec tidemill.TableSpec, info Blob, data []byte, 
 		how.Rest()
 	}
 	if n != len(ids) {
-		return fmt.Errorf("it has %d rows, and %d were written", n, info.Rows)
+		return fmt.Errorf("it has %d rows, but %d were written", n, info.Rows)
 	}
 	if !ascending {
 		return fmt.Errorf("%w: ids are not ascending", errShape)
@@ -143,7 +145,7 @@ func decodeTensors(tensors []FrozenTensor, data []byte) error {
 				at := len(t.Values)
 				if first[r] != int64(at) || int64(block[r])*tidemill.BlockSize != int64(at) || len(values) == 0 ||
 					len(values) != min(tidemill.BlockSize, t.Len()-at) {
-					return fmt.Errorf("block %d of tensor %q has %d values from %d on", block[r], t.Name, len(values), first[r])
+					return fmt.Errorf("block %d of tensor %q has %d values starting at index %d, which does not fit the tensor", block[r], t.Name, len(values), first[r])
 				}
 				t.Values = append(t.Values, values...)
 			}
@@ -171,7 +173,7 @@ func (p *Probes) decode(info Blob, data []byte) error {
 		}
 	}
 	if int64(len(p.Expected)) != info.Rows {
-		return fmt.Errorf("it has %d predictions, and %d were written", len(p.Expected), info.Rows)
+		return fmt.Errorf("it has %d predictions, but %d were written", len(p.Expected), info.Rows)
 	}
 	return nil
 }

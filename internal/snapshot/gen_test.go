@@ -31,16 +31,16 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// state is a job's state in plain form, to compare with.
+// state is a job's state in plain maps, used as the expected value in comparisons.
 type state struct {
 	layout Layout
-	v      int                            // shards
-	rows   []map[int]map[uint64][]float32 // table → shard → id → row
-	blocks map[int]map[[2]int]Block       // shard → (tensor, block)
-	aux    map[int]map[string][]byte      // shard → name
+	v      int                            // number of shards
+	rows   []map[int]map[uint64][]float32 // rows, indexed by table, shard and id
+	blocks map[int]map[[2]int]Block       // blocks, indexed by shard and (tensor, block)
+	aux    map[int]map[string][]byte      // aux entries, indexed by shard and name
 }
 
-// anyFloat is a float from a generator that makes NaNs, infinities and negative zeros too.
+// anyFloat returns a random float, which may be NaN, an infinity or negative zero.
 func anyFloat(rng *rand.Rand) float32 {
 	switch rng.IntN(12) {
 	case 0:
@@ -62,7 +62,7 @@ func values(rng *rand.Rand, n int) []float32 {
 	return v
 }
 
-// randomState makes a small state; the same seed makes the same one.
+// randomState returns a small random state that depends only on its arguments.
 func randomState(seed uint64, maxRows int) state {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	s := state{v: 1 + rng.IntN(6), blocks: map[int]map[[2]int]Block{}, aux: map[int]map[string][]byte{}}
@@ -124,7 +124,8 @@ func randomState(seed uint64, maxRows int) state {
 	return s
 }
 
-// images returns the shards of s for which own holds; order shuffles whatever has no order.
+// images returns images of the shards for which own returns true. If order is not nil, it shuffles data whose order
+// must not matter.
 func (s state) images(own func(int) bool, order *rand.Rand) []ShardImage {
 	var out []ShardImage
 	for shard := range s.v {
@@ -133,14 +134,14 @@ func (s state) images(own func(int) bool, order *rand.Rand) []ShardImage {
 		}
 		img := ShardImage{Shard: shard, Aux: s.aux[shard]}
 		for table := range s.rows {
-			// Used in several goroutines: a generator of its own.
+			// The rows are used from several goroutines, so each table and shard gets its own generator.
 			rng := rand.New(rand.NewPCG(uint64(table), uint64(shard)))
 			if order == nil {
 				rng = nil
 			}
 			img.Tables = append(img.Tables, TableImage{Rows: newTestRows(s.layout.Tables[table].Width(), s.rows[table][shard], nil, rng)})
 		}
-		for _, b := range s.blocks[shard] { // map order
+		for _, b := range s.blocks[shard] { // blocks are added in random map order
 			img.Blocks = append(img.Blocks, b)
 		}
 		out = append(out, img)
@@ -151,12 +152,12 @@ func (s state) images(own func(int) bool, order *rand.Rand) []ShardImage {
 	return out
 }
 
-// testRows are rows in a map, in the order of ids or in a random one.
+// testRows implements Rows with a map. It lists the rows in id order or in random order.
 type testRows struct {
 	width   int
 	ids     []uint64
 	rows    map[uint64][]float32
-	changed map[uint64]bool // nil: all
+	changed map[uint64]bool // ids of the changed rows; nil if all rows changed
 	sum     Digest
 	done    bool
 }
@@ -201,7 +202,7 @@ func (r *testRows) Copy(dst []float32, rows []uint32) {
 
 func (r *testRows) Done(sum Digest) { r.sum, r.done = sum, true }
 
-// collector is a Sink that rebuilds a state, and complains about what no writer wrote.
+// collector is a Sink that rebuilds a state. It returns an error for data that a correct writer cannot produce.
 type collector struct{ state }
 
 func newCollector(l Layout, v int) *collector {
@@ -229,7 +230,7 @@ func (c *collector) Rows(shard, table int, ids []uint64, rows []float32) error {
 	return nil
 }
 
-// lockedCollector is a collector for ReadShards.
+// lockedCollector is a collector that is safe for concurrent use, as ReadShards requires.
 type lockedCollector struct {
 	mu sync.Mutex
 	*collector
@@ -258,7 +259,7 @@ func (c *collector) Aux(shard int, name string, data []byte) error {
 	return nil
 }
 
-// dump writes a state out with the bits of every value, for comparison.
+// dump formats a state with the exact bits of every value, for comparison.
 func (s state) dump(own func(int) bool) string {
 	var out []string
 	bits := func(v []float32) []uint32 {
@@ -303,7 +304,7 @@ func join(s []string) string {
 	return string(b)
 }
 
-// digest is the digest of s by its definition, row by row.
+// digest computes the digest of s row by row, straight from the definition.
 func (s state) digest() Digest {
 	var d Digest
 	for t, shards := range s.rows {
@@ -342,7 +343,7 @@ func (s state) write(t testing.TB, b *blob.Bucket, number int64, n int, order *r
 	return parts
 }
 
-// manifest returns one that commits parts of s.
+// manifest returns a manifest that commits the given parts of s.
 func (s state) manifest(number int64, parts []Part) *Manifest {
 	m := &Manifest{
 		Format: s.layout.format(), Job: "job", Model: "model", Lineage: "lineage-1", Number: number, Generation: 2,

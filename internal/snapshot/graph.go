@@ -13,17 +13,17 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign"
 )
 
-// Graph files, and files of models that columns compute with, are stored under the SHA-256 of their bytes, in hexadecimal: jobs that train the same
-// one share it, and nobody can change it. What nobody needs CollectGraphs takes, and records that
-// before it removes anything; a file that comes again after that has a name of its own, so that a
-// removal which is late hits nothing that somebody counts on:
+// Graph files, and the model files that computed columns use, are stored under the hexadecimal SHA-256 of their bytes.
+// Jobs with the same file therefore share it, and it cannot be changed. CollectGraphs deletes unused files, and writes
+// a .taken marker before each deletion. A file that is stored again after that gets a new name, so that a delayed
+// deletion cannot remove a file in use:
 //
 //	graphs/SHA256.graph     graphs/SHA256.taken
 //	graphs/SHA256-1.graph   and so on
 //
-// docs/design/snapshots.md#collecting-graph-files says why that is safe.
+// docs/design/snapshots.md#collecting-graph-files explains why this is safe.
 
-// maxGraph is how long a graph file can be: as graphfile.MaxBytes.
+// maxGraph is the maximum size of a graph file. It equals graphfile.MaxBytes.
 const maxGraph = 512 << 20
 
 const (
@@ -32,7 +32,7 @@ const (
 	takenSuffix = ".taken"
 )
 
-// graphName returns the name, without its suffix, of a graph that was taken so many times before.
+// graphName returns the blob name, without suffix, of a graph that has been collected taken times before.
 func graphName(sum string, taken int) (string, error) {
 	if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size || hex.EncodeToString(raw) != sum {
 		return "", tidemill.Invalid("graph %q", "a graph is named by the 64 hexadecimal digits of its SHA-256", Clip(sum))
@@ -43,7 +43,7 @@ func graphName(sum string, taken int) (string, error) {
 	return graphPrefix + sum, nil
 }
 
-// currentGraph returns the name, without its suffix, that a graph has now: the first that was not taken.
+// currentGraph returns a graph's current blob name, without suffix: the first name that has no .taken marker.
 func currentGraph(ctx context.Context, b *blob.Bucket, sum string) (string, error) {
 	for k := 0; ; k++ {
 		name, err := graphName(sum, k)
@@ -60,9 +60,8 @@ func currentGraph(ctx context.Context, b *blob.Bucket, sum string) (string, erro
 	}
 }
 
-// WriteGraph stores a graph file and returns its name. One that is there already is left as it is.
-// Who needs the file for longer says so first, in a record that collectors ask for, and calls
-// WriteGraph after that: then it stays.
+// WriteGraph stores a graph file, unless it already exists, and returns its SHA-256. To protect the file from
+// collection, the caller must first refer to it in a record that CollectGraphs consults, and then call WriteGraph.
 func WriteGraph(ctx context.Context, b *blob.Bucket, data []byte) (sum string, err error) {
 	raw := sha256.Sum256(data)
 	sum = hex.EncodeToString(raw[:])
@@ -76,7 +75,7 @@ func WriteGraph(ctx context.Context, b *blob.Bucket, data []byte) (sum string, e
 	return sum, nil
 }
 
-// HasGraph reports whether a graph file is there, and not about to be removed.
+// HasGraph reports whether a graph file exists and is not marked for deletion.
 func HasGraph(ctx context.Context, b *blob.Bucket, sum string) (bool, error) {
 	name, err := currentGraph(ctx, b, sum)
 	if err != nil {
@@ -89,15 +88,15 @@ func HasGraph(ctx context.Context, b *blob.Bucket, sum string) (bool, error) {
 	return ok, nil
 }
 
-// ReadGraph returns a graph file. tidemill.ErrNotFound means that it is not there,
-// tidemill.ErrCorrupt that its bytes are others than its name says.
+// ReadGraph returns the contents of a graph file. It returns tidemill.ErrNotFound if the file does not exist, and
+// tidemill.ErrCorrupt if its bytes do not match the SHA-256 in its name.
 func ReadGraph(ctx context.Context, b *blob.Bucket, sum string) ([]byte, error) {
 	for k := 0; ; k++ {
 		name, err := graphName(sum, k)
 		if err != nil {
 			return nil, err
 		}
-		// What was taken may still be there, and then it is as good.
+		// A file that is marked for deletion may still exist, and is then still valid.
 		data, err := readGraphFile(ctx, b, name)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			taken, err := b.Exists(ctx, name+takenSuffix)
@@ -113,8 +112,7 @@ func ReadGraph(ctx context.Context, b *blob.Bucket, sum string) ([]byte, error) 
 	}
 }
 
-// readGraphFile returns the bytes of one graph file, whose name is given without its suffix, and
-// compares them with that.
+// readGraphFile reads a graph file and verifies it against the SHA-256 in its name. name has no suffix.
 func readGraphFile(ctx context.Context, b *blob.Bucket, name string) ([]byte, error) {
 	data, err := readAll(ctx, b, name+graphSuffix, maxGraph)
 	if err != nil {
@@ -126,8 +124,8 @@ func readGraphFile(ctx context.Context, b *blob.Bucket, name string) ([]byte, er
 	return data, nil
 }
 
-// readGraph fetches the graph file that the spec of v names, and has this process hold the models that its columns compute with. A file that
-// is missing is tidemill.ErrCorrupt: the version cannot be used.
+// readGraph fetches the graph file that v's spec refers to, and loads the models of its computed columns into this
+// process. A missing file makes the version unusable, so the error wraps tidemill.ErrCorrupt.
 func (v *VersionFiles) readGraph(ctx context.Context, b *blob.Bucket) (err error) {
 	read := func(ctx context.Context, sum string) ([]byte, error) {
 		data, err := ReadGraph(ctx, b, sum)

@@ -23,15 +23,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// turns is a store in memory of which one caller uses a handle: before each access it yields, so
-// that others can come in between.
-type turns struct {
-	driver.Bucket // nil: what is not below is not called
+// yieldingBucket is one caller's handle on an in-memory store. It yields before each access, so that the test can
+// interleave callers.
+type yieldingBucket struct {
+	driver.Bucket // nil; only the methods defined below are called
 	blobs         map[string][]byte
 	yield         func(string) bool
 }
 
-func (t *turns) turn(what string) {
+func (t *yieldingBucket) turn(what string) {
 	if t.yield != nil {
 		t.yield(what)
 	}
@@ -39,7 +39,7 @@ func (t *turns) turn(what string) {
 
 var errNone = errors.New("no such blob")
 
-func (t *turns) ErrorCode(err error) gcerrors.ErrorCode {
+func (t *yieldingBucket) ErrorCode(err error) gcerrors.ErrorCode {
 	switch {
 	case errors.Is(err, errNone):
 		return gcerrors.NotFound
@@ -49,9 +49,9 @@ func (t *turns) ErrorCode(err error) gcerrors.ErrorCode {
 	return gcerrors.Unknown
 }
 
-func (t *turns) Close() error { return nil }
+func (t *yieldingBucket) Close() error { return nil }
 
-func (t *turns) Attributes(_ context.Context, name string) (*driver.Attributes, error) {
+func (t *yieldingBucket) Attributes(_ context.Context, name string) (*driver.Attributes, error) {
 	t.turn("look " + name)
 	if _, ok := t.blobs[name]; !ok {
 		return nil, errNone
@@ -59,7 +59,7 @@ func (t *turns) Attributes(_ context.Context, name string) (*driver.Attributes, 
 	return &driver.Attributes{Size: int64(len(t.blobs[name]))}, nil
 }
 
-func (t *turns) ListPaged(_ context.Context, o *driver.ListOptions) (*driver.ListPage, error) {
+func (t *yieldingBucket) ListPaged(_ context.Context, o *driver.ListOptions) (*driver.ListPage, error) {
 	t.turn("list " + o.Prefix)
 	page := &driver.ListPage{}
 	for name := range t.blobs {
@@ -79,7 +79,7 @@ func (c content) Attributes() *driver.ReaderAttributes {
 }
 func (content) As(any) bool { return false }
 
-func (t *turns) NewRangeReader(_ context.Context, name string, _, _ int64, _ *driver.ReaderOptions) (driver.Reader, error) {
+func (t *yieldingBucket) NewRangeReader(_ context.Context, name string, _, _ int64, _ *driver.ReaderOptions) (driver.Reader, error) {
 	t.turn("read " + name)
 	data, ok := t.blobs[name]
 	if !ok {
@@ -90,7 +90,7 @@ func (t *turns) NewRangeReader(_ context.Context, name string, _, _ int64, _ *dr
 
 type creation struct {
 	bytes.Buffer
-	t    *turns
+	t    *yieldingBucket
 	name string
 }
 
@@ -103,14 +103,14 @@ func (c *creation) Close() error {
 	return nil
 }
 
-func (t *turns) NewTypedWriter(_ context.Context, name, _ string, o *driver.WriterOptions) (driver.Writer, error) {
+func (t *yieldingBucket) NewTypedWriter(_ context.Context, name, _ string, o *driver.WriterOptions) (driver.Writer, error) {
 	if !o.IfNotExist {
 		return nil, errors.New("a write that could replace something")
 	}
 	return &creation{t: t, name: name}, nil
 }
 
-func (t *turns) Delete(_ context.Context, name string, _ *driver.DeleteOptions) error {
+func (t *yieldingBucket) Delete(_ context.Context, name string, _ *driver.DeleteOptions) error {
 	t.turn("delete " + name)
 	if _, ok := t.blobs[name]; !ok {
 		return errNone
@@ -119,10 +119,9 @@ func (t *turns) Delete(_ context.Context, name string, _ *driver.DeleteOptions) 
 	return nil
 }
 
-// TestGraphsInUseStay runs collectors and jobs that come and go, which share two graphs, in any
-// order of their accesses to the store; some never finish. From the moment at which a submission
-// is through until the job's record names something else, its graph can be read; and an undisturbed collector
-// leaves nothing that nobody needs.
+// TestGraphsInUseStay interleaves the store accesses of collectors and of jobs that share two graphs, in random order.
+// Jobs are submitted and removed, and some operations never finish. A job's graph must be readable from the end of its
+// submission until its record stops referring to it. An uninterrupted collector must delete all unused graphs.
 func TestGraphsInUseStay(t *testing.T) {
 	ctx := t.Context()
 	files := [][]byte{[]byte("one graph"), []byte("another")}
@@ -133,8 +132,8 @@ func TestGraphsInUseStay(t *testing.T) {
 	}
 	rapid.Check(t, func(r *rapid.T) {
 		blobs := map[string][]byte{}
-		records := map[string]bool{} // the graphs that jobs name
-		ready := map[string]bool{}   // those of them whose submission is through
+		records := map[string]bool{} // graphs that job records refer to
+		ready := map[string]bool{}   // graphs of jobs whose submission has finished
 		needed := func(context.Context) (map[string]bool, error) {
 			out := map[string]bool{}
 			for sum := range records {
@@ -150,7 +149,7 @@ func TestGraphsInUseStay(t *testing.T) {
 		var said []string
 		start := func(name string, f func(b *blob.Bucket) error) func() bool {
 			next, stop := iter.Pull(func(yield func(string) bool) {
-				h := &turns{blobs: blobs, yield: yield}
+				h := &yieldingBucket{blobs: blobs, yield: yield}
 				if err := f(blob.NewBucket(h)); err != nil {
 					said = append(said, name+": "+err.Error())
 				}
@@ -175,11 +174,11 @@ func TestGraphsInUseStay(t *testing.T) {
 					continue
 				}
 				running = append(running, start(fmt.Sprint("job ", step), func(b *blob.Bucket) error {
-					if _, err := WriteGraph(ctx, b, files[i]); err != nil { // the upload
+					if _, err := WriteGraph(ctx, b, files[i]); err != nil { // simulates the client's upload
 						return err
 					}
 					if records[sums[i]] {
-						return nil // somebody else's submission is under way
+						return nil // another submission of this graph is in progress
 					}
 					records[sums[i]] = true
 					if _, err := WriteGraph(ctx, b, files[i]); err != nil {
@@ -201,12 +200,12 @@ func TestGraphsInUseStay(t *testing.T) {
 				}
 			}
 			for sum := range ready {
-				if _, err := ReadGraph(ctx, blob.NewBucket(&turns{blobs: blobs}), sum); err != nil {
+				if _, err := ReadGraph(ctx, blob.NewBucket(&yieldingBucket{blobs: blobs}), sum); err != nil {
 					r.Fatalf("%v\n%s", err, strings.Join(said, "\n"))
 				}
 			}
 		}
-		if err := collect(blob.NewBucket(&turns{blobs: blobs})); err != nil {
+		if err := collect(blob.NewBucket(&yieldingBucket{blobs: blobs})); err != nil {
 			r.Fatal(err)
 		}
 		for name := range blobs {
@@ -217,7 +216,8 @@ func TestGraphsInUseStay(t *testing.T) {
 	})
 }
 
-// TestGraphsOfWhatIsKept has a graph for each thing that needs one, and one for each that does not.
+// TestGraphsOfWhatIsKept stores a graph for each kind of record, and checks that only the graphs in use survive
+// collection.
 func TestGraphsOfWhatIsKept(t *testing.T) {
 	ctx := t.Context()
 	b := memblob.OpenBucket(nil)
@@ -265,7 +265,7 @@ func TestGraphsOfWhatIsKept(t *testing.T) {
 			t.Errorf("%s came again as %q: %v", what, data, err)
 		}
 	}
-	// A record that nobody can read may name any of them.
+	// A damaged manifest could refer to any graph, so no graph is deleted.
 	must(t, b.WriteAll(ctx, chain.Name(1), []byte("{}"), nil))
 	if n, err := CollectGraphs(ctx, b, records, versions, "test", time.Unix(0, 0)); n != 0 || !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("%d files were collected beside a damaged snapshot: %v", n, err)

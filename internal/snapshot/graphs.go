@@ -12,24 +12,23 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// graphNote is the record that a graph file is taken.
-type graphNote struct {
+// takenMarker is the record that marks a graph file for deletion.
+type takenMarker struct {
 	Graph string    `json:"graph"`
 	By    string    `json:"by"`
 	At    time.Time `json:"at"`
 }
 
-// GraphsOf returns graph files that somebody needs, by their sums.
+// GraphsOf returns the SHA-256 sums of graph files that are in use.
 type GraphsOf func(ctx context.Context) (map[string]bool, error)
 
-// CollectGraphs removes the graph files that nobody needs, and returns how many. What the records of jobs
-// name stays, what a snapshot's manifest names, and what versions name that still have their files. Several may run
-// at the same time.
+// CollectGraphs deletes unused graph files and returns their number. A file is in use if a job record, a snapshot
+// manifest, or a version that still has its files refers to it. Several calls may run at the same time.
 //
-// It records what it takes before it looks a second time, as WriteGraph looks after its caller has
-// written that the file is needed: one of them sees the other.
+// CollectGraphs marks each file for deletion and then checks again that it is unused. WriteGraph checks for the marker
+// after its caller has recorded the use. So at least one of them sees the other.
 func CollectGraphs(ctx context.Context, b *blob.Bucket, jobs, versions GraphsOf, by string, at time.Time) (int, error) {
-	var names []string // without suffix
+	var names []string // blob names of the graph files, without suffix
 	err := List(ctx, b, graphPrefix, func(key string) error {
 		if name, ok := strings.CutSuffix(key, graphSuffix); ok {
 			names = append(names, name)
@@ -43,7 +42,7 @@ func CollectGraphs(ctx context.Context, b *blob.Bucket, jobs, versions GraphsOf,
 		return 0, err
 	}
 	for _, name := range names {
-		note, err := Seal(&graphNote{Graph: sumOf(name), By: by, At: at.Round(0).UTC()})
+		note, err := Seal(&takenMarker{Graph: sumOf(name), By: by, At: at.Round(0).UTC()})
 		if err != nil {
 			return 0, err
 		}
@@ -68,10 +67,10 @@ func sumOf(name string) string {
 	return sum
 }
 
-// unneeded returns those of names whose graphs nobody needs. It asks in the order in which a need
-// moves on: from a job's record to the manifests of its snapshots, and from there to versions.
+// unneeded returns the names whose graphs are unused. It checks job records, then snapshot manifests, then versions.
+// References to a graph are passed on in that order, so none is missed.
 func unneeded(ctx context.Context, b *blob.Bucket, names []string, jobs, versions GraphsOf) ([]string, error) {
-	for _, ask := range []GraphsOf{
+	for _, inUse := range []GraphsOf{
 		jobs,
 		func(ctx context.Context) (map[string]bool, error) { return graphsOfSnapshots(ctx, b) },
 		versions,
@@ -79,7 +78,7 @@ func unneeded(ctx context.Context, b *blob.Bucket, names []string, jobs, version
 		if len(names) == 0 {
 			return nil, nil
 		}
-		used, err := ask(ctx)
+		used, err := inUse(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -94,8 +93,8 @@ func unneeded(ctx context.Context, b *blob.Bucket, names []string, jobs, version
 	return names, nil
 }
 
-// graphsOfSnapshots returns what the manifests of all jobs name. One that is damaged is an error:
-// nobody knows what it names.
+// graphsOfSnapshots returns the graphs that the manifests of all jobs refer to. A damaged manifest is an error, because
+// its graphs are unknown.
 func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 	used := map[string]bool{}
 	jobs, err := Folders(ctx, b, "jobs/")
@@ -114,7 +113,7 @@ func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, er
 		for _, n := range numbers {
 			m, err := ReadManifest(ctx, chain, n)
 			if errors.Is(err, tidemill.ErrNotFound) {
-				continue // collected meanwhile
+				continue // the manifest was collected after the listing
 			}
 			if err != nil {
 				return nil, err
@@ -127,7 +126,7 @@ func graphsOfSnapshots(ctx context.Context, b *blob.Bucket) (map[string]bool, er
 	return used, nil
 }
 
-// Folders returns the names directly below prefix that other names go on from.
+// Folders returns the names of the folders directly below prefix.
 func Folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, error) {
 	var out []string
 	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix, Delimiter: "/"}).All(ctx)

@@ -11,16 +11,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// NewestIntact returns the newest snapshot of a job that reads back whole, every byte
-// compared with its checksum and the state with its digest, passing over damaged ones and those
-// that were collected; tidemill.ErrNotFound when there is none. damaged says what is wrong with
-// those passed over, newest first.
+// NewestIntact returns the newest snapshot of a job whose checksums and digest all verify. It skips damaged and
+// collected snapshots, and returns tidemill.ErrNotFound if none is left. damaged holds the errors of the damaged
+// snapshots that it skipped, newest first.
 func NewestIntact(ctx context.Context, b *blob.Bucket, job string) (m *Manifest, damaged []error, err error) {
 	chain, err := Snapshots(b, job)
 	if err != nil {
 		return nil, nil, err
 	}
-	// A gap in the chain is damage too; what is left of it is looked at all the same.
+	// A gap in the chain is damage too, but the remaining records are still examined.
 	numbers, err := chain.numbers(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -45,9 +44,9 @@ func NewestIntact(ctx context.Context, b *blob.Bucket, job string) (m *Manifest,
 			return m, damaged, nil
 		case errors.Is(err, tidemill.ErrCorrupt), errors.Is(err, tidemill.ErrInvalid):
 			damaged = append(damaged, fmt.Errorf("snapshot %d of job %s: %w", n, job, err))
-		case !errors.Is(err, tidemill.ErrNotFound): // else it was collected meanwhile
+		case !errors.Is(err, tidemill.ErrNotFound): // ErrNotFound means that the snapshot was collected after the listing
 			return nil, damaged, err
 		}
 	}
-	return nil, damaged, fmt.Errorf("job %s has no snapshot that is intact: %w", job, tidemill.ErrNotFound)
+	return nil, damaged, fmt.Errorf("job %s has no intact snapshot: %w", job, tidemill.ErrNotFound)
 }

@@ -11,33 +11,33 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// layer is one blob of a table, above those before it.
+// layer is one blob of a table. Its rows override those of earlier layers.
 type layer struct {
 	info  Blob
-	fetch func(ctx context.Context) ([]byte, error) // verified bytes
+	fetch func(ctx context.Context) ([]byte, error) // returns the blob's verified bytes
 
-	// turn belongs to whoever uses what follows, and holds one. It is a channel and no lock for the
-	// reason that item has.
-	turn chan struct{}
-	left int // wanted shards that count in it and are not read yet
-	file *arrowFile
-	// batches are the positions of the file's batches by shard; nil until the file is open.
+	// lock guards the fields below; a goroutine acquires it by sending. It is a channel rather than a mutex so that
+	// testing/synctest sees waiting goroutines as blocked.
+	lock         chan struct{}
+	unreadShards int // number of requested shards in this layer that have not been read yet
+	file         *arrowFile
+	// batches maps each shard to the indexes of its record batches. It is nil until the file is open.
 	batches map[int][]int
 }
 
 func newLayer(info Blob, fetch func(ctx context.Context) ([]byte, error)) *layer {
-	return &layer{info: info, fetch: fetch, turn: make(chan struct{}, 1)}
+	return &layer{info: info, fetch: fetch, lock: make(chan struct{}, 1)}
 }
 
 // tableReader reads one table from its layers, oldest first.
 type tableReader struct {
 	t      TableLayout
-	table  int // position of t in the layout
+	table  int // index of the table in Layout.Tables
 	layers []*layer
 	sink   Sink
 }
 
-// read delivers the rows of the wanted shards, of n at a time.
+// read delivers the rows of the requested shards to the sink. It reads up to n shards concurrently.
 func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) error {
 	counts := map[int][]*layer{}
 	var shards []int
@@ -50,7 +50,7 @@ func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) erro
 				shards = append(shards, s)
 			}
 			counts[s] = append(counts[s], l)
-			l.left++
+			l.unreadShards++
 		}
 	}
 	slices.Sort(shards)
@@ -74,25 +74,25 @@ func (r *tableReader) read(ctx context.Context, want func(int) bool, n int) erro
 	return g.Wait()
 }
 
-// shardReader reads one shard after the other, in the same memory.
+// shardReader reads shards one after another, reusing its buffers.
 type shardReader struct {
 	*tableReader
-	files []opened    // those of the shard, oldest first
-	page  tablePage   // of the lowest layer
-	over  []tablePage // decoded batches of those above, oldest first
+	files []shardFile // files that hold the current shard, oldest first
+	page  tablePage   // current batch of the lowest layer
+	upper []tablePage // decoded batches of the upper layers, oldest first
 	refs  []rowRef
-	ids   []uint64 // merged, about to be delivered
+	ids   []uint64 // ids of the merged rows that are waiting to be delivered
 	rows  []float32
 }
 
-// opened is a layer's file with the positions of the batches that a shard has in it.
-type opened struct {
+// shardFile is a layer's open file, with the indexes of one shard's record batches.
+type shardFile struct {
 	info    *Blob
 	file    *arrowFile
 	batches []int
 }
 
-// rowRef is a row of a batch in over.
+// rowRef locates a row in shardReader.upper.
 type rowRef struct {
 	id          uint64
 	page, index int32
@@ -116,29 +116,29 @@ func (r *shardReader) read(ctx context.Context, shard int, layers []*layer) erro
 	return nil
 }
 
-// done lets go of the file once all wanted shards are read.
+// done notes that one shard has been read. After the last requested shard, it releases the file.
 func (l *layer) done() {
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
-	if l.left--; l.left == 0 {
+	l.lock <- struct{}{}
+	defer func() { <-l.lock }()
+	if l.unreadShards--; l.unreadShards == 0 {
 		l.file, l.batches = nil, nil
 	}
 }
 
-// open returns where the file has a shard's rows.
-func (l *layer) open(ctx context.Context, t TableLayout, shard int) (opened, error) {
-	l.turn <- struct{}{}
-	defer func() { <-l.turn }()
+// open returns the layer's file and the shard's batches in it. The first call fetches the file.
+func (l *layer) open(ctx context.Context, t TableLayout, shard int) (shardFile, error) {
+	l.lock <- struct{}{}
+	defer func() { <-l.lock }()
 	if l.batches == nil {
-		if err := l.list(ctx, t); err != nil {
-			return opened{}, err
+		if err := l.buildIndex(ctx, t); err != nil {
+			return shardFile{}, err
 		}
 	}
-	return opened{&l.info, l.file, l.batches[shard]}, nil
+	return shardFile{&l.info, l.file, l.batches[shard]}, nil
 }
 
-// list decodes enough of the file to know where each shard's rows are, and checks their number.
-func (l *layer) list(ctx context.Context, t TableLayout) error {
+// buildIndex fetches the file, finds the batches of each shard, and checks the row counts against the manifest.
+func (l *layer) buildIndex(ctx context.Context, t TableLayout) error {
 	data, err := l.fetch(ctx)
 	if err != nil {
 		return err
@@ -175,11 +175,11 @@ func (l *layer) list(ctx context.Context, t TableLayout) error {
 		batches[shard] = append(batches[shard], i)
 	}
 	if total != l.info.Rows {
-		return Corrupt(l.info.Name, "it has %d rows, and %d were written", total, l.info.Rows)
+		return Corrupt(l.info.Name, "it has %d rows, but %d were written", total, l.info.Rows)
 	}
 	for i, n := range l.info.ShardRows {
 		if s := l.info.Shards[i]; rows[s] != n {
-			return Corrupt(l.info.Name, "it has %d rows of shard %d, and %d were written", rows[s], s, n)
+			return Corrupt(l.info.Name, "it has %d rows of shard %d, but %d were written", rows[s], s, n)
 		}
 	}
 	l.batches = batches
@@ -187,7 +187,7 @@ func (l *layer) list(ctx context.Context, t TableLayout) error {
 }
 
 // decode reads one batch into p.
-func (l *opened) decode(p *tablePage, i int, t TableLayout) error {
+func (l *shardFile) decode(p *tablePage, i int, t TableLayout) error {
 	err := l.file.read(i, func(rec arrow.RecordBatch) error {
 		if l.info.Kind == KindRemoved {
 			return p.decodeIDs(rec)
@@ -207,7 +207,7 @@ func (r *shardReader) shard(ctx context.Context, shard int) error {
 	}
 	low, t := r.files[0], r.t
 	if low.info.Kind == KindRemoved {
-		return Corrupt(low.info.Name, "it takes rows away from shard %d, and nothing holds any", shard)
+		return Corrupt(low.info.Name, "it deletes rows of shard %d, but no earlier file has rows of that shard", shard)
 	}
 	width, limit := t.Width(), batchRows(t.Width())
 	r.ids, r.rows = r.ids[:0], r.rows[:0]
@@ -226,12 +226,13 @@ func (r *shardReader) shard(ctx context.Context, shard int) error {
 		}
 		return nil
 	}
-	// upTo delivers what the upper layers have below id, and whether they have id itself.
+	// addUpTo delivers the upper layers' rows up to and including id, or all of them if end is set. It reports whether
+	// they include id.
 	next := 0
 	upTo := func(id uint64, end bool) (bool, error) {
 		for ; next < len(r.refs) && (end || r.refs[next].id <= id); next++ {
 			ref := r.refs[next]
-			if rows := r.over[ref.page].rows; rows != nil {
+			if rows := r.upper[ref.page].rows; rows != nil {
 				if err := put(ref.id, rows[int(ref.index)*width:(int(ref.index)+1)*width]); err != nil {
 					return false, err
 				}
@@ -277,16 +278,16 @@ func (r *shardReader) shard(ctx context.Context, shard int) error {
 	return flush()
 }
 
-// overlay decodes what the upper layers have; refs are their rows by ascending id, of each the newest.
+// overlay decodes the upper layers, and fills r.refs with the newest row for each id, sorted by id.
 func (r *shardReader) overlay() error {
 	r.refs = r.refs[:0]
 	pages := 0
 	for _, l := range r.files[1:] {
 		for _, i := range l.batches {
-			if pages == len(r.over) {
-				r.over = append(r.over, tablePage{})
+			if pages == len(r.upper) {
+				r.upper = append(r.upper, tablePage{})
 			}
-			p := &r.over[pages]
+			p := &r.upper[pages]
 			if err := l.decode(p, i, r.t); err != nil {
 				return err
 			}
@@ -309,25 +310,25 @@ func (r *shardReader) overlay() error {
 	return nil
 }
 
-// tablePage is one decoded batch of a table; its rows are reused for the next. rows is nil
-// where the batch says that the rows are gone.
+// tablePage is one decoded record batch of a table. Its buffer is reused for the next batch. rows is nil if the batch
+// lists deleted rows.
 type tablePage struct {
 	shard int
 	ids   []uint64
 	rows  []float32
-	spare []float32 // rows to be
+	spare []float32 // buffer saved for reuse while the rows field is nil
 }
 
-// decodeIDs reads a batch of rows that are gone.
+// decodeIDs decodes a batch that lists deleted rows.
 func (p *tablePage) decodeIDs(rec arrow.RecordBatch) error {
 	if p.rows != nil {
 		p.spare, p.rows = p.rows, nil
 	}
-	return p.head(rec)
+	return p.decodeKeys(rec)
 }
 
-// head reads shard and ids, of which there are some.
-func (p *tablePage) head(rec arrow.RecordBatch) error {
+// decodeKeys decodes the shard and id columns of a batch, which must not be empty.
+func (p *tablePage) decodeKeys(rec arrow.RecordBatch) error {
 	n := int(rec.NumRows())
 	shards := rec.Column(0).(*array.Uint16).Uint16Values()
 	p.ids = rec.Column(1).(*array.Uint64).Uint64Values()
@@ -341,7 +342,7 @@ func (p *tablePage) head(rec arrow.RecordBatch) error {
 }
 
 func (p *tablePage) decode(rec arrow.RecordBatch, t TableLayout) error {
-	if err := p.head(rec); err != nil {
+	if err := p.decodeKeys(rec); err != nil {
 		return err
 	}
 	n := len(p.ids)

@@ -18,9 +18,9 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// TestLayers writes a history of changes and removals, each snapshot on top of the one before,
-// by one or two servers between which shards move. Every snapshot must read back as what it
-// was, with the digest of all its rows, and stay readable when later ones are written.
+// TestLayers writes a sequence of incremental snapshots with changed and deleted rows, from one or two servers between
+// which shards move. Every snapshot must read back with the right rows and digest, and must stay readable after later
+// ones are written.
 func TestLayers(t *testing.T) {
 	testrun.FewChecks(t, 25)
 	layers := 0
@@ -31,9 +31,9 @@ func TestLayers(t *testing.T) {
 		width := s.layout.Tables[0].Width()
 		b := memblob.OpenBucket(nil)
 		defer b.Close()
-		var last []Part // of the committed snapshot
+		var last []Part // parts of the last committed snapshot
 		changed, removed := map[uint64]bool{}, map[uint64]bool{}
-		old := map[uint64][]float32{} // rows as in the committed snapshot
+		old := map[uint64][]float32{} // row values in the last committed snapshot
 		put := func(id uint64) {
 			shard := tidemill.ShardOf(id, s.v)
 			s.rows[0][shard][id] = values(rng, width)
@@ -98,7 +98,7 @@ func TestLayers(t *testing.T) {
 			if got, want := SumParts(parts), s.digest(); got != want {
 				r.Fatalf("snapshot %d has digest %s, want %s", number, got, want)
 			}
-			if rng.IntN(4) > 0 { // committed
+			if rng.IntN(4) > 0 { // three in four attempts are committed
 				last = parts
 				clear(changed)
 				clear(removed)
@@ -129,8 +129,8 @@ func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// TestCompactBounds: whatever is touched, a restore reads at most about twice what is live, and
-// only so many blobs; and over time not much more is written than changes.
+// TestCompactBounds checks that, for any pattern of changes, a restore reads a limited number of blobs and at most
+// about twice the live size. Over time, the bytes written must not greatly exceed the bytes changed.
 func TestCompactBounds(t *testing.T) {
 	testrun.FewChecks(t, 25)
 	const row = 138
@@ -191,7 +191,7 @@ func TestCompactBounds(t *testing.T) {
 	})
 }
 
-// TestLayersRefuse: blobs that contradict each other or their entries are damage.
+// TestLayersRefuse checks that blobs that contradict each other or their manifest entries are reported as corrupt.
 func TestLayersRefuse(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -210,10 +210,10 @@ func TestLayersRefuse(t *testing.T) {
 		t.Errorf("row 3 was removed, and %d rows are there", len(c.rows[0][0]))
 	}
 	for what, spoil := range map[string]func(p *Part){
-		"nothing holds any": func(p *Part) { p.Blobs = p.Blobs[1:] },
-		"rows of shard 0":   func(p *Part) { p.Blobs[0].ShardRows = []int64{3} },
-		"counts of rows":    func(p *Part) { p.Blobs[0].ShardRows = []int64{3, 4} },
-		"not ascending":     func(p *Part) { p.Blobs[0].Shards = []int{0, 0}; p.Blobs[0].ShardRows = nil },
+		"no earlier file has rows": func(p *Part) { p.Blobs = p.Blobs[1:] },
+		"rows of shard 0":          func(p *Part) { p.Blobs[0].ShardRows = []int64{3} },
+		"row counts":               func(p *Part) { p.Blobs[0].ShardRows = []int64{3, 4} },
+		"not ascending":            func(p *Part) { p.Blobs[0].Shards = []int{0, 0}; p.Blobs[0].ShardRows = nil },
 	} {
 		q := p
 		q.Blobs = slices.Clone(p.Blobs)
@@ -225,7 +225,7 @@ func TestLayersRefuse(t *testing.T) {
 	}
 }
 
-// TestReadsFormat1: a store of the first format is read.
+// TestReadsFormat1 checks that a snapshot in format 1 can still be read.
 func TestReadsFormat1(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -248,8 +248,8 @@ func TestReadsFormat1(t *testing.T) {
 	}
 }
 
-// FuzzLayers reads two files on top of each other as if their bytes were what was written:
-// whatever they are, reading ends with an error or with rows of the table's width, each once.
+// FuzzLayers reads two arbitrary files as layers of a table, with matching checksums. The read must either fail or
+// deliver each row once, with the table's width.
 func FuzzLayers(f *testing.F) {
 	b := memblob.OpenBucket(nil)
 	s := oneTable(5)

@@ -9,21 +9,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// TableLayout says what a row of a sparse table is made of. A row is Width floats:
+// TableLayout describes a row of a sparse table. A row consists of Width floats:
 //
 //	weight [Dim] | optimizer state [State] | average [Dim] | at [2] | uses [1]
 //
-// average and at exist only when Average is set, uses only when Uses is. at is the number of the job's examples
-// at which the average was last caught up, a uint64 kept as the bits of two floats (PutAt, At).
+// average and at exist only if Average is set, and uses only if Uses is set. at is the job's example count when the
+// average was last caught up. It is a uint64 stored in the bits of two floats (see PutAt and At).
 type TableLayout struct {
 	tidemill.TableSpec
 	State   int  `json:"state"`
 	Average bool `json:"average"`
-	// Uses is set in tables whose rows expire: a row then has a word of the parameter server's, as
-	// the bits of a float (PutUses, UsesOf).
+	// Uses is set for tables whose rows expire. Each row then ends with a word in which the parameter server tracks its
+	// use, stored in the bits of a float (see PutUses and UsesOf).
 	Uses bool `json:"uses,omitempty"`
-	// Lasts is set in tables of pages, which columns that remember are made of (internal/windowed): for how many hours a page
-	// is of use at most. They are no part of a version.
+	// Lasts is the maximum useful lifetime of a page, in hours. It is set only for page tables, which hold the state of
+	// windowed aggregates (internal/windowed). Page tables are not part of a version.
 	Lasts int64 `json:"lasts,omitempty"`
 }
 
@@ -39,7 +39,7 @@ func (t *TableLayout) Width() int {
 	return w
 }
 
-// Weight, StateOf and AverageOf return a row's groups; AverageOf is nil without averaging.
+// Weight returns the weights of a row.
 func (t *TableLayout) Weight(row []float32) []float32 { return row[:t.Dim:t.Dim] }
 
 // StateOf returns the optimizer state of a row.
@@ -56,7 +56,7 @@ func (t *TableLayout) AverageOf(row []float32) []float32 {
 	return row[from : from+t.Dim : from+t.Dim]
 }
 
-// At returns the count at which a row's average was caught up; 0 when averaging is off.
+// At returns the example count at which a row's average was last caught up, or 0 if averaging is off.
 func (t *TableLayout) At(row []float32) uint64 {
 	if !t.Average {
 		return 0
@@ -65,24 +65,24 @@ func (t *TableLayout) At(row []float32) uint64 {
 	return uint64(math.Float32bits(at[0])) | uint64(math.Float32bits(at[1]))<<32
 }
 
-// PutAt sets the count at which a row's average was caught up. Averaging must be on.
+// PutAt sets the example count at which a row's average was last caught up. Averaging must be on.
 //
-// Either half can be the bits of a NaN; copy rows with copy, never by arithmetic.
+// Either half of the count can have the bits of a NaN, so copy rows with copy, never by arithmetic.
 func (t *TableLayout) PutAt(row []float32, at uint64) {
 	dst := row[2*t.Dim+t.State:]
 	dst[0], dst[1] = math.Float32frombits(uint32(at)), math.Float32frombits(uint32(at>>32))
 }
 
-// UsesOf returns the word that a row of a table with Uses ends with.
+// UsesOf returns the uses word at the end of a row. t.Uses must be set.
 func (t *TableLayout) UsesOf(row []float32) uint32 { return math.Float32bits(row[t.Width()-1]) }
 
-// PutUses sets it.
+// PutUses sets the uses word at the end of a row. t.Uses must be set.
 func (t *TableLayout) PutUses(row []float32, uses uint32) {
 	row[t.Width()-1] = math.Float32frombits(uses)
 }
 
-// TensorLayout says how a dense tensor is kept: in blocks of tidemill.BlockSize values, each
-// with whatever optimizer state its optimizer wants, and with averages when Average is set.
+// TensorLayout describes how a dense tensor is stored: in blocks of tidemill.BlockSize values. Each block has its
+// optimizer state, and averages if Average is set.
 type TensorLayout struct {
 	tidemill.TensorSpec
 	Average bool `json:"average"`
@@ -93,15 +93,14 @@ func (t TensorLayout) BlockLen(b int) int {
 	return min(tidemill.BlockSize, t.Len()-b*tidemill.BlockSize)
 }
 
-// Layout is what a job's parameters look like. Tables and tensors are referred to by their
-// position in it.
+// Layout describes a job's parameters. Tables and tensors are identified by their index in it.
 type Layout struct {
 	Tables  []TableLayout  `json:"tables"`
 	Tensors []TensorLayout `json:"tensors"`
 }
 
-// format returns the number of the format of manifests with this layout: a program that does not
-// know of uses would take rows for others, and one that does not know of pages would serve them.
+// format returns the lowest manifest format for this layout. Older programs must reject the newer layouts, because they
+// would misread rows with a uses word and would serve page tables.
 func (l Layout) format() int {
 	n := 2
 	for _, t := range l.Tables {
@@ -118,8 +117,7 @@ func (l Layout) format() int {
 // maxValues bounds dimensions read from a manifest, so that sums of them cannot overflow.
 const maxValues = 1 << 40
 
-// Validate reports the first thing that makes a layout impossible; it wraps
-// tidemill.ErrInvalid.
+// Validate returns an error that wraps tidemill.ErrInvalid for the first invalid table or tensor.
 func (l Layout) Validate() error {
 	tables := map[string]bool{}
 	for i, t := range l.Tables {
@@ -156,98 +154,96 @@ func (l Layout) Validate() error {
 // validName reports whether s can name a table or a tensor.
 func validName(s string) bool { return s != "" && len(s) <= 256 && utf8.ValidString(s) }
 
-// maxRowFloats bounds each group of a row.
+// maxRowFloats limits the number of weights in a row, and the number of floats of optimizer state.
 const maxRowFloats = 1 << 20
 
 // Block is one block of a dense tensor.
 type Block struct {
 	Tensor int // position in Layout.Tensors
-	Block  int // in [0, Blocks()) of the tensor
+	Block  int // block number within the tensor, in [0, Blocks())
 	Weight []float32
-	// State is the optimizer's; its length is the optimizer's business.
+	// State is the optimizer state. Its length depends on the optimizer.
 	State []float32
 	// Average is as long as Weight when the tensor's layout has Average, else empty.
 	Average []float32
-	At      uint64 // example count at which Average was caught up; 0 without
+	At      uint64 // example count at which Average was last caught up; 0 without averaging
 }
 
-// check reports whether b fits the layout.
+// check returns an error if b does not fit the layout.
 func (l Layout) check(b Block) error {
 	if b.Tensor < 0 || b.Tensor >= len(l.Tensors) {
-		return fmt.Errorf("block of tensor %d, and the layout has %d tensors", b.Tensor, len(l.Tensors))
+		return fmt.Errorf("block belongs to tensor %d, but the layout has %d tensors", b.Tensor, len(l.Tensors))
 	}
 	t := l.Tensors[b.Tensor]
 	if b.Block < 0 || b.Block >= t.Blocks() {
-		return fmt.Errorf("tensor %q has %d blocks, and this is block %d", t.Name, t.Blocks(), b.Block)
+		return fmt.Errorf("tensor %q has %d blocks, so block %d is out of range", t.Name, t.Blocks(), b.Block)
 	}
 	average := 0
 	if t.Average {
 		average = t.BlockLen(b.Block)
 	}
 	if len(b.Weight) != t.BlockLen(b.Block) || len(b.Average) != average || b.At != 0 && !t.Average {
-		return fmt.Errorf("block %d of tensor %q has %d weights and %d averages, and the layout wants %d and %d",
+		return fmt.Errorf("block %d of tensor %q has %d weights and %d averages, but the layout requires %d and %d",
 			b.Block, t.Name, len(b.Weight), len(b.Average), t.BlockLen(b.Block), average)
 	}
 	if len(b.State) > maxState {
-		return fmt.Errorf("block %d of tensor %q has %d floats of state, and at most %d are allowed", b.Block, t.Name, len(b.State), maxState)
+		return fmt.Errorf("block %d of tensor %q has %d floats of state, but at most %d are allowed", b.Block, t.Name, len(b.State), maxState)
 	}
 	return nil
 }
 
-// maxState bounds the optimizer state of a block: 64 floats a value.
+// maxState limits the optimizer state of a block to 64 floats per value.
 const maxState = 64 * tidemill.BlockSize
 
-// AuxTransforms names the aux bytes that are part of what the model computes: the state of
-// the feature transforms. They alone of all aux are in the digest, and travel to serving.
+// AuxTransforms is the name of the aux entry with the state of the feature transforms. This state affects predictions,
+// so it is the only aux entry that the digest covers and that versions include.
 const AuxTransforms = "transforms"
 
-// AuxRecent names the aux bytes that hold what only the next steps of an engine need of what it has learned.
+// AuxRecent is the name of the aux entry with an engine's short-term state, which only its next training steps need.
 const AuxRecent = "recent"
 
-// AuxProgress names the aux bytes that hold progressive validation (internal/progress).
+// AuxProgress is the name of the aux entry with the state of progressive validation (internal/progress).
 const AuxProgress = "progress"
 
-// AuxAdmission begins the names of the aux bytes that hold what a table has counted of ids that
-// have no row yet; two digits follow, the table's position in the layout.
+// AuxAdmission is the name prefix of the aux entries with a table's counts for ids that have no row yet. The table's
+// index in the layout follows, as two digits.
 const AuxAdmission = "admission-"
 
-// AuxCounts names the aux bytes that hold what a shard has counted of its tables, by their position
-// in the layout.
+// AuxCounts is the name of the aux entry with a shard's counters for each table, in layout order.
 const AuxCounts = "counts"
 
-// ShardImage is the state of one shard, frozen: nothing in it changes while WritePart runs.
+// ShardImage is an immutable view of one shard's state. It must not change while WritePart runs.
 type ShardImage struct {
-	Shard  int          // in [0, 65536)
-	Tables []TableImage // in layout order; nil: none has a row
+	Shard  int          // shard number, in [0, 65536)
+	Tables []TableImage // tables in layout order; nil if no table has a row
 	Blocks []Block
 	Aux    map[string][]byte
 }
 
-// TableImage is what a shard holds of one table, frozen, and what of that is stored already.
+// TableImage is an immutable view of one table in a shard, with the blobs that already store some of its rows.
 type TableImage struct {
-	Rows Rows // nil: none
-	// Base holds the rows that did not change since a committed snapshot, as Part.Base gives it;
-	// empty: all rows are written. Clean is the digest of those rows.
+	Rows Rows // nil if the table has no rows in this shard
+	// Base lists the blobs of a committed snapshot that hold the unchanged rows, as returned by Part.Base. If it is
+	// empty, all rows are written. Clean is the digest of the unchanged rows.
 	Base  []Blob
 	Clean Digest
-	// Removed are the ids of rows that Base may hold and that are gone, in any order; those of them
-	// that came back are in Rows, and differ from the base.
+	// Removed lists, in any order, the ids of deleted rows that Base may still hold. A row that was created again
+	// afterwards is also in Rows, and counts as changed.
 	Removed []uint64
 }
 
-// Rows are the rows of a table in one shard, known by numbers from 0 on. One goroutine at a
-// time uses them; those of different tables and shards are used at the same time.
+// Rows gives access to the rows of a table in one shard, numbered from 0. Each Rows is used by one goroutine at a time,
+// but those of different tables and shards are used concurrently.
 type Rows interface {
 	Len() int
-	// List yields the number and id of every row, in any order, each once; with changed only of
-	// those that differ from the base.
+	// List yields the number and id of each row once, in any order. If changed is set, it yields only the rows that
+	// differ from the base.
 	List(changed bool) iter.Seq2[uint32, uint64]
-	// Changed reports whether row differs from the base; CountChanged how many do.
+	// Changed reports whether a row differs from the base. CountChanged returns the number of such rows.
 	Changed(row uint32) bool
 	CountChanged() int
 	// Copy copies rows to dst [len(rows) × Width].
 	Copy(dst []float32, rows []uint32)
-	// Done is called once nothing of the rows is needed any more, with their digest. It is not
-	// called when the writing fails.
+	// Done is called with the digest of the rows once they are no longer needed. It is not called if writing fails.
 	Done(sum Digest)
 }

@@ -11,46 +11,49 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Manifest is the record that commits a snapshot: everything that a restore needs beside the
-// blobs it names. As a record of a job's chain it is create-only, so writing it is the commit.
+// Manifest is the record that commits a snapshot. Together with the blobs that it lists, it holds everything that a
+// restore needs. It is a create-only record in the job's chain, so writing it is the commit.
 //
-// With Fence set it commits nothing: it only takes the number, so that a predecessor that
-// wakes up later cannot. Then Format, Job, Number, Generation and Created are the rest of it.
+// A manifest with Fence set commits nothing. It only occupies the number, so that a stalled former leader cannot commit
+// it later. Its only other fields are Format, Job, Number, Generation and Created.
 type Manifest struct {
 	Format     int    `json:"format"`
 	Fence      *Fence `json:"fence,omitempty"`
 	Job        string `json:"job"`
 	Model      string `json:"model,omitempty"`
 	Lineage    string `json:"lineage,omitempty"`
-	Number     int64  `json:"number"` // in the chain, from 1
+	Number     int64  `json:"number"` // position in the job's chain, starting at 1
 	Generation uint64 `json:"generation"`
 	// Parent is the number of the snapshot that this one continues; 0 for the first.
 	Parent int64 `json:"parent,omitempty"`
 
-	// Ancestor is what the lineage began from, in all its manifests; nil: from nothing.
+	// Ancestor is the snapshot from which the lineage started, repeated in all its manifests. It is nil if the lineage
+	// started from scratch.
 	Ancestor *Ancestor `json:"ancestor,omitempty"`
 
 	StreamTopic    string `json:"stream_topic,omitempty"`
 	StreamIdentity string `json:"stream_identity,omitempty"`
-	// Origins says which log each of the job's partitions reads, as Assignment.Origins does.
+	// Origins identifies the log that each of the job's partitions reads, like Assignment.Origins.
 	Origins  []tidemill.Origin `json:"origins,omitempty"`
 	Cut      tidemill.Cut      `json:"cut,omitempty"`
-	Round    int64             `json:"round,omitempty"`    // last round that is in
-	Examples int64             `json:"examples,omitempty"` // trained by the job so far
-	// Watermark: every event up to this time is in (Unix milliseconds; 0 when unknown).
+	Round    int64             `json:"round,omitempty"`    // last round that the snapshot includes
+	Examples int64             `json:"examples,omitempty"` // number of examples that the job has trained on so far
+	// WatermarkMS is the event time up to which the snapshot includes every event, in Unix milliseconds. It is 0 if
+	// unknown.
 	WatermarkMS int64 `json:"watermark_ms,omitempty"`
-	// Schedule holds the rounds since the parent.
+	// Schedule lists the rounds trained since the parent snapshot.
 	Schedule Schedule `json:"schedule,omitempty"`
-	// Lanes holds the lanes' offsets at Cut, as Assignment.Lanes does. With lanes the partitions of Schedule are parts (order.Parts),
-	// and Order names the order of the rows in these rounds, if there are any.
+	// Lanes holds the lanes' offsets at Cut, like Assignment.Lanes. In a job with lanes, the partition numbers in
+	// Schedule denote parts (see order.Parts). Order then refers to the file with the row order of those rounds, if
+	// there were any.
 	Lanes tidemill.Cut `json:"lanes,omitempty"`
 	Order *OrderFile   `json:"order,omitempty"`
-	// BadRows lists the rows put aside and not known to be in the dead-letter topic when this
-	// snapshot began, by partition and offset: each is in at least one manifest.
+	// BadRows lists, by partition and offset, the skipped rows that were not confirmed in the dead-letter topic when
+	// this snapshot began. Each such row is in at least one manifest.
 	BadRows []BadRow `json:"bad_rows,omitempty"`
-	// BadCounts counts the rows put aside so far, by cause.
+	// BadCounts counts the rows skipped so far, by cause.
 	BadCounts map[string]int64 `json:"bad_counts,omitempty"`
-	// WaitingLabels counts the rows put aside for each value of the label that needs more rows to become a class.
+	// WaitingLabels counts the skipped rows for each label value that needs more rows to become a class.
 	WaitingLabels map[string]int64 `json:"waiting_labels,omitempty"`
 
 	SpecHash string        `json:"spec_hash,omitempty"`
@@ -58,26 +61,26 @@ type Manifest struct {
 	Profile  string        `json:"profile,omitempty"`
 	// Schema is the topic's Arrow schema, an IPC stream without batches.
 	Schema []byte `json:"schema,omitempty"`
-	// Metrics are for people; one that is not Finite is left out of the record.
+	// Metrics holds training metrics for display. NaN and infinite values are omitted from the record.
 	Metrics map[string]float64 `json:"metrics,omitempty"`
 
 	Layout  Layout    `json:"layout,omitzero"`
 	Parts   []Part    `json:"parts,omitempty"`
-	Digest  Digest    `json:"digest,omitzero"` // sum over Parts
+	Digest  Digest    `json:"digest,omitzero"` // sum of the digests of Parts
 	Created time.Time `json:"created"`
 }
 
-// Fence says who took a number of the chain without committing a snapshot.
+// Fence identifies the leader that occupied a chain number without committing a snapshot.
 type Fence struct {
-	Generation uint64 `json:"generation"` // that begins with it
+	Generation uint64 `json:"generation"` // generation that starts with this fence
 	Holder     string `json:"holder"`
-	// Since is the number of the first of the fences that stand in a row up to this one, so that
-	// nobody has to read them all; 0 in older records, which do not say.
+	// Since is the number of the first fence in the consecutive run that ends with this one, so that readers can skip
+	// the run. It is 0 in older records.
 	Since int64 `json:"since,omitempty"`
 }
 
-// FencesAfter returns Fence.Since of the next fence, where m is the manifest that Latest returned
-// (nil: none).
+// FencesAfter returns the value of Fence.Since for the next fence. m is the manifest that Latest returned, and may be
+// nil.
 func FencesAfter(m *Manifest) int64 {
 	if m == nil {
 		return 1
@@ -85,8 +88,8 @@ func FencesAfter(m *Manifest) int64 {
 	return m.Number + 1
 }
 
-// BeforeFences returns the number of the newest record before fence n that may be none, or 0; since
-// is what the fence says of those before it, if it does.
+// BeforeFences returns the number of the newest record before fence n that is not known to be a fence, or 0 if there is
+// none. since is the fence's Since field, which may be 0.
 func BeforeFences(n, since int64) int64 {
 	if since < 1 || since > n {
 		since = n
@@ -94,49 +97,48 @@ func BeforeFences(n, since int64) int64 {
 	return since - 1
 }
 
-// Ancestor is the snapshot, of another lineage, that a lineage began from. Once classes were added to a running job, it is the
-// snapshot of the same lineage that was converted for them.
+// Ancestor describes the snapshot of another lineage from which a lineage started. After classes were added to a
+// running job, it instead describes the snapshot of the same lineage that was converted for the new classes.
 type Ancestor struct {
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`
 	Snapshot  int64  `json:"snapshot"`
-	Savepoint string `json:"savepoint,omitempty"` // the name it was kept under, if that is how it was named
+	Savepoint string `json:"savepoint,omitempty"` // name of the savepoint, if the snapshot was selected by one
 	SpecHash  string `json:"spec_hash"`
 	Digest    Digest `json:"digest"`
 	Examples  int64  `json:"examples"`
-	// Retired are features of earlier specs whose rows may still be in the tables: rows are
-	// keyed by hashes, which do not tell whose they are. A later spec may use such a name again
-	// only with the same meaning.
+	// Retired lists features of earlier specs whose rows may still be in the tables. Rows are keyed by hashes, which do
+	// not reveal their feature. A later spec may reuse such a name only with the same meaning.
 	Retired []RetiredFeature `json:"retired,omitempty"`
-	// Lines are the lineages over the same stream that this one goes back to, oldest first, the
-	// ancestor's own last.
+	// Lines lists the earlier lineages on the same stream that this one descends from, oldest first. The last is the
+	// ancestor's own lineage.
 	Lines []Line `json:"lines,omitempty"`
 }
 
-// Line is a lineage that another one goes back to.
+// Line is a lineage from which another lineage descends.
 type Line struct {
 	Job     string       `json:"job"`
 	Lineage string       `json:"lineage"`
-	Cut     tidemill.Cut `json:"cut"` // where it was left, by its job's partitions
+	Cut     tidemill.Cut `json:"cut"` // position at which the next lineage branched off, indexed by this job's partitions
 }
 
 // RetiredFeature is a feature that a spec no longer has.
 type RetiredFeature struct {
 	Name  string   `json:"name"`
-	Means []string `json:"means"` // as feature.Sense says it
+	Means []string `json:"means"` // the feature's meaning, as described by feature.Sense
 }
 
-// BadRow is a row that was put aside instead of trained.
+// BadRow is a row that training skipped.
 type BadRow struct {
-	Partition int    `json:"partition"` // of the job
+	Partition int    `json:"partition"` // the job's partition number
 	Offset    int64  `json:"offset"`
-	Cause     string `json:"cause,omitempty"` // tidemill.BadValue and so on; absent in older records
+	Cause     string `json:"cause,omitempty"` // a cause such as tidemill.BadValue; absent in older records
 	Reason    string `json:"reason"`
 }
 
-// Bad returns how many rows were put aside so far. Rows without a label that the job passes over are none of them.
+// Bad returns the number of rows skipped as bad so far. It excludes unlabelled rows that the job ignores.
 func (m *Manifest) Bad() int64 {
-	if m.BadCounts == nil { // written before they were counted by cause
+	if m.BadCounts == nil { // older manifests have only a total, not counts by cause
 		return int64(m.Metrics["bad_rows"])
 	}
 	var n int64
@@ -148,19 +150,20 @@ func (m *Manifest) Bad() int64 {
 	return n
 }
 
-// Prior returns the constant that the labels so far would predict, by output, and what their examples weigh together.
+// Prior returns the constant baseline's prediction for each output, based on the labels so far, and the total weight of
+// their examples.
 func (m *Manifest) Prior(outputs int) (values []float32, weight float64) {
 	values = make([]float32, outputs)
 	for k := range values {
 		values[k] = float32(m.Metrics[priorMetric(k)])
 	}
-	if weight = m.Metrics[weightMetric]; weight == 0 { // an older program wrote it
+	if weight = m.Metrics[weightMetric]; weight == 0 { // manifests from older programs have no weight
 		weight = float64(m.Examples)
 	}
 	return values, weight
 }
 
-// SetPrior notes among the metrics what Prior returns.
+// SetPrior stores the values that Prior returns in m.Metrics.
 func (m *Manifest) SetPrior(values []float32, weight float64) {
 	for k, v := range values {
 		m.Metrics[priorMetric(k)] = float64(v)
@@ -172,35 +175,35 @@ func priorMetric(k int) string { return fmt.Sprintf("prior_%d", k) }
 
 const weightMetric = "weight"
 
-// maxListed bounds the bad rows that a manifest lists.
+// maxListed is the maximum number of bad rows in a manifest.
 const maxListed = 1 << 20
 
-// Validate reports the first contradiction in m; it wraps tidemill.ErrInvalid.
+// Validate returns an error that wraps tidemill.ErrInvalid for the first inconsistency in m.
 func (m *Manifest) Validate() error {
 	if m.Format < 1 || m.Format > Format {
-		return tidemill.Invalid("manifest has format %d, and this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, Format)
+		return tidemill.Invalid("manifest has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, Format)
 	}
 	if err := CheckName("job", m.Job); err != nil {
 		return err
 	}
 	if m.Number < 1 || m.Number > maxNumber {
-		return tidemill.Invalid("manifest number %d", "numbers are 1 to 999999999", m.Number)
+		return tidemill.Invalid("manifest number %d is out of range", "use a number from 1 to 999999999", m.Number)
 	}
 	if m.Fence != nil {
 		if len(m.Parts) > 0 {
-			return tidemill.Invalid("manifest %d is a fence with parts", "a fence commits nothing", m.Number)
+			return tidemill.Invalid("manifest %d is a fence with parts", "a fence must have no parts", m.Number)
 		}
 		return nil
 	}
 	if m.Parent < 0 || m.Parent >= m.Number {
-		return tidemill.Invalid("manifest %d has parent %d", "a parent comes earlier", m.Number, m.Parent)
+		return tidemill.Invalid("manifest %d has parent %d", "the parent must have a lower number", m.Number, m.Parent)
 	}
 	if m.Examples < 0 || m.Round < 0 {
-		return tidemill.Invalid("manifest %d has %d examples and round %d", "neither is negative", m.Number, m.Examples, m.Round)
+		return tidemill.Invalid("manifest %d has %d examples and round %d", "neither may be negative", m.Number, m.Examples, m.Round)
 	}
 	for p, offset := range m.Cut {
 		if offset < 0 {
-			return tidemill.Invalid("manifest %d cuts partition %d at %d", "offsets are not negative", m.Number, p, offset)
+			return tidemill.Invalid("manifest %d cuts partition %d at %d", "offsets must not be negative", m.Number, p, offset)
 		}
 	}
 	if len(m.Lanes) > 0 && (len(m.Lanes) != m.Spec.Train.Lanes || slices.Min(m.Lanes) < 0) {
@@ -227,16 +230,16 @@ func (m *Manifest) Validate() error {
 			sum.Add(d)
 		}
 		if m.Format > 1 && (len(p.Digests) != len(p.Shards) || sum != p.Digest) {
-			return tidemill.Invalid("part %d of manifest %d has %d digests for %d shards, or they do not sum up to its own", "give each shard's digest", i, m.Number, len(p.Digests), len(p.Shards))
+			return tidemill.Invalid("part %d of manifest %d has %d digests for %d shards, or their sum differs from the part's digest", "give each shard's digest", i, m.Number, len(p.Digests), len(p.Shards))
 		}
 	}
 	if sum := SumParts(m.Parts); sum != m.Digest {
-		return tidemill.Invalid("manifest %d has digest %s, and its parts sum to %s", "use SumParts", m.Number, m.Digest, sum)
+		return tidemill.Invalid("manifest %d has digest %s, but its parts sum to %s", "use SumParts", m.Number, m.Digest, sum)
 	}
 	return nil
 }
 
-// shardsOf returns V of a spec.
+// shardsOf returns the number of shards of a spec.
 func shardsOf(s tidemill.Spec) int {
 	if s.Shards == 0 {
 		return tidemill.DefaultShards
@@ -244,8 +247,8 @@ func shardsOf(s tidemill.Spec) int {
 	return s.Shards
 }
 
-// countShards returns how many shards in [0, v) parts hold, given that none is held twice; it
-// is above v when one lies outside.
+// countShards returns the number of shards in parts, assuming that none occurs twice. The result exceeds v if any shard
+// is outside [0, v).
 func countShards(parts []Part, v int) int {
 	n := 0
 	for _, p := range parts {
@@ -259,8 +262,8 @@ func countShards(parts []Part, v int) int {
 	return n
 }
 
-// ShardDigest returns the digest of one shard's state, where parts tell: those of manifests of
-// format 1 do not.
+// ShardDigest returns the digest of one shard's state, and whether parts contain it. Manifests of format 1 have no
+// per-shard digests.
 func ShardDigest(parts []Part, shard int) (Digest, bool) {
 	for _, p := range parts {
 		if i, ok := slices.BinarySearch(p.Shards, shard); ok && len(p.Digests) == len(p.Shards) {
@@ -279,8 +282,8 @@ func SumParts(parts []Part) Digest {
 	return d
 }
 
-// format returns the lowest format that can hold m. The layout does not show whether sums are whole, so the writer says so by setting
-// Format to WholeSumsFormat.
+// format returns the lowest format that can hold m. The layout does not show whether windowed sums are stored as
+// integers, so the writer indicates that by setting Format to WholeSumsFormat.
 func (m *Manifest) format() int {
 	n := m.Layout.format()
 	switch {
@@ -292,8 +295,8 @@ func (m *Manifest) format() int {
 	return n
 }
 
-// Encode returns m as a record, with Format set and its checksum in it. Equal manifests give
-// equal bytes. It refuses what Validate refuses, and does not change m.
+// Encode returns m as a record with a checksum and with Format set. Equal manifests give equal bytes. It fails if
+// Validate fails, and does not modify m.
 func (m *Manifest) Encode() ([]byte, error) {
 	out := *m
 	out.Format = m.format()
@@ -305,7 +308,7 @@ func (m *Manifest) Encode() ([]byte, error) {
 	return Seal(&out)
 }
 
-// Finite returns m without the values that JSON cannot write.
+// Finite returns a copy of m without NaN and infinite values, which JSON cannot represent.
 func Finite(m map[string]float64) map[string]float64 {
 	if m == nil {
 		return nil
@@ -319,15 +322,15 @@ func Finite(m map[string]float64) map[string]float64 {
 	return out
 }
 
-// DecodeManifest reads what Encode wrote. Any difference wraps tidemill.ErrCorrupt; another
-// format tidemill.ErrInvalid.
+// DecodeManifest decodes the output of Encode. The error wraps tidemill.ErrCorrupt for damaged data, and
+// tidemill.ErrInvalid for an unsupported format.
 func DecodeManifest(data []byte) (*Manifest, error) {
 	m := new(Manifest)
 	err := Unseal(data, m)
 	head := struct {
 		Format int `json:"format"`
 	}{m.Format}
-	if err != nil { // as a newer format may cause, which is no damage
+	if err != nil { // a newer format can also fail to decode, and must not be reported as damage
 		if err := Unseal(data, &head); err != nil {
 			return nil, fmt.Errorf("manifest: %w", err)
 		}
@@ -368,13 +371,13 @@ func decodeRecord(c *Chain, n int64, data []byte) (*Manifest, error) {
 		return nil, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if m.Number != n {
-		return nil, Corrupt(c.Name(n), "it says that it is number %d", m.Number)
+		return nil, Corrupt(c.Name(n), "it contains record number %d", m.Number)
 	}
 	return m, nil
 }
 
-// Latest returns the number of a job's last record (0: there is none) and the last manifest
-// that is no fence: the state to go back to (nil: none yet).
+// Latest returns the number of a job's last record, or 0 if there is none. It also returns the last manifest that is
+// not a fence, which is the state to restore, or nil if there is none yet.
 func Latest(ctx context.Context, c *Chain) (last int64, m *Manifest, err error) {
 	last, data, err := c.Last(ctx)
 	if err != nil || last == 0 {
@@ -389,8 +392,8 @@ func Latest(ctx context.Context, c *Chain) (last int64, m *Manifest, err error) 
 		m, err = ReadManifest(ctx, c, n)
 	}
 	if errors.Is(err, tidemill.ErrNotFound) {
-		// Only fences are left: a collector has taken those before them. A record that is
-		// missing behind others is a gap, which List finds.
+		// Only fences are left, because a collector removed the records before them. If the missing record is a gap
+		// instead, List reports it.
 		if _, err = c.List(ctx, 0); err == nil {
 			return last, nil, nil
 		}

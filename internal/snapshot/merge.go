@@ -7,11 +7,13 @@ import (
 	"gocloud.dev/blob"
 )
 
-// A large table that changes slowly reaches the limit on layers long before its changes reach its size. Writing it whole each time
-// would cost far more than the changes did. Its newest layers are merged instead: the rows that they hold are written again, from memory.
+// A large table that changes slowly reaches the limit on layers long before its changes add up to its size. Rewriting
+// it in full each time would cost far more than writing the changes did. So its newest layers are merged instead: their
+// rows are written again, from memory.
 
-// mergeFrom returns the position in a shard's base from which its blobs are merged: at least the newer half, and older ones of similar
-// size. A merged layer is larger than the layers that follow it, so it is not merged again before there are many like it.
+// mergeFrom returns the index of the first blob in a shard's base to merge. The merge covers at least the newer half,
+// plus older blobs of similar size. A merged layer is larger than the layers after it, so it is not merged again until
+// many of its size exist.
 func mergeFrom(shard int, base []Blob) int {
 	rows := func(i int) int64 {
 		n, _ := base[i].rowsOf(shard)
@@ -25,9 +27,10 @@ func mergeFrom(shard int, base []Blob) int {
 	return from
 }
 
-// mergeLayers prepares the merge of one table's layers, if a shard has reached the limit. It shortens the bases in shards, whose tables it
-// may change, and returns the ids of the rows that have to be written again, by shard and ascending. All shards are merged at once,
-// because they share their files. If a file cannot be read, nothing is merged, and the shards are written whole as they reach the limit.
+// mergeLayers prepares the merge of one table's layers if a shard has reached the limit. It truncates the table's Base
+// in shards, in place, and returns the sorted ids of the rows to rewrite for each shard. All shards are merged at once,
+// because they share files. If a file cannot be read, nothing is merged, and each shard is rewritten in full when it
+// reaches the limit.
 func mergeLayers(ctx context.Context, b *blob.Bucket, t TableLayout, table int, shards []ShardImage) map[int][]uint64 {
 	var live int64
 	due := false

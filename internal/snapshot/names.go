@@ -9,27 +9,27 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// CheckName reports whether s can name a job, model or member: 1 to 128 letters, digits,
-// '_', '-' and '.', and not "." or "..". what says what s names; the error wraps
-// tidemill.ErrInvalid.
+// CheckName returns an error that wraps tidemill.ErrInvalid unless s is a valid name for a job, model or member. A
+// valid name has 1 to 128 letters, digits, '_', '-' and '.', and is not "." or "..". The argument what is the kind of
+// name, for the error message.
 func CheckName(what, s string) error {
-	if s == "" || len(s) > 128 || s == "." || s == ".." || strings.ContainsFunc(s, func(r rune) bool { return !plain(r) }) {
+	if s == "" || len(s) > 128 || s == "." || s == ".." || strings.ContainsFunc(s, func(r rune) bool { return !isNameChar(r) }) {
 		return tidemill.Invalid("%s name %q", "use 1 to 128 letters, digits, '_', '-' and '.'", what, Clip(s))
 	}
 	return nil
 }
 
-func plain(r rune) bool {
+func isNameChar(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '_' || r == '-' || r == '.'
 }
 
-// number writes n the way names do, so that they sort as the numbers do.
+// Number formats n as nine digits, so that blob names sort in numeric order.
 func Number(n int64) string { return fmt.Sprintf("%09d", n) }
 
-// maxNumber is the largest number that nine digits write.
+// maxNumber is the largest nine-digit number.
 const maxNumber = 999_999_999
 
-// ParseNumber reads what number wrote; ok is false for anything else.
+// ParseNumber parses the output of Number for a positive number; ok is false for any other input.
 func ParseNumber(s string) (n int64, ok bool) {
 	if len(s) != 9 {
 		return 0, false
@@ -43,29 +43,29 @@ func ParseNumber(s string) (n int64, ok bool) {
 	return n, n > 0
 }
 
-// tableBlob returns the last part of the name of a table's blob in a snapshot: position and
-// first shard make it unique, the name makes it readable.
+// tableBlob returns the suffix of a table blob's name in a snapshot. The table's index and first shard make it unique,
+// and the table's name makes it readable.
 func tableBlob(i int, name string, shard int) string {
-	return fmt.Sprintf("table-%02d-%s-s%05d.arrow", i, safe(name), shard)
+	return fmt.Sprintf("table-%02d-%s-s%05d.arrow", i, safeName(name), shard)
 }
 
-// removedBlob returns that of the blob that says which rows are gone.
+// removedBlob returns the name suffix of the blob that lists a table's deleted rows.
 func removedBlob(i int, name string) string {
-	return fmt.Sprintf("table-%02d-%s-removed.arrow", i, safe(name))
+	return fmt.Sprintf("table-%02d-%s-removed.arrow", i, safeName(name))
 }
 
-// versionBlob returns that of a table's k-th blob in a version.
+// versionBlob returns the name suffix of a table's k-th blob in a version.
 func versionBlob(i, k int, name string) string {
 	if k == 0 {
-		return fmt.Sprintf("table-%02d-%s.arrow", i, safe(name))
+		return fmt.Sprintf("table-%02d-%s.arrow", i, safeName(name))
 	}
-	return fmt.Sprintf("table-%02d-%s-%d.arrow", i, safe(name), k)
+	return fmt.Sprintf("table-%02d-%s-%d.arrow", i, safeName(name), k)
 }
 
-// safe makes a table's name fit for a blob's.
-func safe(name string) string {
+// safeName sanitizes and truncates a table name for use in a blob name.
+func safeName(name string) string {
 	s := strings.Map(func(r rune) rune {
-		if !plain(r) {
+		if !isNameChar(r) {
 			return '_'
 		}
 		return r
@@ -73,19 +73,18 @@ func safe(name string) string {
 	return s[:min(len(s), 64)]
 }
 
-// PartName is what the names of one parameter server's blobs in one snapshot are made of:
-// enough that no other attempt, by whomever, ever uses the same names.
+// PartName holds the components of the blob names that one parameter server uses in one snapshot. They are unique to
+// the attempt: no other attempt or process uses the same names.
 type PartName struct {
 	Job        string
-	Number     int64  // of the snapshot that is tried
-	Generation uint64 // with Epoch it keeps what a fenced owner still writes apart
-	Epoch      uint64 // of the owner's shards, the largest of them
-	Attempt    int64  // counts the captures of the process: a number is tried again after a failure
+	Number     int64  // number of the snapshot being attempted
+	Generation uint64 // together with Epoch, separates late writes by a fenced owner from current ones
+	Epoch      uint64 // highest epoch among the server's shards
+	Attempt    int64  // counts the process's snapshot attempts, because a failed snapshot number is retried
 	Member     string
 }
 
-// Prefix returns the prefix for WritePart; a name that cannot be one wraps
-// tidemill.ErrInvalid.
+// Prefix returns the blob name prefix for WritePart. If a component is invalid, the error wraps tidemill.ErrInvalid.
 func (p PartName) Prefix() (string, error) {
 	if err := CheckName("job", p.Job); err != nil {
 		return "", err
@@ -94,7 +93,7 @@ func (p PartName) Prefix() (string, error) {
 		return "", err
 	}
 	if p.Number < 1 || p.Number > maxNumber {
-		return "", tidemill.Invalid("snapshot number %d", "numbers are 1 to 999999999", p.Number)
+		return "", tidemill.Invalid("snapshot number %d is out of range", "use a number from 1 to 999999999", p.Number)
 	}
 	return fmt.Sprintf("jobs/%s/snapshot/%s/g%d-e%d-a%d-%s-", p.Job, Number(p.Number), p.Generation, p.Epoch, p.Attempt, p.Member), nil
 }
@@ -107,13 +106,13 @@ func Snapshots(b *blob.Bucket, job string) (*Chain, error) {
 	return NewChain(b, "jobs/"+job+"/snapshot/", "/manifest.json"), nil
 }
 
-// VersionPrefix returns what the names of a version's files begin with.
+// VersionPrefix returns the name prefix of a version's files.
 func VersionPrefix(model string, n int64) (string, error) {
 	if err := CheckName("model", model); err != nil {
 		return "", err
 	}
 	if n < 1 || n > maxNumber {
-		return "", tidemill.Invalid("version number %d", "numbers are 1 to 999999999", n)
+		return "", tidemill.Invalid("version number %d is out of range", "use a number from 1 to 999999999", n)
 	}
 	return "models/" + model + "/version/" + Number(n) + "/", nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// Access is what a caller needs to do with a store.
+// Access is the level of permission that a caller needs on a store.
 type Access = cloudblob.Access
 
 // Kinds of Access. A directory that is opened with ReadAccess must exist, and is not locked.
@@ -25,36 +25,37 @@ const (
 	ReadAccess   = cloudblob.ReadAccess
 )
 
-// kindOfStore opens the stores of some URLs. A new kind is a package that makes a *blob.Bucket, and an entry in kindsOfStore.
-type kindOfStore struct {
+// storeKind opens the stores of one URL scheme. To add a kind, write a package that returns a *blob.Bucket and add an
+// entry to storeKinds.
+type storeKind struct {
 	scheme string
-	form   string // of its URLs, for people; "": it is not offered to them
-	// options: open takes what else a URL may have, such as a query, and refuses what it does not know. Else there must be none.
+	form   string // URL pattern shown in help and errors; empty if the kind is not advertised
+	// options is set if the URL may have a user, query or fragment. open must then reject any that it does not support.
 	options bool
 	open    func(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error)
 }
 
-// kindsOfStore returns those that there are:
+// storeKinds returns the supported kinds of store:
 //
-//	file:///var/lib/tidemill/store   a directory, made unless it exists (fileblob)
-//	s3://BUCKET/PREFIX?region=…      S3 or what speaks its protocol (cloudblob)
+//	file:///var/lib/tidemill/store   a directory, created if necessary (fileblob)
+//	s3://BUCKET/PREFIX?region=…      S3 or a compatible service (cloudblob)
 //	gs://BUCKET/PREFIX               Google Cloud Storage (cloudblob)
-//	mem://                           memory, gone when the process ends: for tests
-func kindsOfStore() []kindOfStore {
-	all := []kindOfStore{
+//	mem://                           in memory, lost when the process exits; for tests
+func storeKinds() []storeKind {
+	all := []storeKind{
 		{scheme: "file", form: "file:///DIRECTORY", open: openDirectory},
 		{scheme: "mem", open: openMemory},
 	}
 	for _, s := range cloudblob.Schemes() {
-		all = append(all, kindOfStore{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenFor})
+		all = append(all, storeKind{scheme: s, form: s + "://BUCKET/PREFIX", options: true, open: cloudblob.OpenFor})
 	}
 	return all
 }
 
-// StoreURLs returns the forms of URL that OpenBucket takes, for people.
+// StoreURLs returns the URL patterns that OpenBucket accepts, for use in help and error messages.
 func StoreURLs() []string {
 	var forms []string
-	for _, k := range kindsOfStore() {
+	for _, k := range storeKinds() {
 		if k.form != "" {
 			forms = append(forms, k.form)
 		}
@@ -62,8 +63,8 @@ func StoreURLs() []string {
 	return forms
 }
 
-// OpenBucket opens the store at a URL; kindsOfStore has the forms. Anything else wraps tidemill.ErrInvalid; a directory that another
-// process uses tidemill.ErrExists. The caller closes the bucket.
+// OpenBucket opens the store at a URL; storeKinds lists the accepted forms. The error wraps tidemill.ErrInvalid for any
+// other URL, and tidemill.ErrExists for a directory that another process has locked. The caller must close the bucket.
 func OpenBucket(ctx context.Context, storeURL string) (*blob.Bucket, error) {
 	return OpenBucketFor(ctx, storeURL, FullAccess)
 }
@@ -81,8 +82,8 @@ func OpenBucketFor(ctx context.Context, storeURL string, access Access) (*blob.B
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	all := kindsOfStore()
-	at := slices.IndexFunc(all, func(k kindOfStore) bool { return k.scheme == u.Scheme })
+	all := storeKinds()
+	at := slices.IndexFunc(all, func(k storeKind) bool { return k.scheme == u.Scheme })
 	if (at < 0 || !all[at].options) && (u.RawQuery != "" || u.Fragment != "" || u.User != nil) {
 		return nil, tidemill.Invalid("a %s store takes no user, query or fragment", remedy, u.Scheme)
 	}
@@ -106,9 +107,8 @@ func openMemory(_ context.Context, u *url.URL, _ Access) (*blob.Bucket, error) {
 	return memblob.OpenBucket(nil), nil
 }
 
-// Copy copies a blob under its name from one store to another, where it must not exist yet
-// (tidemill.ErrExists). tidemill.ErrNotFound: there is none. Nothing is verified: whoever reads
-// the copy does.
+// Copy copies the named blob from one store to another. It returns tidemill.ErrExists if the destination already has
+// the blob, and tidemill.ErrNotFound if the source lacks it. Copy does not verify the bytes; readers of the copy do.
 func Copy(ctx context.Context, to, from *blob.Bucket, name string) (err error) {
 	r, err := from.NewReader(ctx, name, nil)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 )
 
-// OrderFile names the file with the order of the rows that a job with lanes trained on between two snapshots.
-// A restore does not need it. It stays as long as the manifest that names it, for `tidemill rebuild`.
+// OrderFile refers to the file that records the order in which a job with lanes trained on its rows between two
+// snapshots. A restore does not need the file. It is kept as long as its manifest, for `tidemill rebuild`.
 type OrderFile struct {
 	Name string `json:"name"`
 	// Sum is the XXH3-64 of the encoded span, in hexadecimal. The file holds the span compressed with DEFLATE.
@@ -30,11 +30,11 @@ const (
 	maxOrder = 256 << 20
 )
 
-// WriteOrder writes the order of the rows since m's parent, and names the file in m. It may be repeated.
+// WriteOrder writes the order of the rows trained since m's parent, and sets m.Order. It is safe to retry.
 func WriteOrder(ctx context.Context, b *blob.Bucket, m *Manifest, span order.Span) error {
 	data := span.Encode()
 	var packed bytes.Buffer
-	w, _ := flate.NewWriter(&packed, flate.BestSpeed) // the level is valid, and a Buffer takes everything
+	w, _ := flate.NewWriter(&packed, flate.BestSpeed) // errors are impossible: the level is valid, and writes to a Buffer never fail
 	_, _ = w.Write(data)
 	_ = w.Close()
 	sum := fmt.Sprintf("%016x", xxh3.Hash(data))

@@ -18,64 +18,64 @@ const (
 	KindTable      = "table"
 	KindDense      = "dense"
 	KindAux        = "aux"
-	KindRemoved    = "removed"    // rows of a table that are gone
-	KindTransforms = "transforms" // versions only, like those below
+	KindRemoved    = "removed"    // ids of a table's deleted rows
+	KindTransforms = "transforms" // this kind and the following ones occur only in versions
 	KindSchema     = "schema"
 	KindProbes     = "probes"
 	KindExpected   = "expected"
 )
 
-// Blob is one stored file with what is needed to verify it.
+// Blob describes one stored file, with the size and checksums needed to verify it.
 type Blob struct {
-	Name   string `json:"name"` // in the store
+	Name   string `json:"name"` // full key of the blob in the store
 	Kind   string `json:"kind"`
-	Table  string `json:"table,omitempty"` // of KindTable and KindRemoved
+	Table  string `json:"table,omitempty"` // table name; set only for KindTable and KindRemoved
 	Bytes  int64  `json:"bytes"`
-	SHA256 string `json:"sha256"` // lower-case hexadecimal
-	// XXH3, the 128-bit one in 32 digits, high word first, finds the same damage in a tenth of the
-	// time, which is what a restore spends on it. Empty in files written before there was one.
+	SHA256 string `json:"sha256"` // checksum in lower-case hexadecimal
+	// XXH3 is the 128-bit XXH3 checksum as 32 hexadecimal digits, high word first. Restores verify it instead of
+	// SHA256, because it is ten times faster. It is empty for files written by older programs.
 	XXH3 string `json:"xxh3,omitempty"`
 	Rows int64  `json:"rows,omitempty"`
-	// Shards, ascending, are those whose rows in the file count. The file of an older snapshot
-	// can hold others too, which were written whole since.
+	// Shards lists, in ascending order, the shards whose rows in the file are current. A file from an older snapshot
+	// may also hold shards that have since been rewritten in full.
 	Shards []int `json:"shards,omitempty"`
-	// ShardRows says how many rows of each of Shards the file has; tables only.
+	// ShardRows holds the file's row count for each element of Shards. It is set only for tables.
 	ShardRows []int64 `json:"shard_rows,omitempty"`
 }
 
-// Part is what one parameter server contributes to a snapshot.
+// Part is one parameter server's contribution to a snapshot.
 type Part struct {
-	Shards []int `json:"shards"` // that the part is the whole state of, ascending
-	// Blobs are tables in layout order, dense, aux; those without rows are left out. A table's
-	// come in the order of their names, which is the order of the snapshots that wrote them:
-	// of a row that several have for a shard, the last one counts.
+	Shards []int `json:"shards"` // shards whose complete state is in this part, in ascending order
+	// Blobs lists the table blobs in layout order, then the dense blob, then the aux blob. Empty blobs are omitted. A
+	// table's blobs are sorted by name, which puts older snapshots first. If several blobs hold the same row of a
+	// shard, the last one wins.
 	Blobs []Blob `json:"blobs"`
-	// Digest of the shards' rows, blocks and aux named AuxTransforms.
+	// Digest covers the shards' rows, their blocks and the AuxTransforms entry.
 	Digest Digest `json:"digest"`
-	// Digests of each of Shards; they sum up to Digest.
+	// Digests holds the digest of each element of Shards. Their sum is Digest.
 	Digests []Digest `json:"digests,omitempty"`
 }
 
 const (
-	// openFiles is how many blobs of a part are written at a time. Most of them wait for the disk.
+	// openFiles is the number of blobs of a part that are written concurrently. Most of them are waiting for the disk
+	// at any time.
 	openFiles = 12
-	// writers is how many of them can have rows in memory that are not written yet.
+	// writers is the number of blobs that may have unwritten rows in memory at the same time.
 	writers = 4
 )
 
-// WritePart writes the state of shards under prefix and returns what the manifest needs to know
-// of them. What a table's base holds is not written again, unless the shard has gathered so
-// much on top of it that it is written whole (Compact), or its layers are merged (mergeLayers). Tables go into as many blobs as make
-// pieces of groupBytes, all dense tensors into one, all aux into one.
+// WritePart writes the state of shards under prefix, and returns the Part for the manifest. Rows in a table's base are
+// not written again, unless the shard has so many changes that it is rewritten in full (see Limits.Compact) or its
+// layers are merged (see mergeLayers). Tables are split into blobs of about groupBytes. All dense tensors go into one
+// blob, and all aux entries into another.
 //
-// The same state gives the same bytes, whatever order rows and shards come in. Names are
-// created, never replaced; a blob that is there already with the same bytes counts as
-// written, so a WritePart that failed can be repeated. Nothing refers to the blobs until a
-// manifest does: what is left by a failed WritePart is garbage, not damage.
+// The same state gives the same bytes, whatever the order of rows and shards. Blobs are never overwritten. An existing
+// blob with the same bytes counts as written, so a failed WritePart can be retried. Only a manifest refers to the
+// blobs, so a failed WritePart leaves garbage but causes no damage.
 //
-// An image that does not fit the layout wraps tidemill.ErrInvalid, a name that is taken by
-// other bytes tidemill.ErrExists. WritePart holds a few megabytes for each of its writers, and the ids
-// of the shard that is in work; and what waits to be hashed, at most twice backlog.
+// The error wraps tidemill.ErrInvalid if an image does not fit the layout, and tidemill.ErrExists if a blob exists with
+// different bytes. WritePart uses a few megabytes per writer, memory for the ids of the shards being written, and at
+// most 2*backlog bytes for data waiting to be hashed.
 func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, shards []ShardImage) (Part, error) {
 	if err := l.Validate(); err != nil {
 		return Part{}, err
@@ -92,10 +92,10 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 		if n := len(s.Tables); n != 0 && n != len(l.Tables) {
 			return Part{}, tidemill.Invalid("shard %d has %d tables, the layout %d", "give all tables, or none", s.Shard, n, len(l.Tables))
 		}
-		part.Shards[i], shards[i].Tables = s.Shard, slices.Clone(s.Tables) // mergeLayers changes them
+		part.Shards[i], shards[i].Tables = s.Shard, slices.Clone(s.Tables) // cloned because mergeLayers modifies the tables
 	}
 
-	// One slot per blob keeps the order, and so the manifest, independent of who finishes first.
+	// Each blob has its own result slot, so that the manifest does not depend on which goroutine finishes first.
 	to := newTarget(b)
 	tables := make([]tablePlan, len(l.Tables))
 	rest := make([]Blob, 2)
@@ -143,8 +143,8 @@ func WritePart(ctx context.Context, b *blob.Bucket, prefix string, l Layout, sha
 	return part, nil
 }
 
-// Base returns the blobs that hold the rows of a table in a shard, oldest first: what a
-// TableImage has as its base once a manifest with p is committed.
+// Base returns the blobs that hold a table's rows in a shard, oldest first. Once a manifest with p is committed, they
+// are the TableImage.Base for the next snapshot.
 func (p *Part) Base(shard int, table string) []Blob {
 	var out []Blob
 	for _, b := range p.Blobs {
@@ -155,7 +155,7 @@ func (p *Part) Base(shard int, table string) []Blob {
 	return out
 }
 
-// Rows returns about how many rows a table has in a shard: those of the largest of its blobs.
+// Rows estimates the number of rows that a table has in a shard, as the row count of its largest blob.
 func (p *Part) Rows(shard int, table string) int {
 	var most int64
 	for _, b := range p.Blobs {
@@ -167,10 +167,10 @@ func (p *Part) Rows(shard int, table string) int {
 	return int(most)
 }
 
-// denseBatch is how many blocks go into one record batch.
+// denseBatch is the number of blocks in one record batch.
 const denseBatch = 64
 
-// writeDense also adds up the digest of each shard's blocks.
+// writeDense writes the blocks of all shards, and adds them to each shard's entry in digests.
 func writeDense(out *arrowBlob, l Layout, shards []ShardImage, digests []Digest) error {
 	type key struct{ tensor, block int }
 	seen := map[key]bool{}
@@ -183,7 +183,7 @@ func writeDense(out *arrowBlob, l Layout, shards []ShardImage, digests []Digest)
 		})
 		for _, k := range blocks {
 			if err := l.check(k); err != nil {
-				return tidemill.Invalid("shard %d: %v", "give blocks as the layout says", s.Shard, err)
+				return tidemill.Invalid("shard %d: %v", "give blocks that match the layout", s.Shard, err)
 			}
 			if seen[key{k.Tensor, k.Block}] {
 				return tidemill.Invalid("block %d of tensor %q is given twice", "give each block once", k.Block, l.Tensors[k.Tensor].Name)
@@ -219,8 +219,8 @@ func denseColumns(l Layout, shard int, blocks []Block) []arrow.Array {
 		lists(weight), lists(state), lists(average), uint64s(at)}
 }
 
-// writeAux writes one batch per entry: then the 2 GiB that Arrow's binary column can hold
-// bound an entry, and not the sum of all.
+// writeAux writes the aux entries, one per record batch. The 2 GiB limit of an Arrow binary column then applies to each
+// entry, not to their total.
 func writeAux(out *arrowBlob, shards []ShardImage, digests []Digest) error {
 	for i, s := range shards {
 		for _, name := range slices.Sorted(maps.Keys(s.Aux)) {

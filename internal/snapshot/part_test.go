@@ -21,8 +21,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// TestRoundTrip writes random states in a random number of parts, in random order, and reads
-// all or some shards back: every bit must be there, and the digest must be the definition's.
+// TestRoundTrip writes random states in a random number of parts and in random order, and reads all or some shards
+// back. The values must match bit for bit, and the digest must match its definition.
 func TestRoundTrip(t *testing.T) {
 	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(r *rapid.T) {
@@ -47,8 +47,8 @@ func TestRoundTrip(t *testing.T) {
 	})
 }
 
-// TestSameBytes writes the same state twice, in other orders and as other pages: the stores
-// must be equal, byte for byte, and so must the manifests.
+// TestSameBytes writes the same state twice, with rows and shards in different orders. The stores and the manifests
+// must be identical byte for byte.
 func TestSameBytes(t *testing.T) {
 	for seed := range testrun.Size[uint64](8, 30) {
 		s := randomState(seed, 60)
@@ -66,7 +66,7 @@ func TestSameBytes(t *testing.T) {
 		if !bytes.Equal(x, y) {
 			t.Fatalf("seed %d: two manifests of one state differ", seed)
 		}
-		// Repeating a write finds its own blobs.
+		// A repeated write succeeds, because the existing blobs have the same bytes.
 		if c := s.write(t, one, 1, 2, nil); SumParts(c) != SumParts(a) {
 			t.Fatalf("seed %d: repeated, another digest", seed)
 		}
@@ -74,8 +74,8 @@ func TestSameBytes(t *testing.T) {
 	}
 }
 
-// TestTaken writes another state under the same names: it must be refused, and what was there
-// must stay.
+// TestTaken writes a different state under the same blob names. The write must fail and leave the existing blobs
+// unchanged.
 func TestTaken(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -105,7 +105,7 @@ func oneTable(n int) state {
 	return s
 }
 
-// TestManyBatches has shards of more rows than one record batch holds.
+// TestManyBatches writes and reads a shard with more rows than fit into one record batch.
 func TestManyBatches(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -217,7 +217,7 @@ func TestReadPartsRefuses(t *testing.T) {
 	if err := ReadParts(ctx, b, append(good, good...), s.layout, nil, newCollector(s.layout, 1)); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("the same shard in two parts: %v", err)
 	}
-	// The sink's own error comes back as it is, and stops the reading.
+	// An error from the sink stops the read and is returned unchanged.
 	stop := errors.New("enough")
 	if err := ReadParts(ctx, b, good, s.layout, nil, failing{stop}); err != stop {
 		t.Errorf("the sink's error came back as %v", err)
@@ -230,7 +230,7 @@ func (f failing) Rows(int, int, []uint64, []float32) error { return f.err }
 func (f failing) Block(int, Block) error                   { return f.err }
 func (f failing) Aux(int, string, []byte) error            { return f.err }
 
-// TestVerifiedFirst damages one blob after the other: nothing of it must reach the sink.
+// TestVerifiedFirst damages each blob in turn, and checks that none of its data reaches the sink.
 func TestVerifiedFirst(t *testing.T) {
 	s := oneTable(4)
 	s.aux = map[int]map[string][]byte{0: {"a": []byte("x")}}
@@ -258,8 +258,8 @@ func TestVerifiedFirst(t *testing.T) {
 	}
 }
 
-// Blobs are asked for in any order and by several, far more than fit into what is fetched ahead.
-func TestStock(t *testing.T) {
+// Several goroutines take blobs in any order, and the blobs far exceed the prefetch budget.
+func TestPrefetcher(t *testing.T) {
 	mem := memblob.OpenBucket(nil)
 	defer mem.Close()
 	blobs := make([]Blob, 50)
@@ -270,7 +270,7 @@ func TestStock(t *testing.T) {
 		must(t, mem.WriteAll(ctx, blobs[i].Name, data, nil))
 	}
 	for seed := range uint64(20) {
-		s := newStock(mem, blobs, 60)
+		s := newPrefetcher(mem, blobs, 60)
 		ctx, stop := context.WithCancel(ctx)
 		var g errgroup.Group
 		g.Go(func() error { return s.fetchAhead(ctx) })
@@ -289,7 +289,7 @@ func TestStock(t *testing.T) {
 		must(t, takers.Wait())
 		stop()
 		must(t, g.Wait())
-		if !s.room.TryAcquire(60) {
+		if !s.budget.TryAcquire(60) {
 			t.Errorf("seed %d: room for what was taken is not free again", seed)
 		}
 	}
@@ -308,8 +308,7 @@ func FuzzReadParts(f *testing.F) {
 	must(f, b.Close())
 	l := s.layout
 	f.Fuzz(func(t *testing.T, data []byte, kind, table string) {
-		// As if the bytes were what was written: whatever they are, decoding ends with an error
-		// or with values that fit the layout.
+		// Treat the bytes as verified. Decoding must either fail or deliver values that fit the layout.
 		info := Blob{Name: "x", Kind: kind, Table: table, Bytes: int64(len(data)), Shards: []int{0, 1, 2, 3, 4, 5}}
 		err := deliver(ctx, info, data, l, all, newCollector(l, 6))
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) && !strings.Contains(err.Error(), "twice") {

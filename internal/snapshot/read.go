@@ -15,12 +15,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Sink receives the state that ReadParts reads, from one goroutine, or that ReadShards reads. It may
-// keep no slice beyond the call, except data of Aux, which becomes its own. An error stops the reading
-// and is returned as it is.
+// Sink receives the state that ReadParts or ReadShards reads. ReadParts calls it from a single goroutine. A Sink must
+// not keep any slice after a call returns, except the data passed to Aux, which it owns. An error from a method stops
+// the read and is returned unchanged.
 type Sink interface {
-	// Rows receives rows of a table (its position in the layout) that belong to one shard:
-	// ids, ascending, and rows, [len(ids) × Width].
+	// Rows receives rows of one shard of a table. table is the index in the layout, ids are in ascending order, and
+	// rows has the shape [len(ids) × Width].
 	Rows(shard, table int, ids []uint64, rows []float32) error
 	Block(shard int, b Block) error
 	Aux(shard int, name string, data []byte) error
@@ -28,27 +28,25 @@ type Sink interface {
 
 const (
 	readers = 4
-	// aheadBytes is how much is fetched before it is asked for.
+	// aheadBytes is the maximum number of bytes that are prefetched.
 	aheadBytes = 64 << 20
 )
 
-// ReadParts delivers the state of those shards for which want returns true (nil: of all) to
-// sink. Blobs without such shards are not touched. Where several blobs hold a row, the last
-// one counts.
+// ReadParts delivers to sink the state of the shards for which want returns true, or of all shards if want is nil. It
+// does not read blobs without such shards. If several blobs hold a row, the last one wins. Rows arrive ordered by
+// table, shard and id.
 //
-// Each blob is fetched once, and its size and checksum are verified before any value of it is delivered.
-// One that is missing or damaged wraps tidemill.ErrCorrupt and is named; so does a blob that
-// does not fit the layout. After an error what sink has received is incomplete. Rows come by table,
-// shard and ascending id.
+// Each blob is fetched once, and its size and checksum are verified before any of its values are delivered. If a blob
+// is missing, damaged or does not fit the layout, the error names it and wraps tidemill.ErrCorrupt. After an error,
+// sink has incomplete state.
 //
-// Held in memory are up to 64 MiB that were fetched ahead and, of the table that is being read, the
-// blobs that hold the shards in work.
+// ReadParts holds up to 64 MiB of prefetched blobs in memory, plus the current table's blobs for the shards being read.
 func ReadParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want func(shard int) bool, sink Sink) error {
 	return readParts(ctx, b, parts, l, want, sink, 1)
 }
 
-// ReadShards is ReadParts for a sink whose shards have nothing in common: it calls Rows from as many
-// goroutines as there are processors, for different shards, so that these come in any order.
+// ReadShards is like ReadParts, for a sink whose shards are independent. It calls Rows for different shards
+// concurrently, from up to GOMAXPROCS goroutines, so shards arrive in any order.
 func ReadShards(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want func(shard int) bool, sink Sink) error {
 	return readParts(ctx, b, parts, l, want, sink, runtime.GOMAXPROCS(0))
 }
@@ -66,18 +64,18 @@ func readParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
-	s := newStock(b, wanted, aheadBytes)
+	s := newPrefetcher(b, wanted, aheadBytes)
 	var ahead errgroup.Group
 	ahead.Go(func() error { return s.fetchAhead(ctx) })
 	defer func() {
 		stop()
-		_ = ahead.Wait() // what went wrong was said to whoever asked for it
+		_ = ahead.Wait() // fetch errors were already returned by take
 	}()
 	return deliverAll(ctx, s, l, want, sink, n)
 }
 
-// deliverAll reads n shards of a table at a time, and what is in no table.
-func deliverAll(ctx context.Context, s *stock, l Layout, want func(shard int) bool, sink Sink, n int) error {
+// deliverAll delivers each table, reading n shards at a time, and then the dense and aux blobs.
+func deliverAll(ctx context.Context, s *prefetcher, l Layout, want func(shard int) bool, sink Sink, n int) error {
 	wanted := s.blobs
 	tables := make([][]*layer, len(l.Tables))
 	for i, info := range wanted {
@@ -111,8 +109,8 @@ func deliverAll(ctx context.Context, s *stock, l Layout, want func(shard int) bo
 	return nil
 }
 
-// checkParts returns the blobs that hold wanted shards, in order. A shard that two parts
-// claim, or a blob with a shard that its part does not have, is corruption.
+// checkParts returns the blobs that hold requested shards, in order. It returns tidemill.ErrCorrupt if two parts claim
+// the same shard, or if a blob lists a shard that its part does not.
 func checkParts(parts []Part, want func(int) bool) ([]Blob, error) {
 	var out []Blob
 	owner := map[int]bool{}
@@ -127,14 +125,14 @@ func checkParts(parts []Part, want func(int) bool) ([]Blob, error) {
 		for _, info := range p.Blobs {
 			for i, s := range info.Shards {
 				if !mine[s] {
-					return nil, Corrupt(info.Name, "it holds shard %d, and its part does not", s)
+					return nil, Corrupt(info.Name, "it holds shard %d, which its part does not list", s)
 				}
 				if i > 0 && s <= info.Shards[i-1] {
 					return nil, Corrupt(info.Name, "its shards are not ascending")
 				}
 			}
 			if n := len(info.ShardRows); n != 0 && n != len(info.Shards) {
-				return nil, Corrupt(info.Name, "it has %d shards and %d counts of rows", len(info.Shards), n)
+				return nil, Corrupt(info.Name, "it lists %d shards but %d row counts", len(info.Shards), n)
 			}
 			if slices.ContainsFunc(info.Shards, want) {
 				out = append(out, info)
@@ -144,7 +142,7 @@ func checkParts(parts []Part, want func(int) bool) ([]Blob, error) {
 	return out, nil
 }
 
-// deliver decodes one verified blob by itself.
+// deliver decodes a single verified blob, without merging layers, and passes its contents to sink.
 func deliver(ctx context.Context, info Blob, data []byte, l Layout, want func(int) bool, sink Sink) error {
 	var rows int64
 	var err error
@@ -162,10 +160,10 @@ func deliver(ctx context.Context, info Blob, data []byte, l Layout, want func(in
 	case KindAux:
 		rows, err = readAux(ctx, info, data, want, sink)
 	default:
-		return Corrupt(info.Name, "kind %q is not known", Clip(info.Kind))
+		return Corrupt(info.Name, "unknown blob kind %q", Clip(info.Kind))
 	}
 	if err == nil && rows != info.Rows {
-		return Corrupt(info.Name, "it has %d rows, and %d were written", rows, info.Rows)
+		return Corrupt(info.Name, "it has %d rows, but %d were written", rows, info.Rows)
 	}
 	return err
 }
@@ -202,7 +200,7 @@ func readDense(ctx context.Context, info Blob, data []byte, l Layout, want func(
 				continue
 			}
 			if !slices.Contains(info.Shards, s) {
-				return 0, Corrupt(info.Name, "it holds shard %d, which its entry lacks", s)
+				return 0, Corrupt(info.Name, "it holds shard %d, which its manifest entry does not list", s)
 			}
 			if err := sink.Block(s, b); err != nil {
 				return 0, err
@@ -235,7 +233,7 @@ func decodeBlocks(dst []Block, rec arrow.RecordBatch, l Layout, position map[str
 	return dst, nil
 }
 
-// readAux delivers named bytes and returns how many entries the file has.
+// readAux delivers aux entries and returns the number of entries in the file.
 func readAux(ctx context.Context, info Blob, data []byte, want func(int) bool, sink Sink) (int64, error) {
 	f, err := openArrow(data, auxSchema())
 	if err != nil {
@@ -269,9 +267,9 @@ func readAux(ctx context.Context, info Blob, data []byte, want func(int) bool, s
 				continue
 			}
 			if !slices.Contains(info.Shards, e.shard) {
-				return 0, Corrupt(info.Name, "it holds shard %d, which its entry lacks", e.shard)
+				return 0, Corrupt(info.Name, "it holds shard %d, which its manifest entry does not list", e.shard)
 			}
-			// Copied, so that keeping a few bytes does not keep the file.
+			// Copy the entry, so that the sink does not keep the whole file in memory.
 			if err := sink.Aux(e.shard, strings.Clone(e.name), slices.Clone(e.data)); err != nil {
 				return 0, err
 			}

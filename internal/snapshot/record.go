@@ -14,14 +14,14 @@ import (
 //
 //	{"checksum":"64 lower-case hexadecimal digits",…rest
 //
-// The checksum covers everything from the comma after it to the last byte, and what stands
-// before that comma is compared exactly, so any flipped bit is found.
+// The checksum covers everything from the comma after it to the last byte. The bytes before that comma are compared
+// exactly, so any flipped bit is detected.
 const (
 	recordHead = `{"checksum":"`
-	recordMid  = len(recordHead) + 2*sha256.Size // where the closing quote stands
+	recordMid  = len(recordHead) + 2*sha256.Size // offset of the checksum's closing quote
 )
 
-// maxRecord bounds a record in bytes. It guards a reader against a store gone wrong.
+// maxRecord is the maximum size of a record in bytes. It protects readers from a corrupt store.
 const maxRecord = 256 << 20
 
 // Seal encodes v, which must marshal to a JSON object with at least one member, as a record.
@@ -43,9 +43,9 @@ func Seal(v any) ([]byte, error) {
 	return append(out, body...), nil
 }
 
-// Unseal verifies a record and decodes it into v. Any difference from what Seal wrote wraps
-// tidemill.ErrCorrupt. Members that v does not know are ignored: a change that a reader must
-// not ignore raises the record's format number.
+// Unseal verifies a record and decodes it into v. If the record differs from the output of Seal, the error wraps
+// tidemill.ErrCorrupt. Unknown JSON members are ignored, so a change that readers must not ignore has to raise the
+// record's format number.
 func Unseal(data []byte, v any) error {
 	if err := CheckSeal(data); err != nil {
 		return err
@@ -67,7 +67,7 @@ func CheckSeal(data []byte) error {
 	var want [2 * sha256.Size]byte
 	hex.Encode(want[:], sum[:])
 	if !bytes.Equal(want[:], data[len(recordHead):recordMid]) {
-		return fmt.Errorf("record is %w: its checksum is another one", tidemill.ErrCorrupt)
+		return fmt.Errorf("record is %w: its checksum does not match its contents", tidemill.ErrCorrupt)
 	}
 	return nil
 }

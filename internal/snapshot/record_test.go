@@ -102,7 +102,7 @@ func TestSchedule(t *testing.T) {
 	for round := int64(1); round <= 10; round++ {
 		s = s.Append(round, []Step{{0, 5 * (round - 1), 5 * round, 5}, {2, 7 * (round - 1), 7 * round, 3}})
 	}
-	s = s.Append(11, []Step{{0, 50, 52, 2}}) // partition 2 has left, partition 0 is at its end
+	s = s.Append(11, []Step{{0, 50, 52, 2}}) // partition 2 has no batch, and partition 0 has a short final batch
 	s = s.Append(12, nil)
 	s = s.Append(14, []Step{{0, 52, 54, 2}})
 	want := Schedule{
@@ -128,7 +128,7 @@ func TestChain(t *testing.T) {
 	}
 	for n := int64(1); n <= 12; n++ {
 		must(t, c.Append(ctx, n, fmt.Append(nil, n)))
-		must(t, b.WriteAll(ctx, fmt.Sprintf("p/%09d/table.arrow", n+1), nil, nil)) // of a snapshot never committed
+		must(t, b.WriteAll(ctx, fmt.Sprintf("p/%09d/table.arrow", n+1), nil, nil)) // a leftover blob of a snapshot that was never committed
 	}
 	if err := c.Append(ctx, 12, []byte("x")); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a taken number: %v", err)
@@ -149,7 +149,7 @@ func TestChain(t *testing.T) {
 	if got, err := c.List(ctx, 11); err != nil || !slices.Equal(got, []int64{11, 12, 13}) {
 		t.Errorf("list: %v %v", got, err)
 	}
-	must(t, b.Delete(ctx, c.Name(1))) // from the front: allowed
+	must(t, b.Delete(ctx, c.Name(1))) // deleting the oldest record is allowed
 	if got, err := c.List(ctx, 0); err != nil || len(got) != 12 {
 		t.Errorf("list without the first: %v %v", got, err)
 	}
@@ -162,8 +162,8 @@ func TestChain(t *testing.T) {
 	}
 }
 
-// TestChainRace lets 16 leaders append to one chain until it has 50 records: each record has
-// one author, nobody's success is lost.
+// TestChainRace lets 16 leaders append to one chain until it has 50 records. Each record must have exactly one author,
+// and no successful append may be lost.
 func TestChainRace(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -230,14 +230,14 @@ func TestLatest(t *testing.T) {
 	if last, m, err := Latest(ctx, c); last != 4 || err != nil || m == nil || m.Number != 2 {
 		t.Errorf("behind fences: %d %v %v", last, m, err)
 	}
-	// The predecessor wakes up.
+	// The former leader resumes and tries to commit.
 	if err := Commit(ctx, c, s.manifest(3, nil)); !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a fenced commit: %v", err)
 	}
 	if err := Commit(ctx, c, s.manifest(3, s.write(t, b, 3, 1, nil))); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a fenced commit: %v", err)
 	}
-	// A record under another's number is found.
+	// A record that is stored under the wrong number is reported as corrupt.
 	data, err := c.Read(ctx, 2)
 	must(t, err)
 	must(t, c.Append(ctx, 5, data))
@@ -246,8 +246,8 @@ func TestLatest(t *testing.T) {
 	}
 }
 
-// However many fences stand behind a record that counts, one says where it is: those in between are
-// not read, and can be damaged. Older fences do not say it, and the next one does for them.
+// The newest fence points to the last real record before a run of fences, so the fences in between are not read and may
+// be damaged. Fences from older programs lack this pointer, and the next fence supplies it.
 func TestFencesAreNotWalked(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -319,7 +319,7 @@ func TestDigest(t *testing.T) {
 		if a != (Digest{}) {
 			r.Fatalf("all taken out, it is %s", a)
 		}
-		// A flipped bit of one value shows, in the row of any length.
+		// Flipping one bit of one value changes the digest, for any row length.
 		row := values(rng, 1+rng.IntN(1100))
 		was := RowDigest(1, 2, row)
 		i, bit := rng.IntN(len(row)), rng.IntN(32)
@@ -347,7 +347,7 @@ func TestDigest(t *testing.T) {
 			t.Errorf("%s does not show", name)
 		}
 	}
-	// 128 bits wide: the carry is carried.
+	// Addition carries from the low word into the high word.
 	x := Digest{math.MaxUint64, 1}
 	x.Add(Digest{1, 0})
 	if x != (Digest{0, 2}) {
@@ -419,7 +419,7 @@ func FuzzDecodeManifest(f *testing.F) {
 	f.Add(data, false)
 	f.Add([]byte(`"format":1,"job":"j","number":1,"fence":{}}`), true)
 	f.Fuzz(func(t *testing.T, data []byte, seal bool) {
-		if seal { // past the checksum
+		if seal { // add a valid checksum, so that the input reaches the decoder
 			sealed, err := Seal(json.RawMessage(append([]byte("{"), data...)))
 			if err != nil {
 				return
@@ -434,7 +434,7 @@ func FuzzDecodeManifest(f *testing.F) {
 			return
 		}
 		if m.Format < 2 && m.Fence == nil {
-			return // read, and never written again: it lacks what is required now
+			return // such a manifest can be read but not written, because it lacks fields that are now required
 		}
 		again, err := m.Encode()
 		if err != nil {
@@ -472,7 +472,7 @@ func FuzzDecodeVersion(f *testing.F) {
 		}
 		v.Probes = Probes{}
 		info := Blob{Name: "x", Kind: kind, Table: "wide", Bytes: int64(len(data)), Rows: 3}
-		if _, err := v.room([]Blob{info}); err != nil {
+		if _, err := v.allocate([]Blob{info}); err != nil {
 			return
 		}
 		if err := v.decode(info, data, 0); err == nil && kind == KindTable && !slices.IsSorted(v.Tables[0].IDs) {

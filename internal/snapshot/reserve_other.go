@@ -2,7 +2,7 @@
 
 package snapshot
 
-// reserve returns nil: memory is Go's here.
+// reserve returns nil on this platform, so callers allocate from the Go heap.
 func reserve(int) []byte { return nil }
 
 func release([]byte) {}

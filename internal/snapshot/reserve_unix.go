@@ -4,7 +4,7 @@ package snapshot
 
 import "syscall"
 
-// reserve returns so many bytes from the system, all 0, or nil.
+// reserve maps n zeroed bytes outside the Go heap. It returns nil if the mapping fails.
 func reserve(n int) []byte {
 	b, err := syscall.Mmap(-1, 0, n, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	if err != nil {
@@ -13,5 +13,5 @@ func reserve(n int) []byte {
 	return b
 }
 
-// release gives back what reserve returned.
+// release unmaps memory that reserve returned.
 func release(b []byte) { _ = syscall.Munmap(b) }

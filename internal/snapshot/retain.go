@@ -5,45 +5,45 @@ import (
 	"strings"
 )
 
-// This file decides what of a job's snapshots may go. It is pure: collect.go looks, asks Decide
-// and carries out.
+// This file decides which snapshots of a job may be deleted. It does no I/O: collect.go reads the store, calls Decide
+// and deletes the files.
 //
-// Why what it finds is garbage stays garbage, whoever runs it and however late the removal
-// comes: a snapshot written later refers to blobs of its own, in the folder of its own number,
-// and to blobs that the snapshot committed just before it refers to. The newest snapshot is
-// always kept, and nothing is removed from folders above the last record. So no later manifest
-// can come to need what the newest one that the collector saw does not need, not even when that
-// one is old by now. Only taking up an older snapshot could do that, and it is held by a
-// savepoint, made so that one of the two always sees the other (docs/design/snapshots.md#garbage-collection).
+// A blob that Decide finds to be garbage stays garbage, however late it is deleted. A later snapshot refers only to
+// blobs in its own folder and to blobs that the preceding snapshot refers to. The newest snapshot is always kept, and
+// nothing is deleted from folders numbered above the last record. So a later manifest cannot need an old blob unless
+// the newest manifest that the collector saw needed it too. The only exception is resuming from an older snapshot. That
+// requires a savepoint, and either the collector sees the savepoint or the savepoint's creator sees the collection
+// (docs/design/snapshots.md#garbage-collection).
 
-// ChainRecord is what Decide looks at of one record of a job's chain.
+// ChainRecord summarizes one record of a job's chain for Decide.
 type ChainRecord struct {
 	Number int64
 	Fence  bool
-	// Damaged: it cannot be read, and so neither be restored nor say what it needs.
+	// Damaged is set if the record cannot be read. The snapshot then cannot be restored, and its blobs are unknown.
 	Damaged bool
-	Blobs   []string // that a restore of it reads
+	Blobs   []string // names of the blobs that a restore of this snapshot reads
 }
 
-// Collection is what a collector has taken, or is about to: it is recorded before anything is
-// removed, so that nobody counts on it any more.
+// Collection is the set of snapshots that a collector has deleted or is about to delete. It is recorded before any
+// deletion, so that no process starts to rely on those snapshots.
 type Collection struct {
-	// Below is the first record of the chain that stays.
+	// Below is the number of the oldest record that is kept. All lower numbers are collected.
 	Below int64 `json:"below"`
-	// Snapshots, ascending, are those from Below on whose records stay and whose blobs do not: they
-	// cannot be restored, but say how training went on from one that can.
+	// Snapshots lists, in ascending order, the collected snapshots numbered Below or higher. Their blobs are deleted,
+	// so they cannot be restored. Their manifests are kept, because they record how training continued from an earlier
+	// snapshot.
 	Snapshots []int64 `json:"snapshots"`
 }
 
-// Has reports whether snapshot n is taken.
+// Has reports whether snapshot n has been collected.
 func (c *Collection) Has(n int64) bool {
 	_, found := slices.BinarySearch(c.Snapshots, n)
 	return found || n < c.Below
 }
 
-// missing returns what must have been taken of a chain, where the record of that is damaged: the
-// blobs below the chain's prefix tell. What was taken and is still whole can be taken again.
-func missing(records []ChainRecord, blobs []string) Collection {
+// inferCollection reconstructs a damaged collection record from the blobs that exist: a snapshot with a missing blob
+// must have been collected. A collected snapshot that still has all its blobs is simply collected again later.
+func inferCollection(records []ChainRecord, blobs []string) Collection {
 	there := make(map[string]bool, len(blobs))
 	for _, b := range blobs {
 		there[b] = true
@@ -57,22 +57,22 @@ func missing(records []ChainRecord, blobs []string) Collection {
 	return c
 }
 
-// Needs is what must stay.
+// Needs specifies the snapshots that a collector must keep.
 type Needs struct {
-	// Keep is how many of the newest snapshots stay whole, at least 1.
+	// Keep is the number of newest snapshots that stay restorable, at least 1.
 	Keep int
-	// Held snapshots stay whole as well: those of savepoints, and whatever else reads one.
+	// Held is the set of further snapshots that stay restorable, because a savepoint pins them or a process is reading
+	// them.
 	Held map[int64]bool
 }
 
-// Decide returns what may be taken, given the records of a chain (ascending, without a gap),
-// what was taken before, and the names of all blobs below the chain's prefix; and of those the
-// ones that may be removed, in their order.
+// Decide returns the new set of collected snapshots and the blobs that may be deleted, in the order of blobs. records
+// are the chain's records, ascending and without gaps. was is the previous collection, and blobs are the names of all
+// blobs under the chain's prefix.
 //
-// The last record and the newest snapshot are always kept. What was taken once is not whole
-// any more, and does not count as kept; if it is held all the same, what is left of it stays.
-// While the newest snapshot is damaged nothing may be taken: a trainer that still runs bases
-// its next one on it.
+// The last record and the newest snapshot are always kept. A snapshot that was already collected is incomplete and does
+// not count toward Keep; if it is held anyway, its remaining blobs stay. Nothing is collected while the newest snapshot
+// is damaged, because a running trainer bases its next snapshot on it.
 func Decide(records []ChainRecord, was Collection, blobs []string, prefix string, n Needs) (Collection, []string) {
 	if len(records) == 0 {
 		return was, nil
@@ -122,11 +122,10 @@ func Decide(records []ChainRecord, was Collection, blobs []string, prefix string
 	return taken, gone
 }
 
-// Confirm returns what of gone may really be removed, once it was recorded what is taken: of
-// records, looked at after held, those above last (the last one when it was decided) and the
-// held ones need what they need. Who took up an older snapshot before it was recorded as taken
-// shows in one or the other: by a savepoint that is still there, or by what was committed before
-// that was deleted.
+// Confirm returns the blobs in gone that are still safe to delete after the collection was recorded. It keeps the blobs
+// of held snapshots and of records above last, the last record that Decide saw. The caller must read records after
+// held. A process that resumed from an older snapshot before the collection was recorded is then visible: either its
+// savepoint still exists, or it committed a snapshot before deleting the savepoint.
 func Confirm(gone []string, records []ChainRecord, last int64, held map[int64]bool) []string {
 	needed := map[string]bool{}
 	for _, r := range records {
@@ -139,8 +138,8 @@ func Confirm(gone []string, records []ChainRecord, last int64, held map[int64]bo
 	return slices.DeleteFunc(slices.Clone(gone), func(name string) bool { return needed[name] })
 }
 
-// folderOf returns the number of the snapshot in whose folder a blob lies; ok is false for
-// records and for whatever is not a snapshot's blob.
+// folderOf returns the number of the snapshot whose folder contains a blob. ok is false for manifests and for any file
+// that is not a snapshot's Arrow file.
 func folderOf(name, prefix string) (number int64, ok bool) {
 	rest, ok := strings.CutPrefix(name, prefix)
 	if !ok {

@@ -22,8 +22,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// rotStore adds to what snapshot.RotStore writes what the registry does: a version with decisions that somebody holds, a
-// retired one, champions, and the note of a graph file that was removed.
+// rotStore calls snapshot.RotStore and adds the registry's files: a held version with decisions, a retired version,
+// champion records, and the marker of a deleted graph file.
 func rotStore(t *testing.T, dir string) {
 	t.Helper()
 	snapshot.RotStore(t, dir)
@@ -55,8 +55,8 @@ func rotStore(t *testing.T, dir string) {
 	must(b.Close())
 }
 
-// verify looks into a store as "tidemill inspect --verify" does. newest is the snapshot of job that
-// is offered to go on from; 0: none.
+// verify checks a store as "tidemill inspect --verify" does. newest is the number of the job's snapshot that is
+// suggested for recovery, or 0 if there is none.
 func verify(t *testing.T, dir string) (r *inspect.Report, newest int64, err error) {
 	t.Helper()
 	b, err := inspect.Open(dir)
@@ -79,9 +79,9 @@ func verify(t *testing.T, dir string) (r *inspect.Report, newest int64, err erro
 	return r, newest, nil
 }
 
-// TestBitRot flips single bits in, and truncates, all files of a store, at random: 60
-// times, or 10,000 with TIDEMILL_TEST_LONG=1. Each is found when the store is verified, by the
-// name of the file, and the newest snapshot that it did not touch is offered.
+// TestBitRot flips random bits in the files of a store and truncates them: 60 times, or 10,000 times with
+// TIDEMILL_TEST_LONG=1. Verification must name the damaged file each time, and must suggest the newest undamaged
+// snapshot.
 func TestBitRot(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "store")
 	rotStore(t, dir)
@@ -89,7 +89,7 @@ func TestBitRot(t *testing.T) {
 	if err != nil || len(undamaged.Damage) > 0 || newest != 4 {
 		t.Fatalf("undamaged, newest %d: %+v, %v", newest, undamaged, err)
 	}
-	// What nothing names nobody can judge, and nobody reads.
+	// Files that no manifest refers to cannot be verified, and are never read.
 	if n := len(undamaged.LeftOver); n != 3 || slices.ContainsFunc(undamaged.LeftOver, func(name string) bool { return !strings.Contains(name, "snapshot/000000003/") }) {
 		t.Fatalf("left over are %v", undamaged.LeftOver)
 	}
@@ -115,7 +115,7 @@ func TestBitRot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		bad, what := spoil(rng, good)
+		bad, what := damageBytes(rng, good)
 		if err := os.WriteFile(path, bad, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -140,11 +140,11 @@ func TestBitRot(t *testing.T) {
 			break
 		}
 	}
-	missing(t, dir, names)
+	checkMissing(t, dir, names)
 }
 
-// spoil returns data with a bit flipped, or without its end, and says which.
-func spoil(rng *rand.Rand, data []byte) (bad []byte, what string) {
+// damageBytes returns data with one bit flipped or with its end cut off, and a description of the damage.
+func damageBytes(rng *rand.Rand, data []byte) (bad []byte, what string) {
 	if rng.IntN(10) == 0 {
 		n := rng.IntN(len(data))
 		return data[:n], fmt.Sprintf("cut to %d of %d bytes", n, len(data))
@@ -155,8 +155,8 @@ func spoil(rng *rand.Rand, data []byte) (bad []byte, what string) {
 	return bad, fmt.Sprintf("bit %d flipped", bit)
 }
 
-// missing takes each blob and graph file away that something needs: that is found too.
-func missing(t *testing.T, dir string, names []string) {
+// checkMissing removes each needed blob and graph file in turn, and checks that verification reports it.
+func checkMissing(t *testing.T, dir string, names []string) {
 	for _, name := range names {
 		if strings.HasSuffix(name, ".json") || strings.HasSuffix(name, ".taken") || name == "FORMAT" || strings.Contains(name, "snapshot/000000001/") {
 			continue
@@ -165,7 +165,7 @@ func missing(t *testing.T, dir string, names []string) {
 		if err := os.Rename(path, dir+".away"); err != nil {
 			t.Fatal(err)
 		}
-		base := strings.TrimSuffix(filepath.Base(name), ".graph") // which is missing whatever its name is by now
+		base := strings.TrimSuffix(filepath.Base(name), ".graph") // a missing graph is reported by its hash, without the suffix
 		r, _, err := verify(t, dir)
 		if err != nil || !slices.ContainsFunc(r.Damage, func(d string) bool { return strings.Contains(d, base) }) {
 			t.Errorf("%s removed: nobody noticed: %v", name, err)

@@ -10,10 +10,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// RotStore fills a directory with a store that has a file of every kind: two snapshots, 2 and 4, the
-// second on top of the first and with rows taken away; before them one that was taken, and whose
-// blobs are still there; what is left of a failed attempt at 3; a savepoint; records of what was
-// collected; two versions; a graph file that a version needs, one that only snapshots need, and one that nobody does.
+// RotStore fills a directory with a store that has every kind of file:
+//   - snapshots 2 and 4, where 4 builds on 2 and deletes some rows;
+//   - an earlier snapshot that was collected but still has its blobs;
+//   - the leftovers of a failed attempt at snapshot 3;
+//   - a savepoint, collection records and two versions;
+//   - three graph files: one used by a version, one used only by snapshots, and one unused.
 func RotStore(t *testing.T, dir string) {
 	b, err := fileblob.Open(dir, fileblob.Options{})
 	must(t, err)
@@ -85,7 +87,7 @@ func RotStore(t *testing.T, dir string) {
 	must(t, err)
 	taken, err := collections(b, "job")
 	must(t, err)
-	for n := int64(1); n <= 2; n++ { // as when a collector ended before it removed the first
+	for n := int64(1); n <= 2; n++ { // two records, as if a collector had stopped before it removed the first
 		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: "job", Collection: Collection{Below: 1, Snapshots: []int64{1}}, By: "t"})
 		must(t, err)
 		must(t, taken.Append(ctx, n, record))

@@ -14,29 +14,25 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Savepoint keeps a snapshot, by name, until somebody deletes the savepoint: it is the record
-// jobs/JOB/savepoint/NAME.json, create-only, and names the number of a committed manifest.
+// Savepoint pins a snapshot under a name until the savepoint is deleted. It is the create-only record
+// jobs/JOB/savepoint/NAME.json, and refers to a committed manifest by number.
 //
-// What it holds off. As long as the record exists no collector removes that manifest, or any
-// blob that a restore of it reads (whatever manifest wrote it). A collector keeps the promise by
-// recording what it is about to take before it lists the savepoints, and removing after that
-// (Collector); and it never removes the newest manifest of a chain. A savepoint is safe
-// against it because NewSavepoint looks in the opposite order: it writes its record first, and
-// then makes sure that the snapshot was not taken, and that it is whole.
+// While the record exists, no collector deletes that manifest or any blob that its restore reads, even one written for
+// another snapshot. A Collector records its planned deletions, then lists the savepoints, and only then deletes; it
+// never deletes the newest manifest. NewSavepoint uses the opposite order: it writes the savepoint, and then checks
+// that the snapshot is complete and has not been collected.
 //
-// A process that reads an older snapshot for a while (rebuild, a job that starts from another
-// one's snapshot) holds it by a savepoint too, and deletes that when it is done; one that was
-// killed leaves a savepoint behind that people see in the list and may delete.
+// A process that reads an older snapshot for a while, such as a rebuild or a warm start, pins it with a temporary
+// savepoint. If the process is killed, the savepoint remains in the list, and users can delete it.
 //
-// A version is trained again from the nearest snapshot before it and the schedules of all
-// manifests after that one, up to its own. So a collector that wants versions to stay
-// rebuildable keeps the manifests themselves (not their blobs) from the oldest snapshot that it
-// keeps whole on; without them rebuild says which is missing.
+// A rebuild retrains a version from the nearest earlier snapshot, using the schedules in all later manifests up to the
+// version's own. So a collector keeps all manifests (but not their blobs) from the oldest restorable snapshot on. If
+// one is missing, rebuild reports its number.
 type Savepoint struct {
 	Format   int          `json:"format"`
 	Job      string       `json:"job"`
 	Name     string       `json:"name"`
-	Snapshot int64        `json:"snapshot"` // number of the manifest
+	Snapshot int64        `json:"snapshot"` // number of the pinned snapshot
 	Lineage  string       `json:"lineage"`
 	Model    string       `json:"model"`
 	SpecHash string       `json:"spec_hash"`
@@ -46,13 +42,13 @@ type Savepoint struct {
 	By       string       `json:"by"`
 	Why      string       `json:"why,omitempty"`
 	Created  time.Time    `json:"created"`
-	// Problem is what is wrong with a damaged record, of which only Job and Name are known. No
-	// record has it.
+	// Problem describes the damage if the record cannot be read. Only Job and Name are then valid. It is never set in a
+	// stored record.
 	Problem string `json:"problem,omitempty"`
 }
 
-// CheckSavepoint reports whether s can name a savepoint: what CheckName allows, and not a number
-// alone, which names a snapshot. The error wraps tidemill.ErrInvalid.
+// CheckSavepoint returns an error that wraps tidemill.ErrInvalid unless s is a valid savepoint name. The name must pass
+// CheckName and must not be all digits, because a number denotes a snapshot.
 func CheckSavepoint(s string) error {
 	if err := CheckName("savepoint", s); err != nil {
 		return err
@@ -78,11 +74,11 @@ func savepointName(job, name string) (string, error) {
 	return prefix + name + ".json", CheckSavepoint(name)
 }
 
-// NewSavepoint keeps snapshot m of a job's chain under a name. tidemill.ErrExists: the name is
-// taken. tidemill.ErrNotFound: a collector was quicker, and the snapshot is no longer whole.
+// NewSavepoint pins snapshot m under a name. It returns tidemill.ErrExists if the name is in use, and
+// tidemill.ErrNotFound if the snapshot has already been collected.
 func NewSavepoint(ctx context.Context, b *blob.Bucket, m *Manifest, name, by, why string, at time.Time) (Savepoint, error) {
 	if m.Fence != nil {
-		return Savepoint{}, tidemill.Invalid("record %d of job %s is a fence", "keep a snapshot", m.Number, m.Job)
+		return Savepoint{}, tidemill.Invalid("record %d of job %s is a fence, not a snapshot", "choose a snapshot", m.Number, m.Job)
 	}
 	s := Savepoint{
 		Format: Format, Job: m.Job, Name: name, Snapshot: m.Number, Lineage: m.Lineage, Model: m.Model, SpecHash: m.SpecHash,
@@ -105,8 +101,8 @@ func NewSavepoint(ctx context.Context, b *blob.Bucket, m *Manifest, name, by, wh
 	return s, nil
 }
 
-// stillWhole reports whether a snapshot is there with all its blobs. Their bytes are compared
-// when they are read.
+// stillWhole returns an error unless the snapshot and all its blobs still exist. It does not verify their contents;
+// readers do.
 func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 	if err := CheckKept(ctx, b, m.Job, m.Number); err != nil {
 		return err
@@ -120,7 +116,7 @@ func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 		return fmt.Errorf("snapshot %d of job %s is no longer kept: %w", m.Number, m.Job, err)
 	}
 	if now.Lineage != m.Lineage || now.Digest != m.Digest {
-		return fmt.Errorf("snapshot %d of job %s is another one by now: %w", m.Number, m.Job, tidemill.ErrConflict)
+		return fmt.Errorf("snapshot %d of job %s has been replaced by a different snapshot: %w", m.Number, m.Job, tidemill.ErrConflict)
 	}
 	for _, p := range m.Parts {
 		for _, info := range p.Blobs {
@@ -129,15 +125,15 @@ func stillWhole(ctx context.Context, b *blob.Bucket, m *Manifest) error {
 				return StoreError("look for", info.Name, err)
 			}
 			if !ok {
-				return fmt.Errorf("snapshot %d of job %s is no longer kept whole, %s is gone: %w", m.Number, m.Job, info.Name, tidemill.ErrNotFound)
+				return fmt.Errorf("snapshot %d of job %s is no longer kept: its file %s was deleted: %w", m.Number, m.Job, info.Name, tidemill.ErrNotFound)
 			}
 		}
 	}
 	return nil
 }
 
-// ReadSavepoint returns a job's savepoint. tidemill.ErrNotFound names the nearest ones;
-// tidemill.ErrCorrupt means that its record is damaged.
+// ReadSavepoint returns a job's savepoint. If there is none, the error wraps tidemill.ErrNotFound and suggests a
+// similar name. If the record is damaged, the error wraps tidemill.ErrCorrupt.
 func ReadSavepoint(ctx context.Context, b *blob.Bucket, job, name string) (Savepoint, error) {
 	key, err := savepointName(job, name)
 	if err != nil {
@@ -172,7 +168,7 @@ func decodeSavepoint(key string, data []byte, job, name string) (Savepoint, erro
 		return s, (&Manifest{Format: s.Format}).Validate()
 	}
 	if s.Job != job || s.Name != name || s.Snapshot < 1 || s.Snapshot > maxNumber {
-		return s, Corrupt(key, "it says that it is savepoint %q of job %q, snapshot %d", Clip(s.Name), Clip(s.Job), s.Snapshot)
+		return s, Corrupt(key, "it contains savepoint %q of job %q, snapshot %d", Clip(s.Name), Clip(s.Job), s.Snapshot)
 	}
 	return s, nil
 }
@@ -193,8 +189,8 @@ func savepointNames(ctx context.Context, b *blob.Bucket, job string) ([]string, 
 	return names, err
 }
 
-// ListSavepoints returns a job's savepoints by ascending snapshot, then name. One that is
-// deleted meanwhile is left out; damaged ones come first, with their Problem.
+// ListSavepoints returns a job's savepoints, sorted by snapshot number and then by name. Damaged savepoints come first,
+// with Problem set. A savepoint that is deleted during the call is omitted.
 func ListSavepoints(ctx context.Context, b *blob.Bucket, job string) ([]Savepoint, error) {
 	names, err := savepointNames(ctx, b, job)
 	if err != nil {
@@ -222,10 +218,9 @@ func ListSavepoints(ctx context.Context, b *blob.Bucket, job string) ([]Savepoin
 	return out, nil
 }
 
-// PinnedSnapshots returns the numbers of the manifests that a job's savepoints hold: what a
-// collector must ask after it has listed the chain, and before it removes anything. After an
-// error nothing may be removed. unread names the savepoints whose records are damaged: each may
-// hold any snapshot that was committed before this was asked.
+// PinnedSnapshots returns the numbers of the snapshots that a job's savepoints pin. A collector must call it after
+// listing the chain and before deleting anything, and must delete nothing if it fails. unread lists the damaged
+// savepoints. Each of them may pin any snapshot that was committed before this call.
 func PinnedSnapshots(ctx context.Context, b *blob.Bucket, job string) (pinned map[int64]bool, unread []string, err error) {
 	all, err := ListSavepoints(ctx, b, job)
 	if err != nil {
@@ -242,7 +237,7 @@ func PinnedSnapshots(ctx context.Context, b *blob.Bucket, job string) (pinned ma
 	return pinned, unread, nil
 }
 
-// DeleteSavepoint lets a snapshot go. One that does not exist is deleted already.
+// DeleteSavepoint deletes a savepoint, which unpins its snapshot. It succeeds if the savepoint does not exist.
 func DeleteSavepoint(ctx context.Context, b *blob.Bucket, job, name string) error {
 	key, err := savepointName(job, name)
 	if err != nil {

@@ -71,7 +71,7 @@ func TestSavepoints(t *testing.T) {
 	}
 }
 
-// A collector that was quicker leaves no savepoint behind that promises what is gone.
+// If a collector deletes the snapshot first, NewSavepoint fails and leaves no savepoint behind.
 func TestSavepointOfWhatIsGone(t *testing.T) {
 	for _, what := range []string{"blob", "manifest", "another"} {
 		b := memblob.OpenBucket(nil)
@@ -101,8 +101,8 @@ func TestSavepointOfWhatIsGone(t *testing.T) {
 	}
 }
 
-// Whatever bit flips in a savepoint's record, nobody takes it for another one, nobody takes what it
-// holds for free, and the others are listed with it.
+// After any bit flip in a savepoint's record, the savepoint is reported as damaged, its snapshot stays protected, and
+// the other savepoints are still listed.
 func TestDamagedSavepoint(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -132,7 +132,7 @@ func TestDamagedSavepoint(t *testing.T) {
 			t.Fatalf("bit %d: list %+v, %v", bit, all, err)
 		}
 	}
-	// A record that was moved speaks of another name.
+	// A record that was moved contains a name that differs from its file name.
 	must(t, b.WriteAll(ctx, "jobs/job/savepoint/moved.json", record, nil))
 	if _, err := ReadSavepoint(ctx, b, "job", "moved"); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("a moved record: %v", err)
@@ -147,7 +147,7 @@ func FuzzDecodeSavepoint(f *testing.F) {
 	f.Add(good, false)
 	f.Add(good[recordMid+2:], true)
 	f.Fuzz(func(t *testing.T, data []byte, seal bool) {
-		if seal { // past the checksum
+		if seal { // add a valid checksum, so that the input reaches the decoder
 			sealed, err := Seal(json.RawMessage(append([]byte("{"), data...)))
 			if err != nil {
 				return

@@ -6,30 +6,30 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Schedule says which batches made up which rounds, as runs of rounds that look alike: a
-// version can be trained again from it, bit for bit. Rounds without any batch are in no run.
+// Schedule records which batches formed each round, with consecutive rounds of the same shape compressed into runs. It
+// allows a version to be retrained bit for bit. Rounds without batches are omitted.
 type Schedule []Run
 
-// Run is Rounds consecutive rounds, the first being Round, with one batch of each of the same
-// partitions in every one.
+// Run is a sequence of Rounds consecutive rounds that starts at Round. Each of them has one batch from each of the same
+// partitions.
 type Run struct {
 	Round  int64  `json:"round"`
 	Rounds int64  `json:"rounds"`
-	Steps  []Step `json:"steps"` // by ascending partition
+	Steps  []Step `json:"steps"` // one step per partition, sorted by partition
 }
 
-// Step is what one partition gave to a run: Rounds contiguous batches of Rows rows each (the
-// number of rows read, bad ones included), from offset First up to and without Next.
+// Step is one partition's share of a run: Run.Rounds contiguous batches that cover the offsets [First, Next). Each
+// batch has Rows rows, including bad rows.
 type Step struct {
 	Partition int   `json:"partition"`
 	First     int64 `json:"first"`
 	Next      int64 `json:"next"`
-	Rows      int64 `json:"rows"` // of each batch
+	Rows      int64 `json:"rows"` // number of rows in each batch
 }
 
-// Append adds the batches of one round, which must be later than all in s; steps are sorted
-// by partition. A round that continues the last run lengthens it. s is changed in place where
-// it can be; like the built-in append it returns the result.
+// Append adds the batches of one round, which must be later than all rounds in s. steps must be sorted by partition. A
+// round that continues the last run extends that run. Like the built-in append, Append may modify s in place and
+// returns the result.
 func (s Schedule) Append(round int64, steps []Step) Schedule {
 	if len(steps) == 0 {
 		return s
@@ -46,7 +46,8 @@ func (s Schedule) Append(round int64, steps []Step) Schedule {
 	return append(s, Run{Round: round, Rounds: 1, Steps: slices.Clone(steps)})
 }
 
-// continues reports whether steps of round are one more of the same.
+// continues reports whether the given round extends r: it must be the next round, with adjacent batches of the same
+// partitions and sizes.
 func (r *Run) continues(round int64, steps []Step) bool {
 	if round != r.Round+r.Rounds || len(steps) != len(r.Steps) {
 		return false
@@ -59,19 +60,18 @@ func (r *Run) continues(round int64, steps []Step) bool {
 	return true
 }
 
-// Validate reports the first thing that makes a schedule impossible; it wraps
-// tidemill.ErrInvalid.
+// Validate returns an error that wraps tidemill.ErrInvalid for the first invalid run or step.
 func (s Schedule) Validate() error {
 	var next int64
 	for i, r := range s {
 		if r.Rounds < 1 || r.Round < next || len(r.Steps) == 0 || r.Round > 1<<62 || r.Rounds > 1<<62-r.Round {
-			return tidemill.Invalid("run %d of the schedule has %d rounds from %d on and %d steps", "runs are ascending and not empty", i, r.Rounds, r.Round, len(r.Steps))
+			return tidemill.Invalid("run %d of the schedule has %d rounds from %d on and %d steps", "runs must be in ascending order and not empty", i, r.Rounds, r.Round, len(r.Steps))
 		}
 		next = r.Round + r.Rounds
 		for k, step := range r.Steps {
 			if step.Partition < 0 || k > 0 && step.Partition <= r.Steps[k-1].Partition ||
 				step.First < 0 || step.Next <= step.First || step.Rows < 1 {
-				return tidemill.Invalid("run %d of the schedule takes %d rows a round of partition %d in [%d,%d)", "partitions are ascending, ranges and batches not empty",
+				return tidemill.Invalid("run %d of the schedule has %d rows per round from partition %d in [%d,%d)", "partitions must be in ascending order, and ranges and batches must not be empty",
 					i, step.Rows, step.Partition, step.First, step.Next)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// TestRadixSort sorts ids of all kinds: drawn anywhere, small ones, many that share their high bytes with a
-// few far away, and two that differ in the last bit.
+// TestRadixSort sorts several distributions of ids: uniform, small, clustered in their high bytes with a few outliers,
+// and two values that differ only in the last bit.
 func TestRadixSort(t *testing.T) {
 	seed := testrun.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

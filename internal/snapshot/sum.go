@@ -15,58 +15,58 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// pageBytes is how much of a file is written and hashed at a time: whole blocks of SHA-256.
+// pageBytes is the number of bytes of a file that are written and hashed at a time. It is a multiple of the SHA-256
+// block size.
 const pageBytes = 256 << 10
 
-// pages are free pages, of no length and with room for pageBytes and the padding of SHA-256.
+// pages is a pool of empty buffers, each with capacity for pageBytes plus the SHA-256 padding.
 var pages = sync.Pool{New: func() any {
 	page := make([]byte, 0, pageBytes+2*sha256.BlockSize)
 	return &page
 }}
 
-// backlog is how many bytes may wait to be hashed: enough that there is something of eight files most of
-// the time, and little beside the tables that are written.
+// backlog is the number of bytes that may wait to be hashed. It is large enough to hold data from eight files most of
+// the time, and small compared with the tables being written.
 const backlog = 48 << 20
 
-// sums computes the SHA-256 of files that are written at the same time. Where the processor has no
-// instructions for it, bytes wait until there are some of several files, which are then hashed together:
-// eight take hardly longer than one.
+// sums computes the SHA-256 of files that are written concurrently. On a CPU without SHA instructions, it queues pages
+// and hashes up to eight files together with SIMD, which takes little longer than hashing one.
 type sums struct {
 	together bool
 
-	work sync.Mutex // held by whoever hashes
+	work sync.Mutex // held by the goroutine that is hashing
 
 	mu      sync.Mutex
 	ended   []*fileSum
-	files   []*fileSum // with pages that wait
-	waiting int        // bytes in them
+	files   []*fileSum // files that have queued pages
+	waiting int        // total queued bytes of all files
 }
 
 func newSums() *sums { return &sums{together: kernel.HasSHA256() && !cpuid.CPU.Supports(cpuid.SHA)} }
 
-// fileSum is the SHA-256 of one file.
+// fileSum is the running SHA-256 computation of one file.
 type fileSum struct {
 	in    *sums
 	into  *string
-	alone hash.Hash // nil: hashed together with others
+	alone hash.Hash // standard hasher; nil if the file is hashed together with others
 
 	state   [8]uint32
-	n       uint64    // bytes of the file
-	pages   []*[]byte // that wait, of whole blocks
-	done    int       // bytes of the first one that are hashed
-	waiting int       // bytes that are not
+	n       uint64    // number of bytes added so far
+	pages   []*[]byte // queued pages, each a multiple of the block size
+	done    int       // bytes of the first queued page that are already hashed
+	waiting int       // queued bytes that are not yet hashed
 }
 
-// file begins a file.
+// file starts the hash of a new file.
 func (s *sums) file() *fileSum {
 	if !s.together {
 		return &fileSum{in: s, alone: sha256.New()}
 	}
-	// FIPS 180-4, 5.3.3.
+	// The initial hash value is from FIPS 180-4, section 5.3.3.
 	return &fileSum{in: s, state: [8]uint32{0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}}
 }
 
-// add takes the next page of the file, a full one, and returns a free one.
+// add takes ownership of the file's next page, which must be full, and returns an empty page.
 func (f *fileSum) add(page *[]byte) *[]byte {
 	f.n += uint64(len(*page))
 	if f.alone != nil {
@@ -78,8 +78,8 @@ func (f *fileSum) add(page *[]byte) *[]byte {
 	return pages.Get().(*[]byte)
 }
 
-// end takes the last page, which may be empty. The hash is written to into, in hexadecimal digits, by the
-// time that finish returns.
+// end takes ownership of the file's last page, which may be empty. The hexadecimal hash is stored in *into by the time
+// finish returns.
 func (f *fileSum) end(page *[]byte, into *string) {
 	f.into = into
 	f.n += uint64(len(*page))
@@ -89,7 +89,7 @@ func (f *fileSum) end(page *[]byte, into *string) {
 		f.in.recycle(page)
 		return
 	}
-	// FIPS 180-4, 5.1.1.
+	// Pad the message as in FIPS 180-4, section 5.1.1.
 	var zeros [sha256.BlockSize]byte
 	p := append(*page, 0x80)
 	p = append(p, zeros[:(2*sha256.BlockSize-8-len(p)%sha256.BlockSize)%sha256.BlockSize]...)
@@ -105,8 +105,8 @@ func (s *sums) recycle(page *[]byte) {
 	pages.Put(page)
 }
 
-// put lets a page of f wait, and hashes where too much does. Who finds somebody at it goes on, up to twice
-// the backlog.
+// put queues a page of f, and hashes queued pages if they exceed backlog. If another goroutine is already hashing, put
+// waits for it only if the queue exceeds twice the backlog.
 func (s *sums) put(f *fileSum, page *[]byte) {
 	s.mu.Lock()
 	if len(f.pages) == 0 {
@@ -126,7 +126,7 @@ func (s *sums) put(f *fileSum, page *[]byte) {
 	s.work.Unlock()
 }
 
-// finish writes the hashes of all files that ended before.
+// finish stores the hashes of all files whose end method was called before it.
 func (s *sums) finish() {
 	s.work.Lock()
 	defer s.work.Unlock()
@@ -134,7 +134,7 @@ func (s *sums) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = slices.DeleteFunc(s.ended, func(f *fileSum) bool {
-		if len(f.pages) > 0 { // ended since
+		if len(f.pages) > 0 { // the file ended after reduce returned
 			return false
 		}
 		var sum []byte
@@ -146,25 +146,25 @@ func (s *sums) finish() {
 	})
 }
 
-// reduce hashes until no more than most bytes wait. s.work is held.
-func (s *sums) reduce(most int) {
+// reduce hashes queued pages until at most limit bytes remain. The caller must hold s.work.
+func (s *sums) reduce(limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.waiting > most {
-		s.pass()
+	for s.waiting > limit {
+		s.hashPages()
 	}
 }
 
-// pass hashes as many blocks of up to eight files as all of them have in their first page. Those of which
-// most waits come first. s.mu is held, but not while it hashes.
-func (s *sums) pass() {
+// hashPages hashes the up to eight files with the most queued bytes in parallel, until the shortest of their first
+// pages is consumed. The caller must hold s.mu, which is released during the hashing.
+func (s *sums) hashPages() {
 	slices.SortFunc(s.files, func(a, b *fileSum) int { return cmp.Compare(b.waiting, a.waiting) })
 	var state [8][8]uint32
 	var at [8]*byte
 	files := slices.Clone(s.files[:min(len(s.files), len(at))])
 	n := math.MaxInt
 	for m := range at {
-		f := files[min(m, len(files)-1)] // in free lanes the last one, once more
+		f := files[min(m, len(files)-1)] // unused SIMD lanes repeat the last file
 		rest := (*f.pages[0])[f.done:]
 		n, at[m] = min(n, len(rest)), &rest[0]
 		for w, v := range f.state {

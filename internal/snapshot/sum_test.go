@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// TestSums hashes files of random lengths, some at the same time: every one has the hash that it has alone.
+// TestSums hashes files of random lengths, some concurrently. Each result must equal the standard SHA-256 of the file.
 func TestSums(t *testing.T) {
 	seed := testrun.Seed(t)
 	for _, together := range []bool{false, true} {
@@ -28,7 +28,7 @@ func TestSums(t *testing.T) {
 		for k := range files {
 			rng := rand.New(rand.NewPCG(seed, uint64(k)))
 			g.Go(func() error {
-				// Whole pages, nothing, and what ends close to a block or a page.
+				// Lengths include whole pages, zero, and values close to a block or page boundary.
 				n := max(0, rng.IntN(12)*pageBytes+rng.IntN(3)*rng.IntN(pageBytes)+rng.IntN(130)-65)
 				data := make([]byte, n)
 				_, _ = rand.NewChaCha8([32]byte{byte(k), byte(seed)}).Read(data)

@@ -13,20 +13,19 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// groupBytes is how large a piece of a table is at least, unless there is no more of it: small
-// enough that a few can be written side by side, and that a shard or a few are rewritten
-// without the others; large enough that a small job has a file per table.
+// groupBytes is the minimum size of a table's blob, except for the last one. It is small enough that several blobs can
+// be written concurrently and that a few shards can be rewritten without the others. It is large enough that a small
+// job has one file per table.
 const groupBytes = 16 << 20
 
-// batchRows returns how many rows of width floats go into one record batch: 65536, or fewer
-// where that is more than 4 MiB.
+// batchRows returns the number of rows of width floats in one record batch: 65536, or fewer if they would exceed 4 MiB.
 func batchRows(width int) int { return max(1, min(1<<16, (4<<20)/(4*width))) }
 
-// tablePlan says how one table of a part is written.
+// tablePlan describes how one table of a part is written.
 type tablePlan struct {
-	kept   []Blob   // of older snapshots, that still count
-	pieces []*piece // new blobs
-	sums   []Digest // of the rows, by position of the shard
+	kept   []Blob   // blobs of older snapshots that are still needed
+	pieces []*piece // new blobs to write
+	sums   []Digest // digest of each shard's rows, indexed by the shard's position in the part
 }
 
 // piece is one new blob of a table.
@@ -37,13 +36,13 @@ type piece struct {
 }
 
 type pieceShard struct {
-	at    int // position of the shard in the part
-	image ShardImage
-	whole bool
-	again []uint64 // the ids of rows that are written although they did not change, ascending
+	at      int // position of the shard in the part
+	image   ShardImage
+	whole   bool
+	rewrite []uint64 // sorted ids of unchanged rows that a layer merge rewrites
 }
 
-// blobs returns what a restore of the table needs, in the order of names.
+// blobs returns the blobs that a restore of the table needs, sorted by name.
 func (p *tablePlan) blobs() []Blob {
 	out := p.kept
 	for _, q := range p.pieces {
@@ -55,8 +54,8 @@ func (p *tablePlan) blobs() []Blob {
 	return out
 }
 
-// planTable decides what is written of a table, and into which blobs. again is the result of mergeLayers.
-func planTable(t TableLayout, table int, prefix string, shards []ShardImage, again map[int][]uint64) tablePlan {
+// planTable decides which rows of a table are written, and into which blobs. rewrite is the result of mergeLayers.
+func planTable(t TableLayout, table int, prefix string, shards []ShardImage, rewrite map[int][]uint64) tablePlan {
 	p := tablePlan{sums: make([]Digest, len(shards))}
 	var in []Compaction
 	var at []int
@@ -66,7 +65,7 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage, aga
 		}
 		c := Compaction{Shard: s.Shard, Base: s.Tables[table].Base}
 		if r := s.Tables[table].Rows; r != nil {
-			c.Rows, c.Changed = int64(r.Len()), int64(min(r.Len(), r.CountChanged()+len(again[s.Shard])))
+			c.Rows, c.Changed = int64(r.Len()), int64(min(r.Len(), r.CountChanged()+len(rewrite[s.Shard])))
 		}
 		in, at = append(in, c), append(at, i)
 	}
@@ -92,7 +91,7 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage, aga
 			open = &piece{table: table, blob: Blob{Name: prefix + tableBlob(table, t.Name, s.Shard), Kind: KindTable, Table: t.Name}}
 			p.pieces = append(p.pieces, open)
 		}
-		open.shards = append(open.shards, pieceShard{at[k], s, whole[k], again[s.Shard]})
+		open.shards = append(open.shards, pieceShard{at[k], s, whole[k], rewrite[s.Shard]})
 		if size += rows * row; size >= groupBytes {
 			open, size = nil, 0
 		}
@@ -103,7 +102,8 @@ func planTable(t TableLayout, table int, prefix string, shards []ShardImage, aga
 	return p
 }
 
-// KeepBlobs adds the blobs of a shard's base to those that a part keeps, and returns them.
+// KeepBlobs adds the blobs of a shard's base to kept, listing the shard in each of them, and returns the extended
+// slice.
 func KeepBlobs(kept, base []Blob, shard int) []Blob {
 	for _, b := range base {
 		i := slices.IndexFunc(kept, func(k Blob) bool { return k.Name == b.Name })
@@ -120,7 +120,7 @@ func KeepBlobs(kept, base []Blob, shard int) []Blob {
 	return kept
 }
 
-// rowsOf returns how many rows of a shard the file has, where that was noted.
+// rowsOf returns the number of a shard's rows in the file, and whether that number was recorded.
 func (b *Blob) rowsOf(shard int) (int64, bool) {
 	i, ok := slices.BinarySearch(b.Shards, shard)
 	if !ok || len(b.ShardRows) != len(b.Shards) {
@@ -129,7 +129,7 @@ func (b *Blob) rowsOf(shard int) (int64, bool) {
 	return b.ShardRows[i], true
 }
 
-// write writes the piece and what its shards' rows sum up to.
+// write writes the piece's blob, and stores the digest of each of its shards in sums.
 func (p *piece) write(ctx context.Context, to target, t TableLayout, sums []Digest, memory rowWriters) error {
 	if p.blob.Kind == KindRemoved {
 		out := newArrowBlob(ctx, to, removedSchema(t.Name), &p.blob)
@@ -151,10 +151,10 @@ func (p *piece) rows(out *arrowBlob, t TableLayout, sums []Digest, memory rowWri
 	return nil
 }
 
-// removed writes the ids of rows that are gone.
+// removed writes the ids of the deleted rows.
 func (p *piece) removed(out *arrowBlob) error {
 	for _, s := range p.shards {
-		// A row can come and go more than once between two snapshots.
+		// A row can be created and deleted several times between two snapshots, so remove duplicates.
 		ids := slices.Compact(slices.Sorted(slices.Values(s.image.Tables[p.table].Removed)))
 		for chunk := range slices.Chunk(ids, 1<<16) {
 			shard := make([]uint16, len(chunk))
@@ -169,7 +169,7 @@ func (p *piece) removed(out *arrowBlob) error {
 	return nil
 }
 
-// rowWriters are those that a part is written with: their memory serves one piece after the other.
+// rowWriters is the pool of rowWriter values for one part. Their buffers are reused from piece to piece.
 type rowWriters chan *rowWriter
 
 func newRowWriters() rowWriters {
@@ -182,15 +182,15 @@ func newRowWriters() rowWriters {
 
 // rowWriter writes rows of a table to a blob. Its memory is used again for the next shard.
 type rowWriter struct {
-	out   *arrowBlob
-	t     TableLayout
-	hash  uint64 // of the table's name
-	order []rowAt
-	spare []rowAt
-	rows  []float32
-	some  []uint32
-	buf   []byte // for rowDigest
-	cols  tableColumns
+	out        *arrowBlob
+	t          TableLayout
+	hash       uint64 // hash of the table's name
+	order      []rowAt
+	spare      []rowAt
+	rows       []float32
+	rowNumbers []uint32
+	buf        []byte // scratch buffer for rowDigest
+	cols       tableColumns
 }
 
 func (w *rowWriter) begin(out *arrowBlob, t TableLayout) {
@@ -198,19 +198,19 @@ func (w *rowWriter) begin(out *arrowBlob, t TableLayout) {
 	w.buf = slices.Grow(w.buf[:0], rowDigestBytes(t.Width()))
 }
 
-// CopyRows returns how many rows of width floats are copied from an image at a time: at most 4,096, and few
-// enough to stay in a cache. An image copies under the lock that training takes for each batch. With fewer
-// rows all writers and training queue for it, and each turn waits until the next one is awake.
+// CopyRows returns the number of rows of width floats to copy from an image at a time: at most 4,096, and few enough to
+// fit in the CPU cache. Each copy takes the lock that training takes for each batch. With smaller copies, the writers
+// and training would contend for the lock, and every handoff would wait for a goroutine to wake up.
 func CopyRows(width int) int { return max(64, min(4096, (512<<10)/(4*width))) }
 
-// shard writes the rows of one shard by ascending id, all of them or those that changed, and
-// returns the digest of all.
+// shard writes either all rows of one shard or only the changed ones, sorted by id. It returns the digest of all the
+// shard's rows.
 func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 	img := s.image.Tables[table]
 	if img.Rows == nil {
 		return img.Clean, nil
 	}
-	known := len(img.Base) > 0 // then only rows that changed are hashed
+	known := len(img.Base) > 0 // with a base, only the changed rows need to be hashed
 	if known {
 		sum = img.Clean
 	}
@@ -219,10 +219,10 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 		n = img.Rows.CountChanged()
 	}
 	w.order = slices.Grow(w.order[:0], n)
-	merges := !s.whole && len(s.again) > 0
+	merges := !s.whole && len(s.rewrite) > 0
 	for row, id := range img.Rows.List(!s.whole && !merges) {
 		if merges && !img.Rows.Changed(row) {
-			if _, again := slices.BinarySearch(s.again, id); !again {
+			if _, again := slices.BinarySearch(s.rewrite, id); !again {
 				continue
 			}
 		}
@@ -235,12 +235,12 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 	for batch := range slices.Chunk(w.order, limit) {
 		w.cols.reset(len(batch))
 		for part := range slices.Chunk(batch, copied) {
-			w.some = w.some[:0]
+			w.rowNumbers = w.rowNumbers[:0]
 			for _, o := range part {
-				w.some = append(w.some, o.row)
+				w.rowNumbers = append(w.rowNumbers, o.row)
 			}
 			w.rows = slices.Grow(w.rows[:0], len(part)*width)[:len(part)*width]
-			img.Rows.Copy(w.rows, w.some)
+			img.Rows.Copy(w.rows, w.rowNumbers)
 			for i, o := range part {
 				row := w.rows[i*width : (i+1)*width]
 				if !known || !s.whole && !merges || img.Rows.Changed(o.row) {
@@ -257,14 +257,14 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 	return sum, nil
 }
 
-// rowAt is a row of an image, or of a list, with its id.
+// rowAt pairs a row's id with its index in an image or list.
 type rowAt struct {
 	id  uint64
 	row uint32
 }
 
-// sortRows orders rows of a table by id, using spare as scratch memory, and returns both. An
-// id twice wraps tidemill.ErrInvalid.
+// sortRows sorts a table's rows by id, using spare as scratch memory, and returns both slices. If an id occurs twice,
+// the error wraps tidemill.ErrInvalid.
 func sortRows(order, spare []rowAt, table string) (sorted, scratch []rowAt, err error) {
 	order, spare = radixSort(order, spare)
 	for i := 1; i < len(order); i++ {
@@ -275,9 +275,9 @@ func sortRows(order, spare []rowAt, table string) (sorted, scratch []rowAt, err 
 	return order, spare, nil
 }
 
-// radixSort sorts a by id: by the highest three bytes in which ids differ, which leaves few that are the
-// same, and those among themselves. It returns the sorted slice and the other one, which are a and b or b
-// and a.
+// radixSort sorts a by id, using b as scratch memory. It sorts by the highest three bytes in which the ids differ, and
+// then recursively sorts the few ids that tie. It returns the sorted slice and the scratch slice, which may be a and b
+// in either order.
 func radixSort(a, b []rowAt) ([]rowAt, []rowAt) {
 	var or, and uint64 = 0, ^uint64(0)
 	sorted := true
@@ -337,7 +337,7 @@ type tableColumns struct {
 	uses    []uint32
 }
 
-// reset empties the columns and makes room for n rows.
+// reset empties the columns and reserves capacity for n rows.
 func (c *tableColumns) reset(n int) {
 	c.shard, c.id = slices.Grow(c.shard[:0], n), slices.Grow(c.id[:0], n)
 	c.weight, c.state = slices.Grow(c.weight[:0], n*c.t.Dim), slices.Grow(c.state[:0], n*c.t.State)

@@ -21,14 +21,14 @@ import (
 // Layer describes one stored layer of a table.
 type Layer struct {
 	Table   string `json:"table"`
-	Version int64  `json:"version"` // the version that wrote it
-	// Values names the packing of its weights; it is empty for float32.
+	Version int64  `json:"version"` // number of the version that wrote the layer
+	// Values is the storage format of the layer's weights; it is empty for float32.
 	Values string `json:"values,omitempty"`
-	// Blobs are of KindTable and KindRemoved. Those of one kind are in the order of their ids.
+	// Blobs lists the layer's files, of KindTable and KindRemoved. Files of the same kind are in id order.
 	Blobs []Blob `json:"blobs"`
 }
 
-// layerFileBytes bounds a file of a layer, and so the memory that reading or checking it takes.
+// layerFileBytes limits the size of a layer's file, and thus the memory needed to read or verify it.
 const layerFileBytes = 32 << 20
 
 // LayerPrefix returns the prefix of the layer files of a model. Each name continues with the number of the version that wrote the file.
@@ -37,10 +37,10 @@ func LayerPrefix(model string) string { return "models/" + model + "/layer/" }
 // key identifies the layer together with the layers below it, which are the same in every version that has it.
 func (l *Layer) key() string { return l.Blobs[0].Name + l.Blobs[0].SHA256 }
 
-// checkLayers rejects layers that the manifest's tables cannot have.
+// checkLayers rejects layers that are inconsistent with the manifest's format or tables.
 func (v *VersionManifest) checkLayers() error {
 	if len(v.Layers) > 0 && (v.Format != ThinFormat || slices.ContainsFunc(v.Blobs, func(b Blob) bool { return b.Kind == KindTable })) {
-		return fmt.Errorf("manifest is %w: it has layers, and is not thin", tidemill.ErrCorrupt)
+		return fmt.Errorf("manifest is %w: it has layers, but is not a thin version", tidemill.ErrCorrupt)
 	}
 	for _, l := range v.Layers {
 		table := slices.IndexFunc(v.Tables, func(t tidemill.TableSpec) bool { return t.Name == l.Table })
@@ -62,7 +62,8 @@ func (v *VersionManifest) checkLayers() error {
 	return nil
 }
 
-// writeLayers writes the layers of v that are not stored yet. It returns the descriptions of all its layers, and the tables that they top.
+// writeLayers writes the layers of v that are not yet stored. It returns a description of every layer, and for each the
+// sparse.Table whose top layer it is.
 func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers []Layer, tops []*sparse.Table, err error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(openFiles)
@@ -83,7 +84,8 @@ func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers 
 	return layers, tops, nil
 }
 
-// startLayer has g write the rows of a new layer. The blobs of the result are complete once g and the target's sums have finished.
+// startLayer starts goroutines in g that write a new layer. The blobs of the result are complete once g.Wait and
+// to.sums.finish have returned.
 func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to target, table int, r sparse.Rows) Layer {
 	spec := v.Tables[table].TableSpec
 	l := Layer{Table: spec.Name, Version: v.Version.Number}
@@ -94,7 +96,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to tar
 	h.Write(arrow.Uint64Traits.CastToBytes(r.IDs))
 	h.Write(arrow.Float32Traits.CastToBytes(r.Values))
 	h.Write(arrow.Uint64Traits.CastToBytes(r.Gone))
-	prefix := fmt.Sprintf("%s%s-%016x-table-%02d-%s", LayerPrefix(v.Version.Model), Number(l.Version), h.Sum64(), table, safe(spec.Name))
+	prefix := fmt.Sprintf("%s%s-%016x-table-%02d-%s", LayerPrefix(v.Version.Model), Number(l.Version), h.Sum64(), table, safeName(spec.Name))
 
 	words, rowsPerFile := r.Words(), max(1, layerFileBytes/(8+4*r.Words()))
 	rows, gone := slices.Collect(slices.Chunk(r.IDs, rowsPerFile)), slices.Collect(slices.Chunk(r.Gone, layerFileBytes/8))
@@ -169,7 +171,7 @@ func decodeGone(dst []uint64, table string, data []byte) error {
 		}
 	}
 	if n != len(dst) {
-		return fmt.Errorf("it has %d ids, and %d were written", n, len(dst))
+		return fmt.Errorf("it has %d ids, but %d were written", n, len(dst))
 	}
 	return nil
 }

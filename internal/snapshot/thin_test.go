@@ -55,7 +55,7 @@ func (j *changingJob) train(n int) {
 			continue
 		}
 		row := make([]float32, t.Width())
-		for i := range t.Dim { // few values, so that rows also return to earlier ones
+		for i := range t.Dim { // few distinct values, so that rows sometimes return to an earlier value
 			row[i] = float32(j.rng.IntN(2)) * 0.3
 		}
 		format.Nearest(t.Weight(row))
@@ -63,7 +63,7 @@ func (j *changingJob) train(n int) {
 	}
 }
 
-// commit writes the next snapshot. Now and then a shard is written whole, as after a handover.
+// commit writes the next snapshot. It occasionally writes a shard in full, as happens after a handover.
 func (j *changingJob) commit(t rapid.TB, wholeOneIn int) *Manifest {
 	var images []ShardImage
 	for shard, rows := range j.rows[0] {
@@ -117,8 +117,9 @@ func withLimits(t *testing.T, l Limits) {
 
 func sameRows(a, b *Frozen) bool { return slices.Equal(a.IDs, b.IDs) && sameBits(a.Weights, b.Weights) }
 
-// A thin version has the bits of the whole export of its snapshot: after any changes, merges of snapshot layers and of its own, and
-// restarts of the trainer, also one that leaves the files of an unfinished version behind. So has the previous version with ChangesSince.
+// A thin version is bit-identical to the full export of its snapshot. This holds after any changes, after merges of
+// snapshot layers and version layers, and after trainer restarts, even if they leave files of an unfinished version
+// behind. Applying ChangesSince to the previous version gives the same bits too.
 func TestThinVersionsEqualWholeOnes(t *testing.T) {
 	testrun.FewChecks(t, 40)
 	withLimits(t, Limits{Layers: 6, Spread: 2, Slack: 1 << 20, Merged: 1})
@@ -253,7 +254,7 @@ func TestDamagedLayerIsNamed(t *testing.T) {
 	}
 }
 
-// The cache reads only the layers that it lacks, and keeps none alive by itself.
+// The cache reads only the layers that it lacks, and does not keep unused layers in memory.
 func TestCacheSharesLayers(t *testing.T) {
 	b, m := thinVersions(t)
 	var c Cache

@@ -7,15 +7,15 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// Formats of versions. Older programs do not read the higher ones.
+// Format numbers of version manifests. Older programs reject the higher ones.
 const (
 	versionFormat = 1
-	splitFormat   = 2 // a table lies in several blobs
-	ThinFormat    = 3 // tables are layers that versions share
+	splitFormat   = 2 // a table is split across several blobs
+	ThinFormat    = 3 // tables consist of layers that are shared between versions
 )
 
-// A table of a version lies in at most splitFiles blobs, of splitBytes or more. They are written and read at the
-// same time, and, where the processor has no instructions for it, hashed together.
+// A version's table is split into at most splitFiles blobs of at least splitBytes each. The blobs are written and read
+// concurrently. On a CPU without SHA instructions they are also hashed together.
 const (
 	splitFiles = 8
 	splitBytes = 4 << 20
@@ -27,31 +27,34 @@ type VersionFiles struct {
 	Spec    tidemill.Spec
 	// SchemaIPC is the topic's Arrow schema, an IPC stream without batches.
 	SchemaIPC  []byte
-	Tables     []Frozen       // in layout order
-	Tensors    []FrozenTensor // in layout order
-	Transforms []byte         // state of the feature transforms; empty when they learn nothing
+	Tables     []Frozen       // sparse tables, in layout order
+	Tensors    []FrozenTensor // dense tensors, in layout order
+	Transforms []byte         // state of the feature transforms; empty if they have no learned state
 	Probes     Probes
-	// Graph is the graph file that Spec names, if it names one. The store has it under its own name;
-	// WriteVersion does not write it.
+	// Graph holds the graph file that Spec refers to, if any. That file is stored separately, so WriteVersion does not
+	// write it.
 	Graph []byte
-	// Over is the number of an earlier version that replicas are likely to have, or 0: WriteVersion writes too what differs from it.
+	// Over is the number of an earlier version that replicas probably have in memory, or 0. WriteVersion also writes a
+	// delta from that version.
 	Over int64
-	// Beside is how the version was read, and is to be worked with; see ReadVersionBeside.
+	// Beside holds the memory pool and pause function with which the version was read. Later work on the version should
+	// use them too. See ReadVersionBeside.
 	Beside *Beside
 	// Thin makes WriteVersion store the tables as layers. All their rows are then in Frozen.Stack.
 	Thin bool
 
-	stored map[*sparse.Table]Layer // the layers that the store has already
+	stored map[*sparse.Table]Layer // layers that are already in the store
 }
 
 // Frozen is a sparse table of a version.
 type Frozen struct {
 	tidemill.TableSpec
-	IDs     []uint64  // ascending once read; WriteVersion takes any order
-	Weights []float32 // [len(IDs) × Dim]
+	IDs     []uint64  // row ids; sorted after reading, but WriteVersion accepts any order
+	Weights []float32 // weights, with shape [len(IDs) × Dim]
 
-	// Of what lies over another version, and never stored: ids of that one whose rows went, ascending, and how many rows each shard has,
-	// where the table has a bound.
+	// Gone and Held are set only if the table is an update on top of another version, and are never stored. Gone lists
+	// the ids deleted from that version, in ascending order. Held is the row count of each shard, if the table has a
+	// size limit.
 	Gone []uint64
 	Held []int64
 
@@ -64,7 +67,7 @@ func (t *Frozen) Rows() sparse.Rows {
 	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
 }
 
-// Flat returns v with all rows in IDs and Weights. It is not thin.
+// Flat returns a copy of v that is not thin, with all rows in IDs and Weights.
 func (v *VersionFiles) Flat() *VersionFiles {
 	flat := *v
 	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
@@ -80,17 +83,17 @@ func (v *VersionFiles) Flat() *VersionFiles {
 // FrozenTensor is a dense tensor of a version.
 type FrozenTensor struct {
 	tidemill.TensorSpec
-	Values []float32 // [Len()]
+	Values []float32 // all Len() values of the tensor
 }
 
-// Probes are rows with the predictions that the version gave when it was made: whoever loads
-// it must get the same ones. Both may be empty.
+// Probes holds sample rows and the predictions that the version made for them when it was created. A process that loads
+// the version must reproduce these predictions. Both fields may be empty.
 type Probes struct {
 	Rows     []byte    // Arrow IPC stream of the topic's columns
-	Expected []float32 // [rows × outputs]
+	Expected []float32 // predictions, with shape [rows × outputs]
 }
 
-// VersionManifest is the record that makes a version exist.
+// VersionManifest is the record that commits a version: the version exists once its manifest does.
 type VersionManifest struct {
 	Format  int                   `json:"format"`
 	Version tidemill.Version      `json:"version"`
@@ -98,7 +101,7 @@ type VersionManifest struct {
 	Tables  []tidemill.TableSpec  `json:"tables"`
 	Tensors []tidemill.TensorSpec `json:"tensors"`
 	Blobs   []Blob                `json:"blobs"`
-	Delta   *Delta                `json:"delta,omitempty"` // nil: none
+	Delta   *Delta                `json:"delta,omitempty"` // nil if the version has no delta
 	// Layers hold the tables of a thin version, by table and oldest first.
 	Layers []Layer `json:"layers,omitempty"`
 }
@@ -112,10 +115,10 @@ func (v *VersionManifest) Files() []Blob {
 	return append(files, v.Blobs...)
 }
 
-// Weights returns how many bytes the version's parameters have.
+// Weights returns the stored size of the version's parameters, in bytes.
 func (v *VersionManifest) Weights() int64 { return v.bytesOf(KindTable, KindRemoved, KindDense) }
 
-// TableBytes returns how many bytes the version's tables have.
+// TableBytes returns the stored size of the version's tables, in bytes.
 func (v *VersionManifest) TableBytes() int64 { return v.bytesOf(KindTable, KindRemoved) }
 
 func (v *VersionManifest) bytesOf(kinds ...string) (sum int64) {
@@ -144,7 +147,7 @@ func (v *VersionManifest) Written() (sum int64) {
 	return sum
 }
 
-// layout returns what v is made of, for checks.
+// layout returns the version's tables and tensors as a Layout, for validation.
 func (v *VersionManifest) layout() Layout {
 	var l Layout
 	for _, t := range v.Tables {

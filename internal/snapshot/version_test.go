@@ -21,7 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// testVersion is a small version with something of every kind in it.
+// testVersion returns a small version that contains every kind of data.
 func testVersion(number int64) *VersionFiles {
 	return &VersionFiles{
 		Version:   tidemill.Version{Model: "model", Number: number, Job: "job", Cut: tidemill.Cut{1, 2}, Created: time.Date(2024, 1, 2, 3, 4, 5, 6, time.UTC)},
@@ -74,7 +74,7 @@ func TestVersionRoundTrip(t *testing.T) {
 	})
 }
 
-// dumpVersion writes v out with the bits of every value.
+// dumpVersion formats v with the exact bits of every value.
 func dumpVersion(v *VersionFiles) string {
 	bits := func(v []float32) (out []uint32) {
 		for _, x := range v {
@@ -92,7 +92,7 @@ func dumpVersion(v *VersionFiles) string {
 	return s
 }
 
-// TestVersionOrder: rows in any order give the same bytes, and come back by id.
+// TestVersionOrder checks that rows in any order give the same bytes, and are read back sorted by id.
 func TestVersionOrder(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -291,7 +291,7 @@ func TestExportRefuses(t *testing.T) {
 }
 
 func TestCatchUp(t *testing.T) {
-	// Step by step: avg ← decay·avg + (1−decay)·w, age times.
+	// The expected value applies avg ← decay·avg + (1−decay)·w once per example, age times.
 	const decay, age = 0.9, 37
 	avg, w := []float32{3, -1, 0}, []float32{1, 1, 0}
 	want := []float64{3, -1, 0}
@@ -313,7 +313,7 @@ func TestCatchUp(t *testing.T) {
 	}
 }
 
-// A large table lies in several blobs, whose ids must follow one another.
+// A large table is split across several blobs, whose id ranges must be in ascending order.
 func TestVersionWithLargeTable(t *testing.T) {
 	const rows = 3*splitBytes/(8+4) + 5
 	r := rand.New(rand.NewPCG(7, 7))
@@ -353,8 +353,8 @@ func TestVersionWithLargeTable(t *testing.T) {
 	}
 }
 
-// BenchmarkVersion makes a version of a snapshot of a million rows in a directory, writes it, and reads it back as
-// serving does: the three steps between a snapshot and its decision.
+// BenchmarkVersion exports a version from a snapshot of a million rows in a directory, writes it, and reads it back as
+// serving does. These are the three steps between a snapshot and the gate's decision.
 func BenchmarkVersion(b *testing.B) {
 	const n, dim, shards = 1_000_000, 17, 32
 	s := state{v: shards, layout: Layout{Tables: []TableLayout{{TableSpec: tidemill.TableSpec{Name: "t", Dim: dim}, State: dim}}},
@@ -375,7 +375,7 @@ func BenchmarkVersion(b *testing.B) {
 	number := int64(0)
 	for b.Loop() {
 		number++
-		debug.FreeOSMemory() // as a trainer has it, which makes a version now and then
+		debug.FreeOSMemory() // start without spare heap, like a trainer that rarely creates a version
 		began := time.Now()
 		v, err := Export(ctx, bucket, m)
 		must(b, err)

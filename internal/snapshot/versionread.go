@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// VersionBlobs returns the files of a version, with their checksums as its record says them.
+// VersionBlobs returns the files that a version's manifest lists, with their checksums.
 func VersionBlobs(ctx context.Context, b *blob.Bucket, model string, version int64) ([]Blob, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
@@ -25,8 +25,9 @@ func ReadBlob(ctx context.Context, b *blob.Bucket, info Blob) ([]byte, error) {
 	return fetch(ctx, b, info)
 }
 
-// ReadVersion loads a version and verifies every byte of it. The layers of a thin one are merged. tidemill.ErrNotFound means that
-// it does not exist, tidemill.ErrCorrupt names the blob that is missing or damaged.
+// ReadVersion loads a version and verifies all its bytes. It merges the layers of a thin version. It returns
+// tidemill.ErrNotFound if the version does not exist, and tidemill.ErrCorrupt, with the blob's name, if a blob is
+// missing or damaged.
 func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
@@ -35,7 +36,8 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 	return ReadVersionBeside(ctx, b, m, nil)
 }
 
-// ReadVersionBeside is ReadVersion of a manifest, beside other work. The files are to be used until how is freed, and no longer.
+// ReadVersionBeside is like ReadVersion, but takes a manifest and loads in the background as configured by how. The
+// result must not be used after how.Free.
 func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
 		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
@@ -48,7 +50,7 @@ func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, 
 	return v, retiredOr(ctx, b, m, err)
 }
 
-// ReadVersionManifest returns the record of a version; tidemill.ErrNotFound: there is none.
+// ReadVersionManifest returns a version's manifest, or tidemill.ErrNotFound if the version does not exist.
 func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionManifest, error) {
 	dir, err := VersionPrefix(model, version)
 	if err != nil {
@@ -67,7 +69,7 @@ func ReadVersionManifest(ctx context.Context, b *blob.Bucket, model string, vers
 		return nil, fmt.Errorf("blob %s: %w", name, err)
 	}
 	if m.Version.Model != model || m.Version.Number != version {
-		return nil, Corrupt(name, "it says that it is version %d of %q", m.Version.Number, Clip(m.Version.Model))
+		return nil, Corrupt(name, "it contains version %d of model %q", m.Version.Number, Clip(m.Version.Model))
 	}
 	return m, nil
 }
@@ -79,7 +81,7 @@ func decodeVersion(record []byte) (*VersionManifest, error) {
 		return nil, err
 	}
 	if m.Format < versionFormat || m.Format > ThinFormat {
-		return nil, tidemill.Invalid("version has format %d, and this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, ThinFormat)
+		return nil, tidemill.Invalid("version has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", m.Format, ThinFormat)
 	}
 	if err := m.layout().Validate(); err != nil {
 		return nil, fmt.Errorf("manifest is %w: %v", tidemill.ErrCorrupt, err)
@@ -90,7 +92,7 @@ func decodeVersion(record []byte) (*VersionManifest, error) {
 		}
 	}
 	for _, info := range m.Blobs {
-		// Every row has at least 4 bytes: what is allocated for them is bounded by what is stored.
+		// Every row takes at least 4 bytes, so this check limits the allocation for rows by the stored size.
 		if info.Bytes < 0 || info.Rows < 0 || info.Rows > info.Bytes/4 {
 			return nil, fmt.Errorf("manifest is %w: %d rows in %d bytes", tidemill.ErrCorrupt, info.Rows, info.Bytes)
 		}
@@ -101,10 +103,12 @@ func decodeVersion(record []byte) (*VersionManifest, error) {
 	return m, nil
 }
 
-// RetiredName is the name, beside a version's manifest, of the record that its files are going, or gone.
+// RetiredName is the name of the record, next to a version's manifest, that marks the version's files as deleted or
+// being deleted.
 const RetiredName = "retired.json"
 
-// CheckNotRetired says of a version whose files are gone, or going, that it is retired: tidemill.ErrNotFound.
+// CheckNotRetired returns an error that wraps tidemill.ErrNotFound if the version is retired, which means that its
+// files are deleted or being deleted.
 func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64) error {
 	dir, err := VersionPrefix(model, n)
 	if err != nil {
@@ -112,7 +116,7 @@ func CheckNotRetired(ctx context.Context, b *blob.Bucket, model string, n int64)
 	}
 	retired, err := b.Exists(ctx, dir+RetiredName)
 	if err == nil && retired {
-		return fmt.Errorf("version %d of model %s is retired: its record and its decisions are kept, its files are not: %w", n, model, tidemill.ErrNotFound)
+		return fmt.Errorf("version %d of model %s is retired: its files were deleted, and only its record and decisions are kept: %w", n, model, tidemill.ErrNotFound)
 	}
 	return StoreError("look for", dir+RetiredName, err)
 }
@@ -126,7 +130,7 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	for i, t := range m.Tensors {
 		v.Tensors[i].TensorSpec = t
 	}
-	begin, err := v.room(m.Blobs)
+	begin, err := v.allocate(m.Blobs)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +140,7 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	for i, at := range begin {
 		if info := m.Blobs[i]; at > 0 {
 			if ids := v.Tables[v.table(info.Table)].IDs; ids[at-1] >= ids[at] {
-				return nil, Corrupt(info.Name, "its ids do not follow those of the blob before")
+				return nil, Corrupt(info.Name, "its ids do not follow those of the previous blob")
 			}
 		}
 	}
@@ -148,8 +152,8 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 	return v, v.readGraph(ctx, b)
 }
 
-// eachBlob verifies each blob and calls decode with its position and bytes. An error of decode means that the blob is corrupt. The blobs
-// are read several at a time, or one after the other if how pauses.
+// eachBlob verifies each blob and calls decode with its index and bytes. An error from decode is reported as corruption
+// of the blob. Blobs are read concurrently, or one at a time if how has a Pause function.
 func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
 	use := func(i int, data []byte) error {
 		if err := decode(i, data); err != nil {
@@ -159,7 +163,7 @@ func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, de
 	}
 	if how != nil && how.Pause != nil {
 		for i, info := range blobs {
-			if err := how.with(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
+			if err := how.withBlob(ctx, b, info, func(data []byte) error { return use(i, data) }); err != nil {
 				return err
 			}
 		}

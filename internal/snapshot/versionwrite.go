@@ -16,10 +16,10 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// content names the blobs of v: an XXH3 hash of all that goes into them. A version that was
-// begun and never finished leaves blobs behind; another one that gets its number has other
-// names, and the same one tried again finds its own.
-func (v *VersionFiles) content() string {
+// contentHash returns the name prefix for v's blobs, an XXH3 hash of their contents. An unfinished version leaves blobs
+// behind. A different version with the same number then uses different names, while a retry of the same version finds
+// its own blobs.
+func (v *VersionFiles) contentHash() string {
 	h := xxh3.New()
 	var buf [4096]byte
 	sized := func(n int) {
@@ -56,7 +56,7 @@ func (v *VersionFiles) content() string {
 	return fmt.Sprintf("%016x-", h.Sum64())
 }
 
-// check reports what makes v impossible.
+// check returns an error if the layout is invalid or the sizes of v's tables and tensors do not match it.
 func (v *VersionFiles) check(l Layout) error {
 	if err := l.Validate(); err != nil {
 		return err
@@ -68,20 +68,21 @@ func (v *VersionFiles) check(l Layout) error {
 	}
 	for _, t := range v.Tensors {
 		if len(t.Values) != t.Len() {
-			return tidemill.Invalid("tensor %q has %d values", "its shape wants another number", t.Name, len(t.Values))
+			return tidemill.Invalid("tensor %q has %d values", "give as many values as its shape requires", t.Name, len(t.Values))
 		}
 	}
 	return nil
 }
 
-// WriteVersion stores v as models/MODEL/version/NNNNNNNNN, its manifest last: until that is
-// there the version does not exist. A number that is taken wraps tidemill.ErrExists; an
-// impossible v tidemill.ErrInvalid. It can be repeated after a failure. A thin v remembers its layers afterwards, for ExportThin.
+// WriteVersion stores v under models/MODEL/version/NNNNNNNNN. It writes the manifest last, and the version does not
+// exist before that. The error wraps tidemill.ErrExists if the number is in use, and tidemill.ErrInvalid if v is
+// invalid. A failed call can be retried. For a thin version, WriteVersion notes the stored layers in v, for ExportThin.
 func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(*Layer, *sparse.Table) {})
 }
 
-// writeVersion is WriteVersion. It calls stored with each layer of a thin version before it writes the manifest.
+// writeVersion implements WriteVersion. It calls stored with each layer of a thin version before it writes the
+// manifest.
 func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
 	if !v.Thin {
 		v = v.Flat()
@@ -101,7 +102,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	if err := v.check(m.layout()); err != nil {
 		return err
 	}
-	prefix := dir + v.content()
+	prefix := dir + v.contentHash()
 
 	type piece struct {
 		Frozen
@@ -137,7 +138,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 		for i, top := range tops {
 			stored(&m.Layers[i], top)
 		}
-	} else if changed, err := v.changes(ctx, b, tables); err == nil { // else the version is whole all the same
+	} else if changed, err := v.changes(ctx, b, tables); err == nil { // after an error the version is written without a delta
 		m.Delta = &Delta{Base: v.Over}
 		for i, t := range changed {
 			if len(t.IDs) > 0 {
@@ -145,7 +146,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 			}
 		}
 	}
-	// One slot per blob keeps their order.
+	// Each blob has its own result slot, so that their order is deterministic.
 	blobs := make([]Blob, len(pieces)+5)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(openFiles)
@@ -209,7 +210,7 @@ func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored f
 	return nil
 }
 
-// Ascending returns t with its rows by ascending id; an id twice is an error.
+// Ascending returns t with its rows sorted by id. A duplicate id is an error.
 func (t Frozen) Ascending() (Frozen, error) {
 	for i := 1; i < len(t.IDs); i++ {
 		if t.IDs[i] <= t.IDs[i-1] {

@@ -2,5 +2,5 @@
 
 package cloudblob
 
-// kinds are none in a program without the libraries.
+// kinds returns nil, because this build has no cloud client libraries.
 func kinds() map[string]kind { return nil }

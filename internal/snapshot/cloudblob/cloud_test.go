@@ -38,11 +38,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/storetest"
 )
 
-// Servers to test with, each "http://HOST:PORT": moto's for S3, fake-gcs-server for Google's. `.ci/run stores` starts them.
+// These environment variables hold the addresses of the test servers, as "http://HOST:PORT": moto for S3 and
+// fake-gcs-server for Google Cloud Storage. `.ci/run stores` starts them.
 const (
 	s3Server = "TIDEMILL_TEST_S3"
 	gsServer = "TIDEMILL_TEST_GS"
-	// treeServer is 1 if the server keeps a tree of folders; see storetest.Options.
+	// treeServer is the variable to set to 1 if the S3 server stores real folders; see storetest.Options.Tree.
 	treeServer = "TIDEMILL_TEST_S3_TREE"
 )
 
@@ -126,7 +127,7 @@ func open(t *testing.T, u *url.URL) *blob.Bucket {
 	return b
 }
 
-// Both services do what snapshots need.
+// Both services pass the store conformance suite.
 func TestStore(t *testing.T) {
 	each(t, func(t *testing.T, scheme, server string) {
 		storetest.Run(t, storetest.Options{AnyName: true, NothingAtEnd: true, Tree: os.Getenv(treeServer) == "1"}, func(t *testing.T) *blob.Bucket {
@@ -135,18 +136,18 @@ func TestStore(t *testing.T) {
 	})
 }
 
-// Requests that fail for a while, answers that are lost and throttling are tried again; nothing is written twice or lost.
+// Temporary failures, lost responses and throttling are retried, and no blob is written twice or lost.
 func TestFaults(t *testing.T) {
 	each(t, func(t *testing.T, scheme, server string) {
 		var n atomic.Int64
 		b := open(t, bucketOf(t, scheme, server, func(next http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				switch n.Add(1) % 5 {
-				case 1: // refused before anything was done
+				case 1: // reject the request without executing it
 					_, _ = io.Copy(io.Discard, r.Body)
 					w.Header().Set("Retry-After", "0")
 					w.WriteHeader(http.StatusServiceUnavailable)
-				case 3: // done, and the answer is lost
+				case 3: // execute the request, but lose the response
 					next.ServeHTTP(httptest.NewRecorder(), r)
 					w.WriteHeader(http.StatusServiceUnavailable)
 				default:
@@ -158,7 +159,7 @@ func TestFaults(t *testing.T) {
 		only := &blob.WriterOptions{ContentType: "application/octet-stream", IfNotExist: true}
 		for i := range 12 {
 			name, text := fmt.Sprintf("n/%d", i), fmt.Appendf(nil, "blob %d", i)
-			// Who finds the name taken reads who took it, as every writer of records does.
+			// If the write reports an existing blob, read it to see whose it is, as every writer of records does.
 			err := b.WriteAll(t.Context(), name, text, only)
 			got, rerr := b.ReadAll(t.Context(), name)
 			if rerr != nil || !bytes.Equal(got, text) {
@@ -168,10 +169,10 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// refuser is a proxy that answers as a service does which refuses somebody, from when it is told to.
+// refuser is a proxy that, once code is set, denies every request as the real service would.
 type refuser struct {
 	scheme string
-	code   atomic.Pointer[string] // S3's; nil: it passes requests on
+	code   atomic.Pointer[string] // S3 error code to return; nil forwards requests
 }
 
 func (r *refuser) proxy(next http.Handler) http.Handler {
@@ -196,7 +197,7 @@ func (r *refuser) proxy(next http.Handler) http.Handler {
 	})
 }
 
-// Who loses the rights to a store does not take it for an empty one.
+// A client that loses its permissions gets an error instead of seeing an empty store.
 func TestRightsAreLost(t *testing.T) {
 	each(t, func(t *testing.T, scheme, server string) {
 		r := &refuser{scheme: scheme}
@@ -218,7 +219,7 @@ func TestRightsAreLost(t *testing.T) {
 	})
 }
 
-// What a service refuses somebody for is said, with what to do.
+// When a service denies access, the error gives the reason and a remedy.
 func TestWhyRefused(t *testing.T) {
 	each(t, func(t *testing.T, scheme, server string) {
 		codes := map[string]string{
@@ -238,7 +239,7 @@ func TestWhyRefused(t *testing.T) {
 	})
 }
 
-// A service whose certificate has expired is not asked again and again, and the error says what to replace.
+// A request to a service with an expired certificate is not retried, and the error advises replacing the certificate.
 func TestExpiredCertificate(t *testing.T) {
 	credentials(t)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -286,13 +287,13 @@ func TestExpiredCertificate(t *testing.T) {
 	}
 }
 
-// What is wrong is said in a sentence with what to do, and in time.
+// Opening an unusable store fails promptly, with an error that states the problem and a remedy.
 func TestRefused(t *testing.T) {
 	credentials(t)
 	each(t, func(t *testing.T, scheme, server string) {
 		u := bucketOf(t, scheme, server, nil)
 		u.Host = "nobody-made-this"
-		if _, err := Open(t.Context(), u); !errors.Is(err, tidemill.ErrNotFound) || !strings.Contains(err.Error(), "is not there") {
+		if _, err := Open(t.Context(), u); !errors.Is(err, tidemill.ErrNotFound) || !strings.Contains(err.Error(), "does not exist") {
 			t.Errorf("a bucket that is not there: %v", err)
 		}
 		// A service that ignores the condition would let two trainers commit the same number.
@@ -335,8 +336,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// AWS_ENDPOINT_URL names a server as endpoint= does: no region is asked for, the bucket is part of the path, and uploads have no checksums that
-// look-alikes of S3 refuse.
+// AWS_ENDPOINT_URL has the same effect as endpoint=. No region is required, the bucket is part of the path, and uploads
+// omit the checksums that S3-compatible servers reject.
 func TestEndpointFromTheEnvironment(t *testing.T) {
 	credentials(t)
 	for _, k := range []string{"AWS_REGION", "AWS_DEFAULT_REGION"} {

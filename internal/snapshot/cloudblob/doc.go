@@ -1,4 +1,4 @@
-// Package cloudblob opens stores that many processes reach by themselves: S3 and what speaks its protocol, and Google
-// Cloud Storage. The libraries behind them are large, so a program has them only when it is built with the tag cloud, as
-// releases are.
+// Package cloudblob opens object stores that each process accesses directly: S3, S3-compatible services and Google
+// Cloud Storage. Their client libraries are large, so they are included only in builds with the tag cloud, such as
+// releases.
 package cloudblob

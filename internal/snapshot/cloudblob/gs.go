@@ -22,22 +22,22 @@ import (
 )
 
 func openGS(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, error) {
-	// A server in place of Google's has no accounts.
+	// A custom endpoint, such as an emulator, is used without credentials.
 	hc, opts := &http.Client{Transport: http.DefaultTransport}, []option.ClientOption{storage.WithJSONReads()}
 	if e := q.Get("endpoint"); e != "" {
 		opts = append(opts, option.WithEndpoint(e+"/storage/v1/"))
 	} else {
 		var err error
 		if hc, _, err = transport.NewClient(ctx, option.WithScopes(storage.ScopeReadWrite)); err != nil {
-			return nil, tidemill.Invalid("Google's credentials cannot be used: %v", "see GOOGLE_APPLICATION_CREDENTIALS, or gcloud auth application-default login", err)
+			return nil, tidemill.Invalid("Google's credentials cannot be used: %v", "check GOOGLE_APPLICATION_CREDENTIALS, or run gcloud auth application-default login", err)
 		}
 	}
-	hc.Transport = refusals{hc.Transport}
+	hc.Transport = forbiddenAsUnauthorized{hc.Transport}
 	client, err := storage.NewClient(ctx, append(opts, option.WithHTTPClient(hc))...)
 	if err != nil {
-		return nil, tidemill.Invalid("the client of Google's storage cannot be used: %v", "see the URL of --store", err)
+		return nil, tidemill.Invalid("cannot create the Google Cloud Storage client: %v", "check the URL given to --store", err)
 	}
-	// Every write here is create-only or of the same bytes, so all may be tried again.
+	// Every write is create-only or repeats the same bytes, so all requests are safe to retry.
 	client.SetRetry(storage.WithPolicy(storage.RetryAlways))
 	b, err := gcsblob.OpenBucket(ctx, nil, bucket, &gcsblob.Options{Client: client})
 	if err != nil {
@@ -47,12 +47,12 @@ func openGS(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 	return b, nil
 }
 
-// refusals gives the answer "forbidden" another number. The driver takes it for "not found", and a store that a node has
-// lost its rights to would be an empty one: jobs would begin anew.
-type refusals struct{ http.RoundTripper }
+// forbiddenAsUnauthorized is a transport that rewrites HTTP status 403 to 401. The gcsblob driver treats 403 as "not
+// found". A node that lost its permissions would then see an empty store and restart its jobs from scratch.
+type forbiddenAsUnauthorized struct{ http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
-func (r refusals) RoundTrip(req *http.Request) (*http.Response, error) {
+func (r forbiddenAsUnauthorized) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := r.RoundTripper.RoundTrip(req)
 	if err != nil || resp.StatusCode != http.StatusForbidden {
 		return resp, err
@@ -63,13 +63,13 @@ func (r refusals) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The text of the answer has the number too, and counts where it is JSON.
-	var said struct {
+	// A JSON error body repeats the status code, and the client library prefers that one.
+	var reply struct {
 		Error map[string]any `json:"error"`
 	}
-	if json.Unmarshal(body, &said) == nil && said.Error != nil {
-		said.Error["code"] = http.StatusUnauthorized
-		if changed, err := json.Marshal(said); err == nil {
+	if json.Unmarshal(body, &reply) == nil && reply.Error != nil {
+		reply.Error["code"] = http.StatusUnauthorized
+		if changed, err := json.Marshal(reply); err == nil {
 			body = changed
 		}
 	}
@@ -77,7 +77,7 @@ func (r refusals) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-func whyGS(err error, access Access) string {
+func explainGS(err error, access Access) string {
 	if api := (*googleapi.Error)(nil); errors.As(err, &api) && api.Code == http.StatusUnauthorized {
 		return "the service refuses this node's credentials; they need to " + access.rights() + " in this bucket"
 	}

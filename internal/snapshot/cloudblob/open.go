@@ -19,27 +19,27 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kind opens the bucket of a URL whose options it knows.
+// kind describes one cloud service: the URL options that it accepts, and how to open a bucket.
 type kind struct {
 	options []string
 	open    func(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, error)
-	// why says more of a service's own errors, where it can; else "".
-	why func(error, Access) string
-	// tries reports whether uploads in parts have to be tried too; nil: never.
-	tries func(*blob.Bucket) bool
+	// explain returns an explanation of a service-specific error, or "" if it has none.
+	explain func(error, Access) string
+	// probesMultipart reports whether the probe must also test a multipart upload. If it is nil, the probe never does.
+	probesMultipart func(*blob.Bucket) bool
 }
 
-// Access is what a caller needs to do with a bucket.
+// Access is the level of permission that a caller needs on a bucket.
 type Access int
 
 // Kinds of Access.
 const (
-	FullAccess   Access = iota // read, write, list and delete
-	AppendAccess               // read, write and list
-	ReadAccess                 // read and list
+	FullAccess   Access = iota // permission to read, write, list and delete
+	AppendAccess               // permission to read, write and list
+	ReadAccess                 // permission to read and list
 )
 
-// rights names the permissions that a needs.
+// rights returns the permissions of this access level, for error messages.
 func (a Access) rights() string {
 	switch a {
 	case AppendAccess:
@@ -50,24 +50,24 @@ func (a Access) rights() string {
 	return "read, write, list and delete"
 }
 
-// Schemes are those that Open takes, whether this program has them or not.
+// Schemes returns the URL schemes of cloud stores, even if this build does not support them.
 func Schemes() []string { return []string{"s3", "gs"} }
 
-// Open opens s3://BUCKET/PREFIX?region=…&endpoint=… or gs://BUCKET/PREFIX, and makes sure that it can hold a store: that
-// it is there, may be read and written, and refuses to create what exists. Credentials are found as the service's own
-// tools find them. The error says what is wrong and what to do, and holds no secret of the URL.
+// Open opens s3://BUCKET/PREFIX?region=…&endpoint=… or gs://BUCKET/PREFIX. It verifies that the bucket exists, is
+// readable and writable, and rejects a create-only write of an existing blob. Credentials are located in the same way
+// as by the service's own tools. An error includes a remedy and never contains secrets from the URL.
 func Open(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	return OpenFor(ctx, u, FullAccess)
 }
 
-// OpenFor is Open for a caller that needs only some permissions. It tries no others.
+// OpenFor is like Open, but tests only the permissions that access requires.
 func OpenFor(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error) {
 	k, ok := kinds()[u.Scheme]
 	if !ok {
-		return nil, tidemill.Invalid("this program was built without %s stores", "take a release, or build with go build -tags cloud ./cmd/tidemill", u.Scheme)
+		return nil, tidemill.Invalid("this program was built without %s stores", "use a release binary, or build with go build -tags cloud ./cmd/tidemill", u.Scheme)
 	}
 	if u.User != nil || u.Fragment != "" {
-		return nil, tidemill.Invalid("the URL of a %s store takes no user and no fragment", "credentials are found as the service's own tools find them", u.Scheme)
+		return nil, tidemill.Invalid("the URL of a %s store takes no user and no fragment", "configure credentials as you would for the service's own tools", u.Scheme)
 	}
 	if u.Host == "" || u.Port() != "" {
 		return nil, tidemill.Invalid("the store's URL names no bucket", "give "+u.Scheme+"://BUCKET/PREFIX")
@@ -78,14 +78,14 @@ func OpenFor(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, erro
 	}
 	for _, name := range slices.Sorted(maps.Keys(q)) {
 		if !slices.Contains(k.options, name) {
-			return nil, tidemill.Invalid("a %s store has no option %.40q", "it has "+strings.Join(k.options, ", "), u.Scheme, name)
+			return nil, tidemill.Invalid("a %s store has no option %.40q", "its options are "+strings.Join(k.options, ", "), u.Scheme, name)
 		}
 	}
 	b, err := k.open(ctx, u.Host, q)
 	if err != nil {
 		return nil, err
 	}
-	parts := k.tries != nil && k.tries(b)
+	parts := k.probesMultipart != nil && k.probesMultipart(b)
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		b = blob.PrefixedBucket(b, prefix+"/")
 	}
@@ -96,18 +96,20 @@ func OpenFor(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, erro
 	return b, nil
 }
 
-// errReplaced says that a store has written over a blob that it was asked to create.
-var errReplaced = errors.New("replaced a blob that it was asked to create")
+// errReplaced reports that a store overwrote an existing blob in a create-only write.
+var errReplaced = errors.New("replaced a blob in a create-only write")
 
-// errAltered says that a store returns other bytes than were written: some servers keep the framing of uploads that they do not know.
-var errAltered = errors.New("returns other bytes than were written")
+// errAltered reports that a store returned different bytes than were written. Some servers store the chunk framing of
+// an upload encoding that they do not support.
+var errAltered = errors.New("returns different bytes than were written")
 
-// probe makes sure that b can be written, read, listed and emptied, and that of two who create a blob the second is
-// refused: commits depend on it, and some servers that speak S3's protocol ignore it. With parts it tries that for an upload in parts too,
-// as files above 8 MiB are written: the condition is another request's then.
+// probe verifies that blobs in b can be written, read, listed and deleted, and that a second create-only write of a
+// blob fails. Commits depend on that, and some S3-compatible servers ignore the condition. If parts is set, probe
+// repeats the test with a multipart upload, as used for files above 8 MiB, because a different request then carries the
+// condition.
 //
-// With FullAccess nothing of it stays. With AppendAccess its blobs stay, under fixed names so that they do not accumulate. With
-// ReadAccess it only lists the bucket.
+// With FullAccess the probe deletes its blobs. With AppendAccess they remain, under fixed names so that they do not
+// accumulate. With ReadAccess it only lists the bucket.
 func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -118,23 +120,24 @@ func probe(ctx context.Context, b *blob.Bucket, parts bool, access Access) error
 		return nil
 	}
 	content := []byte("whether this store refuses to create what exists")
-	err := tryOut(ctx, b, access, content, &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true})
+	err := probeWrite(ctx, b, access, content, &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true})
 	if err == nil && parts {
-		err = tryOut(ctx, b, access, bytes.Repeat(content, leastPart/len(content)+2), &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true, BufferSize: leastPart})
+		err = probeWrite(ctx, b, access, bytes.Repeat(content, minPartBytes/len(content)+2), &blob.WriterOptions{ContentType: "text/plain", IfNotExist: true, BufferSize: minPartBytes})
 	}
 	return err
 }
 
-// leastPart is the size of S3's smallest part of an upload.
-const leastPart = 5 << 20
+// minPartBytes is the minimum part size of an S3 multipart upload.
+const minPartBytes = 5 << 20
 
-func tryOut(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
+func probeWrite(ctx context.Context, b *blob.Bucket, access Access, content []byte, opts *blob.WriterOptions) error {
 	name := "probe/" + rand.Text()
 	if access == AppendAccess {
 		name = fmt.Sprintf("probe/%d-bytes", len(content))
 	}
 	create := func() error { return b.WriteAll(ctx, name, content, opts) }
-	if err := create(); err != nil && gcerrors.Code(err) != gcerrors.FailedPrecondition { // a try before may have arrived
+	// an earlier attempt may already have created the blob
+	if err := create(); err != nil && gcerrors.Code(err) != gcerrors.FailedPrecondition {
 		return fmt.Errorf("write: %w", err)
 	}
 	switch err := create(); {
@@ -163,33 +166,33 @@ func tryOut(ctx context.Context, b *blob.Bucket, access Access, content []byte, 
 	return nil
 }
 
-// explain says what err of a first look means for who gave the URL.
+// explain converts an error from probe into a message with a remedy for the user.
 func explain(u *url.URL, k kind, access Access, err error) error {
 	where := u.Scheme + "://" + u.Host
 	if errors.Is(err, errReplaced) {
-		return tidemill.Invalid("the service behind %s %w", "it has to know conditional writes (If-None-Match: *); newer versions of most servers do", where, err)
+		return tidemill.Invalid("the service behind %s %w", "it must support conditional writes (If-None-Match: *); recent versions of most servers do", where, err)
 	}
 	if errors.Is(err, errAltered) {
-		return tidemill.Invalid("the service behind %s %w", "update it, or take another one", where, err)
+		return tidemill.Invalid("the service behind %s %w", "update the server, or use a different one", where, err)
 	}
-	said := certificate(err)
-	if said == "" {
-		said = k.why(err, access)
+	reason := explainCertificate(err)
+	if reason == "" {
+		reason = k.explain(err, access)
 	}
-	if said != "" {
-		return fmt.Errorf("the store %s cannot be used: %s: %w", where, said, tidemill.ErrInvalid)
+	if reason != "" {
+		return fmt.Errorf("the store %s cannot be used: %s: %w", where, reason, tidemill.ErrInvalid)
 	}
 	switch gcerrors.Code(err) {
 	case gcerrors.NotFound:
-		return fmt.Errorf("the store's bucket %s is not there; create it, or correct --store: %w", where, tidemill.ErrNotFound)
+		return fmt.Errorf("the store's bucket %s does not exist; create it, or correct --store: %w", where, tidemill.ErrNotFound)
 	case gcerrors.PermissionDenied:
 		return fmt.Errorf("the store %s refuses this node's credentials; they need to %s: %w: %w", where, access.rights(), tidemill.ErrDenied, err)
 	}
 	return fmt.Errorf("the store %s does not answer: %w: %w", where, tidemill.ErrUnavailable, err)
 }
 
-// certificate says what is wrong with the certificate that a service shows, or "".
-func certificate(err error) string {
+// explainCertificate describes the problem if err is about the service's TLS certificate, and returns "" otherwise.
+func explainCertificate(err error) string {
 	var (
 		invalid  x509.CertificateInvalidError
 		stranger x509.UnknownAuthorityError
@@ -201,9 +204,9 @@ func certificate(err error) string {
 	case errors.As(err, &invalid):
 		return "the service's certificate cannot be used: " + invalid.Error()
 	case errors.As(err, &stranger):
-		return "no authority that this machine knows has signed the service's certificate; add the authority to the system's, or for S3 name its PEM file in AWS_CA_BUNDLE"
+		return "no authority that this machine trusts has signed the service's certificate; add the authority to the system's trust store, or for S3 name its PEM file in AWS_CA_BUNDLE"
 	case errors.As(err, &host):
-		return "the service's certificate is not for the host that endpoint= names"
+		return "the service's certificate is not valid for the host in endpoint="
 	}
 	return ""
 }

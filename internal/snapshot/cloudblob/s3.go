@@ -21,15 +21,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kinds are by the URL's scheme.
+// kinds returns the supported cloud services, keyed by URL scheme.
 func kinds() map[string]kind {
 	return map[string]kind{
-		"s3": {options: []string{"region", "endpoint", "path_style", "profile"}, open: openS3, why: whyS3, tries: lookAlike},
-		"gs": {options: []string{"endpoint"}, open: openGS, why: whyGS},
+		"s3": {options: []string{"region", "endpoint", "path_style", "profile"}, open: openS3, explain: explainS3, probesMultipart: hasCustomEndpoint},
+		"gs": {options: []string{"endpoint"}, open: openGS, explain: explainGS},
 	}
 }
 
-// attempts of a request that the service could not answer, or refused because there are too many.
+// attempts is the maximum number of tries for a request that fails temporarily or is throttled.
 const attempts = 6
 
 func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, error) {
@@ -47,13 +47,13 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 		config.WithRetryer(func() aws.Retryer {
 			r := retry.NewStandard(func(o *retry.StandardOptions) {
 				o.MaxAttempts = attempts
-				o.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(lasting)}, o.Retryables...)
+				o.Retryables = append([]retry.IsErrorRetryable{retry.IsErrorRetryableFunc(isRetryable)}, o.Retryables...)
 			})
-			// Two create a blob at the same moment: who asks again learns who won.
+			// These codes mean that two clients created the blob concurrently. A retry reveals which one won.
 			return retry.AddWithErrorCodes(r, "ConditionalRequestConflict", "OperationAborted")
 		}))
 	if err != nil {
-		return nil, tidemill.Invalid("the settings of AWS cannot be read: %v", "see ~/.aws/config and the variables AWS_…", err)
+		return nil, tidemill.Invalid("the AWS configuration cannot be read: %v", "check ~/.aws/config and the AWS_… environment variables", err)
 	}
 	opts := &s3blob.Options{}
 	client := s3.NewFromConfig(cfg, func(o *s3.Options) {
@@ -61,16 +61,17 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 			o.BaseEndpoint = aws.String(endpoint)
 		}
 		o.UsePathStyle, o.HTTPClient = path, awaitsContinue{o.HTTPClient}
-		if o.BaseEndpoint == nil { // neither the URL names one, nor AWS_ENDPOINT_URL or the profile
+		if o.BaseEndpoint == nil { // no custom endpoint is set in the URL, in AWS_ENDPOINT_URL or in the profile
 			return
 		}
 		if style == "" {
-			o.UsePathStyle = true // servers that are not Amazon's have no name for each bucket
+			o.UsePathStyle = true // S3-compatible servers usually have no host name per bucket
 		}
 		if o.Region == "" {
-			o.Region = "us-east-1" // what such servers expect in signatures
+			o.Region = "us-east-1" // the region that S3-compatible servers expect in signatures
 		}
-		// Checksums that such servers may not know are sent only where they must be. The library's uploads have a setting of their own.
+		// S3-compatible servers may not support checksums, so send them only where required. The driver has a separate
+		// setting for uploads.
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 		opts.RequestChecksumCalculation = o.RequestChecksumCalculation
@@ -81,9 +82,9 @@ func openS3(ctx context.Context, bucket string, q url.Values) (*blob.Bucket, err
 	return s3blob.OpenBucket(ctx, client, bucket, opts)
 }
 
-// awaitsContinue makes large uploads wait for "100 Continue". The library asks for it, but leaves the protocol version unset, and
-// net/http then sends the body at once. A server that refuses the upload and closes the connection would cause a write error in place
-// of its answer.
+// awaitsContinue makes large uploads wait for "100 Continue". The AWS SDK sends the Expect header but leaves the
+// protocol version unset, so net/http sends the body at once. If a server then rejects the upload and closes the
+// connection, the client gets a write error instead of the response.
 type awaitsContinue struct{ s3.HTTPClient }
 
 func (c awaitsContinue) Do(req *http.Request) (*http.Response, error) {
@@ -91,21 +92,22 @@ func (c awaitsContinue) Do(req *http.Request) (*http.Response, error) {
 	return c.HTTPClient.Do(req)
 }
 
-// lookAlike reports whether a bucket is on a server that an endpoint names: not every one knows all of S3's protocol.
-func lookAlike(b *blob.Bucket) bool {
+// hasCustomEndpoint reports whether a bucket is on a custom endpoint. Such a server may implement only part of the S3
+// protocol.
+func hasCustomEndpoint(b *blob.Bucket) bool {
 	var client *s3.Client
 	return b.As(&client) && client.Options().BaseEndpoint != nil
 }
 
-// lasting says of errors that will be the same in a moment that they are not to be tried again.
-func lasting(err error) aws.Ternary {
-	if certificate(err) != "" {
+// isRetryable marks certificate errors as not retryable, and leaves other errors to the default rules.
+func isRetryable(err error) aws.Ternary {
+	if explainCertificate(err) != "" {
 		return aws.FalseTernary
 	}
 	return aws.UnknownTernary
 }
 
-func whyS3(err error, _ Access) string {
+func explainS3(err error, _ Access) string {
 	var api smithy.APIError
 	if !errors.As(err, &api) {
 		if strings.Contains(err.Error(), "get credentials") {
@@ -119,11 +121,11 @@ func whyS3(err error, _ Access) string {
 	case "InvalidAccessKeyId":
 		return "the service does not know the access key"
 	case "SignatureDoesNotMatch":
-		return "the secret key is not that of the access key"
+		return "the secret key does not match the access key"
 	case "ExpiredToken", "TokenRefreshRequired":
 		return "the credentials have expired"
 	case "PermanentRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
-		return "the bucket is in another region; say which with ?region="
+		return "the bucket is in another region; specify it with ?region="
 	}
 	return ""
 }

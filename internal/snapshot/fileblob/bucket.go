@@ -24,24 +24,24 @@ const contentType = "application/octet-stream"
 
 // bucket is a driver.Bucket over a directory.
 type bucket struct {
-	root   string // absolute
+	root   string // absolute path of the store's directory
 	files  files
-	unlock func() error // nil: read-only
+	unlock func() error // releases the directory lock; nil if the bucket is read-only
 
-	crowded diskspace.Crowded // nil: it is not known
+	crowded diskspace.Crowded // reports whether the disk is nearly full; nil if unknown
 
-	temps  atomic.Uint64 // numbers the temporary files
+	temps  atomic.Uint64 // counter for the names of temporary files
 	recent recent
 
-	// folders is held for reading while a write makes folders and gives its name, and for
-	// writing while a delete removes folders that became empty.
+	// folders is read-locked while a write creates directories and publishes its file. It is write-locked while a
+	// delete removes empty directories.
 	folders sync.RWMutex
 
 	mu sync.Mutex
-	// durable holds the folders whose own names are known to be flushed.
+	// durable is the set of directories whose entries in their parents are known to be synced.
 	durable map[string]bool
-	// pending holds the names that are given but not yet flushed. Whoever wants one of them
-	// waits until its channel is closed.
+	// pending holds the names that are being published or deleted and are not yet synced. Other operations on such a
+	// name wait until its channel is closed.
 	pending map[string]chan struct{}
 }
 
@@ -49,11 +49,11 @@ func newBucket(root string, f files, unlock func() error) *bucket {
 	return &bucket{root: root, files: f, unlock: unlock, pending: map[string]chan struct{}{}, durable: map[string]bool{root: true}}
 }
 
-// path returns where a blob lies; name has been checked.
+// path returns the file path of a blob. name must have passed checkName.
 func (b *bucket) path(name string) string { return filepath.Join(b.root, filepath.FromSlash(name)) }
 
-// settled waits until a write of name that is going on has become durable, or has failed.
-func (b *bucket) settled(ctx context.Context, name string) error {
+// waitPending waits until any write of name that is in progress has become durable or has failed.
+func (b *bucket) waitPending(ctx context.Context, name string) error {
 	for {
 		b.mu.Lock()
 		wait := b.pending[name]
@@ -69,7 +69,7 @@ func (b *bucket) settled(ctx context.Context, name string) error {
 	}
 }
 
-// claim makes the caller the only one that gives name to a file, until release.
+// claim gives the caller the exclusive right to publish or delete name, until it calls release.
 func (b *bucket) claim(ctx context.Context, name string) (release func(), err error) {
 	for {
 		b.mu.Lock()
@@ -94,12 +94,13 @@ func (b *bucket) claim(ctx context.Context, name string) (release func(), err er
 	}
 }
 
-// stat returns what is known of a blob once it is settled; a folder is not found.
+// stat returns a blob's file information, after waiting for any pending write. For a directory it returns
+// tidemill.ErrNotFound.
 func (b *bucket) stat(ctx context.Context, name string) (fs.FileInfo, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	if err := b.settled(ctx, name); err != nil {
+	if err := b.waitPending(ctx, name); err != nil {
 		return nil, err
 	}
 	info, err := os.Stat(b.path(name))
@@ -132,7 +133,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 	if err != nil {
 		return nil, kindOf(err)
 	}
-	// Of the open file, so that size and bytes belong together whatever happens to the name.
+	// Stat the open file, so that the size matches the bytes even if the name is replaced.
 	info, err := f.Stat()
 	if err == nil && opts.BeforeRead != nil {
 		err = opts.BeforeRead(func(any) bool { return false })
@@ -182,8 +183,8 @@ func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOpt
 	if err := b.files.syncDir(parent); err != nil {
 		return kindOf(err)
 	}
-	// Folders are not blobs: those that became empty go. One that comes back after a power cut
-	// does no harm, so they are not flushed.
+	// Remove directories that have become empty. The removal is not synced, because an empty directory that reappears
+	// after a power failure is harmless.
 	b.folders.Lock()
 	defer b.folders.Unlock()
 	for ; parent != b.root; parent = filepath.Dir(parent) {
@@ -222,7 +223,7 @@ func (b *bucket) Copy(ctx context.Context, dst, src string, opts *driver.CopyOpt
 	return w.Close()
 }
 
-// defaultPage is how many blobs a page lists unless the caller says.
+// defaultPage is the default number of blobs in a page of a listing.
 const defaultPage = 1000
 
 func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
@@ -235,13 +236,13 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 	if size <= 0 {
 		size = defaultPage
 	}
-	l := lister{b: b, ctx: ctx, opts: opts, after: string(opts.PageToken), seen: map[string]bool{}, most: size + 1}
-	// Only the folder that the prefix names, or lies in, can hold anything of interest.
+	l := lister{b: b, ctx: ctx, opts: opts, after: string(opts.PageToken), seen: map[string]bool{}, limit: size + 1}
+	// Only the deepest directory in the prefix can contain matching blobs.
 	folder := ""
 	if i := strings.LastIndexByte(opts.Prefix, '/'); i >= 0 {
 		folder = opts.Prefix[:i]
 		if err := checkName(folder); err != nil {
-			return &driver.ListPage{}, nil // no blob has such a name
+			return &driver.ListPage{}, nil // an invalid prefix matches no blob
 		}
 	}
 	if err := l.walk(folder); err != nil && err != errEnough {
@@ -256,7 +257,7 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 		if !o.IsDir {
 			info, err := b.stat(ctx, o.Key)
 			if errors.Is(err, tidemill.ErrNotFound) {
-				continue // deleted meanwhile, or its write failed
+				continue // the blob was deleted since the walk, or its write failed
 			}
 			if err != nil {
 				return nil, err
@@ -268,22 +269,22 @@ func (b *bucket) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driv
 	return page, nil
 }
 
-// lister collects the objects of one ListPaged call that come after a name.
+// lister collects the objects for one ListPaged call, starting after a given name.
 type lister struct {
 	b       *bucket
-	ctx     context.Context // of the one call that this lister lives in
+	ctx     context.Context // context of the ListPaged call
 	opts    *driver.ListOptions
 	after   string
-	seen    map[string]bool // collapsed folders
-	most    int             // how many objects are wanted
+	seen    map[string]bool // common prefixes that are already in the result
+	limit   int             // number of objects at which the walk stops
 	objects []*driver.ListObject
 }
 
-// errEnough ends a walk that has found what is wanted.
+// errEnough stops a walk that has collected enough objects.
 var errEnough = errors.New("enough")
 
-// walk adds what is in a folder, in the order of names: a page of a store with many thousands
-// of blobs reads the folders that it is about, and no others.
+// walk adds the blobs in a directory, in name order. It descends only into the directories that the page covers, so
+// listing one page of a large store is cheap.
 func (l *lister) walk(folder string) error {
 	if err := l.ctx.Err(); err != nil {
 		return err
@@ -295,10 +296,10 @@ func (l *lister) walk(folder string) error {
 	if err != nil {
 		return kindOf(err)
 	}
-	// A folder's blobs come where its name with the slash does: "a-b" is before "a/b".
+	// Sort each directory by its name with a trailing slash, as blob names sort: "a-b" comes before "a/b".
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(listedAs(a), listedAs(b)) })
 	for _, e := range entries {
-		if len(l.objects) >= l.most {
+		if len(l.objects) >= l.limit {
 			return errEnough
 		}
 		name := e.Name()
@@ -306,7 +307,7 @@ func (l *lister) walk(folder string) error {
 			name = folder + "/" + name
 		}
 		if checkName(name) != nil {
-			continue // the package's own, or nothing that it wrote
+			continue // skip reserved names, and files that this package cannot have written
 		}
 		if !e.IsDir() {
 			l.add(name)
@@ -315,9 +316,10 @@ func (l *lister) walk(folder string) error {
 		below := name + "/"
 		switch {
 		case !strings.HasPrefix(below, l.opts.Prefix) && !strings.HasPrefix(l.opts.Prefix, below):
-		case below < l.after && !strings.HasPrefix(l.after, below): // all of it was listed before
+		case below < l.after && !strings.HasPrefix(l.after, below): // earlier pages covered the whole directory
 		case l.opts.Delimiter == "/" && len(below) > len(l.opts.Prefix):
-			// Everything in it collapses to this one; it counts if anything is in it.
+			// The delimiter collapses the directory into one entry, which is listed only if the directory contains a
+			// file.
 			if l.after < below && l.holdsAny(name) {
 				l.objects = append(l.objects, &driver.ListObject{Key: below, IsDir: true})
 			}
@@ -342,8 +344,7 @@ func (l *lister) isDir(folder string) bool {
 	return err == nil && info.IsDir()
 }
 
-// holdsAny reports whether a folder holds a file at any depth: a write that failed can leave
-// empty folders.
+// holdsAny reports whether a directory contains a file at any depth. A failed write can leave empty directories behind.
 func (l *lister) holdsAny(folder string) bool {
 	found := false
 	_ = filepath.WalkDir(l.b.path(folder), func(_ string, e fs.DirEntry, err error) error {
@@ -380,7 +381,7 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As offers diskspace.Crowded where Options has it.
+// As supports *diskspace.Crowded if Options.Crowded was set.
 func (b *bucket) As(i any) bool {
 	crowded, ok := i.(*diskspace.Crowded)
 	if !ok || b.crowded == nil {
@@ -412,11 +413,11 @@ func (b *bucket) ErrorCode(err error) gcerrors.ErrorCode {
 }
 
 var (
-	errUnsupported = fmt.Errorf("%w: a store in a directory does not keep that", tidemill.ErrInvalid)
+	errUnsupported = fmt.Errorf("%w: a store in a directory does not support this feature", tidemill.ErrInvalid)
 	errReadOnly    = fmt.Errorf("%w: the store was opened read-only", tidemill.ErrDenied)
 )
 
-// Close gives the directory free. Writers that are still open fail.
+// Close unlocks the directory. Writers that are still open fail.
 func (b *bucket) Close() error {
 	if b.unlock == nil {
 		return nil

@@ -1,21 +1,19 @@
-// Package fileblob keeps a store in a directory: a driver of gocloud.dev/blob whose writes
-// survive a power cut.
+// Package fileblob implements an object store in a directory. It is a driver for gocloud.dev/blob whose writes survive
+// a power failure.
 //
-// A blob is the file of its name. It is written to a temporary file, flushed to the disk,
-// given its name, and the folder is flushed; only then does the write return, and only then
-// does any read through this package see it. So a record that somebody acted upon is never
-// taken back, and a reader never sees half a blob. A create-only write (blob.WriterOptions
-// IfNotExist) gives the name with link(2), which fails if it exists: of any number of
-// goroutines and processes exactly one succeeds.
+// Each blob is a file with the blob's name. A write fills a temporary file, syncs it, gives it its final name, and
+// syncs the directory. Only then does the write return and the blob become visible to readers that use this package. So
+// a record that a reader has seen is never lost, and a reader never sees a partial blob. A create-only write
+// (blob.WriterOptions.IfNotExist) uses link(2), which fails if the name exists, so exactly one of any number of
+// goroutines and processes succeeds.
 //
-// Names are relative, separated by '/', and stay inside the directory: empty segments, "."
-// and "..", control characters, '\' and ':' are refused. FORMAT, LOCK and .tmp at the top are
-// the package's own:
+// Names are relative, are separated by '/', and cannot leave the directory. Empty segments, "." and "..", control
+// characters, '\' and ':' are rejected. Three top-level names are reserved:
 //
-//	FORMAT   the number of the directory's format; a newer one than the program's is refused
-//	LOCK     locked by the one process that may write (LockDir)
+//	FORMAT   the directory's format number; a format newer than the program's is rejected
+//	LOCK     locked by the one process that may write (see LockDir)
 //	.tmp/    files being written; emptied when the directory is opened
 //
-// Attributes other than size and time of modification are not kept: metadata and the like are
-// refused rather than dropped, and the content type is always application/octet-stream.
+// Only the size and modification time of a blob are stored. Metadata and similar attributes are rejected rather than
+// dropped, and the content type is always application/octet-stream.
 package fileblob

@@ -35,7 +35,7 @@ func TestStore(t *testing.T) {
 	})
 }
 
-// TestMemory shows that the suite asks for nothing that a store without folders cannot do.
+// TestMemory runs the conformance suite on memblob, to show that the suite does not require directories.
 func TestMemory(t *testing.T) {
 	storetest.Run(t, storetest.Options{AnyName: true}, func(t *testing.T) *blob.Bucket { return memblob.OpenBucket(nil) })
 }
@@ -82,25 +82,25 @@ func TestOpen(t *testing.T) {
 		t.Errorf("second open: %v", err)
 	}
 
-	// Somebody may look while it is in use, and change nothing.
-	look, err := Open(dir, Options{ReadOnly: true})
+	// A locked store can still be opened read-only, and then rejects writes.
+	readOnly, err := Open(dir, Options{ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := look.ReadAll(ctx, "a/b"); err != nil || string(got) != "x" {
+	if got, err := readOnly.ReadAll(ctx, "a/b"); err != nil || string(got) != "x" {
 		t.Errorf("read-only read: %q, %v", got, err)
 	}
-	if err := look.WriteAll(ctx, "a/c", nil, nil); gcerrors.Code(err) != gcerrors.PermissionDenied {
+	if err := readOnly.WriteAll(ctx, "a/c", nil, nil); gcerrors.Code(err) != gcerrors.PermissionDenied {
 		t.Errorf("read-only write: %v", err)
 	}
-	if err := look.Delete(ctx, "a/b"); gcerrors.Code(err) != gcerrors.PermissionDenied {
+	if err := readOnly.Delete(ctx, "a/b"); gcerrors.Code(err) != gcerrors.PermissionDenied {
 		t.Errorf("read-only delete: %v", err)
 	}
-	if err := errors.Join(look.Close(), b.Close()); err != nil {
+	if err := errors.Join(readOnly.Close(), b.Close()); err != nil {
 		t.Fatal(err)
 	}
 
-	// What a dead process left half written goes at the next open.
+	// The next Open removes partial files left by a crashed process.
 	left := filepath.Join(dir, tempName, "7-1")
 	if err := os.WriteFile(left, []byte("half"), 0o644); err != nil {
 		t.Fatal(err)
@@ -141,12 +141,12 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// faulty fails one kind of step with an error, and counts what was asked.
+// faulty is an implementation of files that makes one kind of operation fail with an error.
 type faulty struct {
 	osFiles
-	step string // create, write, sync, close, mkdir, link, rename, syncDir
+	step string // operation to fail: create, write, sync, close, mkdir, link, rename or syncDir
 	err  error
-	on   func(path string) bool // nil: always
+	on   func(path string) bool // selects the paths on which to fail; nil selects all
 }
 
 func (f *faulty) fail(step, path string) error {
@@ -217,8 +217,8 @@ func (f *faultyFile) Close() error {
 	return errors.Join(f.file.Close(), f.f.fail("close", f.path))
 }
 
-// TestFaults fails every step of a write: nothing may be visible then, what was there before
-// stays, no temporary file is left, and the next write succeeds.
+// TestFaults fails each step of a write in turn. The new blob must not be visible, any previous blob must remain, no
+// temporary file may be left, and the next write must succeed.
 func TestFaults(t *testing.T) {
 	ctx := context.Background()
 	for _, step := range []string{"create", "write", "sync", "close", "mkdir", "link", "rename", "syncDir"} {
@@ -243,7 +243,7 @@ func TestFaults(t *testing.T) {
 					}
 					f.step = step
 					if createOnly && step == "syncDir" {
-						// The folder that gets the name, not those above it: the last possible moment.
+						// Fail only the sync of the blob's own directory, which is the last step of the write.
 						f.on = func(path string) bool { return filepath.Base(path) == "x" }
 					}
 					err = b.WriteAll(ctx, "x/y", []byte("new"), &blob.WriterOptions{IfNotExist: createOnly})
@@ -278,8 +278,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestUnflushedIsUnseen holds up the last flush of a create-only write: until it is done
-// nobody sees the blob, and whoever wants to know waits.
+// TestUnflushedIsUnseen blocks the final sync of a create-only write. Readers must wait for the sync and must not see
+// the blob before it.
 func TestUnflushedIsUnseen(t *testing.T) {
 	ctx := context.Background()
 	drv, err := open(filepath.Join(t.TempDir(), "store"), Options{})
@@ -325,8 +325,8 @@ func TestUnflushedIsUnseen(t *testing.T) {
 	}
 }
 
-// TestTwoProcesses races create-only writes of two drivers that share a directory and nothing
-// else, as two processes would if the lock were defeated: still one wins.
+// TestTwoProcesses races create-only writes from two drivers that share only a directory, like two processes that
+// bypassed the lock. Exactly one write must still win.
 func TestTwoProcesses(t *testing.T) {
 	ctx := context.Background()
 	one, err := open(filepath.Join(t.TempDir(), "store"), Options{})
@@ -372,8 +372,8 @@ func FuzzCheckName(f *testing.F) {
 	})
 }
 
-// TestPages lists stores of random names page by page: whatever the size of a page, prefix and
-// delimiter, the pages together are what one page would be.
+// TestPages lists stores with random names page by page. For any page size, prefix and delimiter, the concatenated
+// pages must equal a single large page.
 func TestPages(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		dir, err := os.MkdirTemp("", "pages")
@@ -389,7 +389,7 @@ func TestPages(t *testing.T) {
 		segment := rapid.SampledFrom([]string{"a", "a-b", "ab", "a.c", "b", "z0", "z"})
 		for range rapid.IntRange(0, 25).Draw(r, "blobs") {
 			name := strings.Join(rapid.SliceOfN(segment, 1, 4).Draw(r, "name"), "/")
-			_ = b.WriteAll(context.Background(), name, []byte("x"), nil) // part of the name can be a blob's
+			_ = b.WriteAll(context.Background(), name, []byte("x"), nil) // may fail if a folder in the name is an existing blob
 		}
 		list := func(opts blob.ListOptions, size int) (out []string) {
 			token := blob.FirstPageToken

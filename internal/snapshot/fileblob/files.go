@@ -10,17 +10,17 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// files are the steps of a write that a disk can fail. Tests fail them one by one.
+// files abstracts the file system operations of a write, so that tests can make each of them fail.
 type files interface {
-	// create makes a new file, or fails if it exists.
+	// create creates a new file. It fails if the file exists.
 	create(path string) (file, error)
-	// mkdir makes one folder, or fails if it exists.
+	// mkdir creates one directory. It fails if the directory exists.
 	mkdir(path string) error
-	// link gives a file a second name, or fails if that exists.
+	// link creates a hard link. It fails if the new name exists.
 	link(from, to string) error
-	// rename gives a file another name, replacing what had it.
+	// rename renames a file, replacing any file with the new name.
 	rename(from, to string) error
-	// syncDir flushes a folder.
+	// syncDir flushes a directory to disk.
 	syncDir(path string) error
 }
 
@@ -40,13 +40,13 @@ func (osFiles) create(path string) (file, error) {
 	return &osFile{File: f}, nil
 }
 
-// behindBytes of a file are written before the system is told to begin with them.
+// behindBytes is the number of written bytes after which write-back to the disk is started.
 const behindBytes = 4 << 20
 
-// osFile is on its way to the disk while it is written.
+// osFile is a file that starts write-back to the disk while it is still being written.
 type osFile struct {
 	*os.File
-	written, begun int64 // bytes
+	written, begun int64 // bytes written, and bytes whose write-back has been started
 }
 
 func (f *osFile) Write(p []byte) (int, error) {
@@ -63,8 +63,8 @@ func (osFiles) link(from, to string) error   { return os.Link(from, to) }
 func (osFiles) rename(from, to string) error { return os.Rename(from, to) }
 func (osFiles) syncDir(path string) error    { return syncDir(path) }
 
-// kindOf gives an error of the operating system its kind, and takes the path out of it: blobs
-// have names, and where they lie is nobody's business.
+// kindOf converts an operating system error to a tidemill error kind. It removes the file path, because errors should
+// show blob names and not reveal the location on disk.
 func kindOf(err error) error {
 	cause := err
 	var path *fs.PathError

@@ -9,16 +9,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// lockName is the file that is locked.
+// lockName is the name of the lock file.
 const lockName = "LOCK"
 
-// errLocked is what lockFile returns when another process, or another open file of this one,
-// holds the lock.
+// errLocked is returned by lockFile if another process, or another open file in this process, holds the lock.
 var errLocked = errors.New("locked")
 
-// LockDir makes the caller the only one that uses dir, creating it if need be. It does not
-// wait: a directory in use wraps tidemill.ErrExists. The lock ends with unlock or with the
-// process, however that dies, so a stale one never has to be removed by hand.
+// LockDir takes an exclusive lock on dir, creating the directory if necessary. It does not wait: if dir is already
+// locked, the error wraps tidemill.ErrExists. The lock is released by unlock or when the process exits for any reason,
+// so a stale lock never has to be removed by hand.
 func LockDir(dir string) (unlock func() error, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("data directory %q cannot be made: %w", filepath.Base(dir), kindOf(err))
@@ -34,7 +33,7 @@ func LockDir(dir string) (unlock func() error, err error) {
 		}
 		return nil, fmt.Errorf("data directory %q cannot be locked: %w", filepath.Base(dir), kindOf(err))
 	}
-	// Closing the file ends the lock. The file stays: removing it would let a third process lock
-	// a new one while a second still waits with the old one open.
+	// Closing the file releases the lock. The file is not removed, because one process could then lock a new file while
+	// another locks the old one that it still has open.
 	return f.Close, nil
 }

@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// lockFile refuses: a directory that two processes write to would lose data, so a platform
-// without flock cannot keep a store in one.
+// lockFile always fails on platforms without flock. Two processes that write to one directory would lose data, so a
+// writable store is not supported there.
 func lockFile(*os.File) error {
 	return errors.ErrUnsupported
 }
 
-// syncDir is never reached: without a lock no directory is opened for writing.
+// syncDir is never called on this platform, because no directory can be opened for writing.
 func syncDir(string) error { return errors.ErrUnsupported }

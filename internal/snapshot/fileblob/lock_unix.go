@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// lockFile locks f for this open file description alone, or returns errLocked.
+// lockFile takes an exclusive flock on f without blocking. It returns errLocked if the lock is already held.
 func lockFile(f *os.File) error {
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
@@ -22,7 +22,7 @@ func lockFile(f *os.File) error {
 	}
 }
 
-// syncDir flushes a folder, so that names given in it survive a power cut.
+// syncDir flushes a directory to disk, so that its entries survive a power failure.
 func syncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {

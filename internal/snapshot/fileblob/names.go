@@ -7,13 +7,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// checkName reports whether name can be a blob's. Anything else wraps tidemill.ErrInvalid.
+// checkName returns an error that wraps tidemill.ErrInvalid unless name is a valid blob name.
 func checkName(name string) error {
 	bad := func(why string) error {
 		return tidemill.Invalid("blob name %q %s", "use relative names of plain segments separated by '/'", clip(name), why)
 	}
 	if name == "" || len(name) > 1024 || !utf8.ValidString(name) {
-		return bad("is empty, too long or no UTF-8")
+		return bad("is empty, too long or not valid UTF-8")
 	}
 	if strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\\' || r == ':' }) {
 		return bad(`holds a control character, '\' or ':'`)

@@ -14,8 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
-// Format is the number of the directory format that this package writes. It reads this one
-// only; a newer one is refused.
+// Format is the directory format number that this package reads and writes. A newer format is rejected.
 const Format = 1
 
 const (
@@ -23,24 +22,24 @@ const (
 	tempName   = ".tmp"
 )
 
-// LostAndFound is the folder that a new ext4 file system has. A directory with nothing else counts as empty.
+// LostAndFound is the directory at the root of a new ext4 file system. A directory that contains only this entry counts
+// as empty.
 const LostAndFound = "lost+found"
 
-// Options changes how a directory is opened; the zero value is for its owner.
+// Options configures Open. The zero value opens the directory for exclusive writing.
 type Options struct {
-	// ReadOnly opens an existing directory without locking it or touching anything in it, for
-	// looking into one that may be in use. Writes are refused.
+	// ReadOnly opens an existing directory without locking or modifying it, so that a store that is in use can be
+	// inspected. Writes are rejected.
 	ReadOnly bool
-	// Crowded, when given, is what blob.Bucket.As returns for it.
+	// Crowded optionally reports whether the disk is nearly full. Callers retrieve it with blob.Bucket.As.
 	Crowded diskspace.Crowded
 }
 
-// Open opens the store in dir, creating both unless they exist, and locks it until the bucket
-// is closed. Files that a dead process left half written are removed.
+// Open opens the store in dir, creating the directory and the store if necessary, and locks it until the bucket is
+// closed. It removes partial files left by a crashed process.
 //
-// A directory that another process uses wraps tidemill.ErrExists, one of a newer format, or
-// that holds other things, tidemill.ErrInvalid, a missing one opened read-only
-// tidemill.ErrNotFound.
+// The error wraps tidemill.ErrExists if another process has locked the directory. It wraps tidemill.ErrInvalid if the
+// directory has a newer format or contains other files, and tidemill.ErrNotFound if a read-only store does not exist.
 func Open(dir string, opts Options) (*blob.Bucket, error) {
 	b, err := open(dir, opts)
 	if err != nil {
@@ -63,7 +62,7 @@ func open(dir string, opts Options) (*bucket, error) {
 		}
 		return newBucket(root, osFiles{}, nil), nil
 	}
-	// Looked at before the lock too, so that a folder of somebody else's is left as it is.
+	// Check before locking too, so that no lock file is created in an unrelated directory.
 	if err := checkUsable(root); err != nil {
 		return nil, err
 	}
@@ -98,7 +97,7 @@ func prepare(root string) error {
 	if found {
 		return nil
 	}
-	// The same steps as for any blob: whole and durable, or not there.
+	// Write the FORMAT file like any blob, so that it is either complete and durable or absent.
 	name := filepath.Join(temp, formatName)
 	err = writeSynced(name, []byte(strconv.Itoa(Format)+"\n"))
 	if err == nil {
@@ -122,7 +121,8 @@ func writeSynced(name string, data []byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// checkFormat reports whether root holds a store, and an error if this program cannot read it.
+// checkFormat reports whether root contains a store. It returns an error if this program cannot read the store's
+// format.
 func checkFormat(root string) (found bool, err error) {
 	data, err := os.ReadFile(filepath.Join(root, formatName))
 	if errors.Is(err, os.ErrNotExist) {
@@ -137,13 +137,13 @@ func checkFormat(root string) (found bool, err error) {
 	case err != nil || n < 1 || !whole || strconv.Itoa(n) != digits:
 		return false, fmt.Errorf("store directory %q is %w: its file FORMAT holds no number", filepath.Base(root), tidemill.ErrCorrupt)
 	case n > Format:
-		return false, tidemill.Invalid("store directory %q has format %d, and this program knows formats up to %d", "use the program that wrote it, or a newer one", filepath.Base(root), n, Format)
+		return false, tidemill.Invalid("store directory %q has format %d, but this program reads formats up to %d", "use the program that wrote it, or a newer one", filepath.Base(root), n, Format)
 	}
 	return true, nil
 }
 
-// checkUsable refuses a directory that holds something else than a store of a known format: a
-// store spreads over its folder, and nobody wants one in a home directory by accident.
+// checkUsable rejects a directory that is neither empty nor a store of a known format. This prevents a store from being
+// created by accident in, say, a home directory.
 func checkUsable(root string) error {
 	if found, err := checkFormat(root); found || err != nil {
 		return err

@@ -2,15 +2,15 @@ package fileblob
 
 import "sync"
 
-// recentBytes is how much of what was written last stays in the page cache. A version is read by those who
-// serve it as soon as it is there, and a snapshot by whoever takes over from one that died.
+// recentBytes is the amount of recently written data that is left in the page cache. Replicas read a version as soon as
+// it is written, and a recent snapshot is read when a node takes over from a failed one.
 const recentBytes = 512 << 20
 
-// recent are the files that were written last. The memory of older ones is given back once they are on the
-// disk: a large snapshot would push out what others read, and the system is slow to find free pages for it.
+// recent tracks the most recently written files. Older files are dropped from the page cache once they are on disk.
+// Otherwise a large snapshot would evict data that others read, and the kernel would be slow to find free pages for it.
 type recent struct {
 	mu    sync.Mutex
-	files []recentFile // oldest first
+	files []recentFile // tracked files, oldest first
 	bytes int64
 }
 
@@ -19,7 +19,8 @@ type recentFile struct {
 	bytes int64
 }
 
-// add notes a file that is flushed, and returns those that are too old by now. Small ones are not counted.
+// add tracks a synced file, and returns the oldest files that no longer fit into recentBytes. Files below 1 MiB are
+// ignored.
 func (r *recent) add(path string, bytes int64) (old []recentFile) {
 	if bytes < 1<<20 {
 		return nil

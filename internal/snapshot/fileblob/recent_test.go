@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestRecent writes files until they are more than may stay in memory: the oldest go first, one that is larger
-// than all of it goes at once, and small ones stay.
+// TestRecent adds files until they exceed recentBytes. The oldest are evicted first, a file larger than the limit is
+// evicted at once, and small files are never evicted.
 func TestRecent(t *testing.T) {
 	var r recent
 	var old []string

@@ -39,15 +39,15 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 	return w, nil
 }
 
-// writer is a blob that has no name yet.
+// writer writes a blob to a temporary file, which Close publishes under the blob's name.
 type writer struct {
-	ctx        context.Context // ends the write, as the driver's contract wants it
+	ctx        context.Context // cancelling it aborts the write, as driver.Bucket requires
 	b          *bucket
 	name, temp string
 	f          file
 	createOnly bool
 	bytes      int64
-	err        error // first failure: the blob will not be published
+	err        error // first error; once it is set, the blob is not published
 }
 
 func (w *writer) Write(p []byte) (int, error) {
@@ -60,20 +60,20 @@ func (w *writer) Write(p []byte) (int, error) {
 	n, err := w.f.Write(p)
 	w.bytes += int64(n)
 	if err != nil {
-		// Not left to Close: the portable type does not call it after each failed write.
+		// Clean up now, because blob.Writer does not always call Close after a failed write.
 		w.discard(kindOf(err))
 	}
 	return n, w.err
 }
 
-// discard gives up a blob that has no name yet, for the reason err.
+// discard aborts the write with the error err and removes the temporary file.
 func (w *writer) discard(err error) {
 	w.err = err
 	_ = w.f.Close()
 	_ = os.Remove(w.temp)
 }
 
-// Close publishes the blob: whole, durable, or not at all.
+// Close publishes the blob. The blob becomes visible only if it is complete and durable.
 func (w *writer) Close() error {
 	if w.err == nil {
 		w.err = w.ctx.Err()
@@ -125,14 +125,14 @@ func (w *writer) publish() error {
 		return kindOf(err)
 	}
 	if err := w.b.files.syncDir(parent); err != nil {
-		// Nobody has seen it, because readers wait for the claim; so it can be taken back.
+		// Readers wait for the claim, so none has seen the blob and it is safe to remove.
 		return errors.Join(kindOf(err), pathless(os.Remove(path)))
 	}
 	return nil
 }
 
-// replace gives the name to the new file. Should the folder not flush, the old file is put
-// back, so that the failed write is not seen.
+// replace renames the temporary file over the blob. If the directory cannot be synced, it restores the old file, so
+// that the failed write has no visible effect.
 func (w *writer) replace(path, parent string) error {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return fmt.Errorf("%w: blob %s: there are blobs below that name", tidemill.ErrInvalid, w.name)
@@ -160,7 +160,7 @@ func pathless(err error) error {
 	return kindOf(err)
 }
 
-// makeFolder makes a folder and those above it, each durable before something is put into it.
+// makeFolder creates a directory and its parents. Each one is made durable before anything is created in it.
 func (b *bucket) makeFolder(path string) error {
 	b.mu.Lock()
 	durable := b.durable[path]
@@ -175,11 +175,11 @@ func (b *bucket) makeFolder(path string) error {
 	if errors.Is(err, fs.ErrExist) {
 		info, statErr := os.Stat(path)
 		if err = statErr; err == nil && !info.IsDir() {
-			return fmt.Errorf("%w: part of the name is a blob's", tidemill.ErrInvalid)
+			return fmt.Errorf("%w: a folder in the name is an existing blob", tidemill.ErrInvalid)
 		}
 	}
 	if err == nil {
-		// Also where it exists: whoever made it may not have flushed it yet.
+		// Sync even if the directory already existed, because its creator may not have synced it yet.
 		err = b.files.syncDir(filepath.Dir(path))
 	}
 	if err != nil {

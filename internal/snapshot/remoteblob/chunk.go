@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// chunkBytes is how much of a blob goes into one message.
+	// chunkBytes is the maximum number of blob bytes in one message.
 	chunkBytes = 256 << 10
-	// smallChunkBytes is the memory that a small blob takes instead. Most blobs are small, and a process
-	// with many jobs has hundreds of them in flight.
+	// smallChunkBytes is the buffer size for small blobs. Most blobs are small, and a process with many jobs has
+	// hundreds of them in flight.
 	smallChunkBytes = 16 << 10
 )
 
-// The memory of messages that were sent, by size.
+// Pools of message buffers, one for each size.
 var (
 	chunks      = sync.Pool{New: func() any { return new(make([]byte, chunkBytes)) }}
 	smallChunks = sync.Pool{New: func() any { return new(make([]byte, smallChunkBytes)) }}
@@ -29,10 +29,11 @@ func poolOf(size int64) *sync.Pool {
 	return &chunks
 }
 
-// newChunk returns memory for one message: a small chunk if size bytes fit into it, else a full one.
+// newChunk returns a buffer for one message: a small one if size bytes fit into it, and a full-size one otherwise.
 func newChunk(size int64) *[]byte { return poolOf(size).Get().(*[]byte) }
 
-// lent returns a message whose chunk is part of memory, which goes back to its pool once it is sent.
+// lent wraps a message whose chunk points into the buffer memory. The buffer returns to its pool once the message is
+// sent.
 func lent(m proto.Message, memory *[]byte) *rpc.Lent {
 	return &rpc.Lent{Message: m, Done: func() { poolOf(int64(len(*memory))).Put(memory) }}
 }

@@ -22,14 +22,14 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/storepb"
 )
 
-// Open returns the store that the other end of conn serves. Closing it leaves conn, which is
-// the caller's, open. Errors keep their kind: errors.Is finds tidemill.ErrNotFound and so on,
-// gcerrors.Code the portable code.
+// Open returns the store served at the other end of conn. Closing the bucket does not close conn, which the caller
+// owns. Errors keep their kind: errors.Is matches tidemill.ErrNotFound and the like, and gcerrors.Code returns the
+// portable code.
 func Open(conn grpc.ClientConnInterface) *blob.Bucket {
 	return blob.NewBucket(&bucket{client: storepb.NewStoreClient(conn)})
 }
 
-// bucket is a driver.Bucket over a client of the store service.
+// bucket implements driver.Bucket with a client of the store service.
 type bucket struct {
 	client  storepb.StoreClient
 	crowded atomic.Bool
@@ -79,7 +79,7 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 		first, err = stream.Recv()
 	}
 	if err == nil && first.GetInfo() == nil {
-		err = fmt.Errorf("%w: the store's answer begins without the blob's size", tidemill.ErrUnavailable)
+		err = fmt.Errorf("%w: the store's response does not start with the blob's size", tidemill.ErrUnavailable)
 	}
 	if err == nil && opts.BeforeRead != nil {
 		err = opts.BeforeRead(noAs)
@@ -100,9 +100,9 @@ func (b *bucket) NewRangeReader(ctx context.Context, name string, offset, length
 type reader struct {
 	stream grpc.ServerStreamingClient[storepb.GetReply]
 	cancel context.CancelFunc
-	in     rpc.Held // the last message
-	chunk  []byte   // rest of it
-	left   int64    // bytes still to come, chunk included
+	in     rpc.Held // most recently received message
+	chunk  []byte   // unread bytes of the current message
+	left   int64    // bytes not yet returned by Read, including chunk
 	attrs  driver.ReaderAttributes
 }
 
@@ -111,7 +111,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		err := r.stream.RecvMsg(&r.in)
 		if errors.Is(err, io.EOF) {
 			if r.left != 0 {
-				return 0, fmt.Errorf("%w: the store ended its answer %d bytes early", tidemill.ErrUnavailable, r.left)
+				return 0, fmt.Errorf("%w: the store's response ended %d bytes early", tidemill.ErrUnavailable, r.left)
 			}
 			return 0, io.EOF
 		}
@@ -161,19 +161,20 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 	return w, nil
 }
 
-// writer is one put.
+// writer writes one blob through a Put stream.
 type writer struct {
-	ctx    context.Context // ends the write, as the driver's contract wants it
+	ctx    context.Context // cancelling it aborts the write, as driver.Bucket requires
 	cancel context.CancelFunc
 	stream grpc.ClientStreamingClient[storepb.PutRequest, storepb.PutReply]
-	buf    *[]byte // nil while there is nothing to send
-	n      int     // bytes in buf
+	buf    *[]byte // buffer for the next chunk; nil while there is nothing to send
+	n      int     // number of bytes in buf
 	sum    hash.Hash
 	size   int64
-	err    error // first failure: the put is over
+	err    error // first error; once it is set, the write has failed
 }
 
-// send sends one message. A failure ends the put, with the server's reason if it gave one.
+// send sends one message and reports whether it succeeded. A failure aborts the write, with the server's error if there
+// is one.
 func (w *writer) send(req any) bool {
 	err := w.stream.SendMsg(req)
 	if errors.Is(err, io.EOF) {
@@ -188,7 +189,7 @@ func (w *writer) send(req any) bool {
 	return err == nil
 }
 
-// fail gives the put up. The server sees the stream end without a tail and publishes nothing.
+// fail aborts the write. The server sees the stream end without a PutTail, and publishes nothing.
 func (w *writer) fail(err error) {
 	w.err = rpc.FromStatus(err)
 	w.cancel()
@@ -214,7 +215,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	return written, nil
 }
 
-// flush sends what is buffered.
+// flush sends the buffered bytes and reports whether it succeeded.
 func (w *writer) flush() bool {
 	if w.n == 0 {
 		return true
@@ -226,7 +227,7 @@ func (w *writer) flush() bool {
 	return w.send(lent(&storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: chunk}}, buf))
 }
 
-// Close sends the tail and waits until the blob is durable.
+// Close sends the final message with the size and checksum, and waits until the blob is durable.
 func (w *writer) Close() error {
 	defer w.cancel()
 	if err := w.ctx.Err(); err != nil && w.err == nil {
@@ -255,7 +256,7 @@ func (b *bucket) Delete(ctx context.Context, name string, opts *driver.DeleteOpt
 	return rpc.FromStatus(err)
 }
 
-// Copy goes through this process: rare, and not worth a call of its own.
+// Copy reads the blob and writes it back through this process. Copies are too rare to justify their own RPC.
 func (b *bucket) Copy(ctx context.Context, dst, src string, opts *driver.CopyOptions) error {
 	r, err := b.NewRangeReader(ctx, src, 0, -1, &driver.ReaderOptions{})
 	if err != nil {
@@ -285,7 +286,8 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As offers diskspace.Crowded: what the last listing said.
+// As supports *diskspace.Crowded. The function that it provides reports whether the server's disk was nearly full at
+// the last listing.
 func (b *bucket) As(i any) bool {
 	crowded, ok := i.(*diskspace.Crowded)
 	if ok {
@@ -297,5 +299,5 @@ func (b *bucket) As(i any) bool {
 func (b *bucket) ErrorAs(error, any) bool                { return false }
 func (b *bucket) ErrorCode(err error) gcerrors.ErrorCode { return codeOf(err) }
 
-// Close does nothing: the connection is the caller's.
+// Close does nothing, because the caller owns the connection.
 func (b *bucket) Close() error { return nil }

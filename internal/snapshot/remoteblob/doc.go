@@ -1,11 +1,11 @@
-// Package remoteblob reaches a store over gRPC: the node that has the object store serves it
-// with NewServer, the others Open it and get the same *blob.Bucket as if it were theirs.
+// Package remoteblob gives access to an object store over gRPC. The node that hosts the store serves it with NewServer.
+// Other nodes call Open and get a *blob.Bucket that behaves like a local one.
 //
-// A write is one stream that ends with the size and XXH3 of what it carried; the server
-// publishes the blob only if they agree, so a cut connection leaves nothing visible and a
-// create-only write stays one across the wire. When the connection breaks after the last byte
-// the client gets tidemill.ErrUnavailable and does not know: it reads the name to find out.
+// A write is one stream that ends with the size and XXH3 checksum of its data. The server publishes the blob only if
+// both match, so a broken connection leaves nothing visible, and create-only writes stay atomic. If the connection
+// breaks after the last byte, the client gets tidemill.ErrUnavailable and must read the blob to learn whether the write
+// succeeded.
 //
-// What the portable type can do beyond names, bytes, ranges, listing and deleting (metadata,
-// signed URLs) is refused.
+// The package supports reading (including ranges), writing, listing and deleting. It rejects other features of
+// blob.Bucket, such as metadata and signed URLs.
 package remoteblob

@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// contentType spares stores from guessing.
+// contentType is set on every write so that the store does not have to detect it.
 const contentType = "application/octet-stream"
 
-// kinds maps the portable codes to kinds of error, and back.
+// kinds maps between gcerrors codes and tidemill error kinds.
 var kinds = []struct {
 	code gcerrors.ErrorCode
 	kind error
@@ -27,7 +27,7 @@ var kinds = []struct {
 	{gcerrors.ResourceExhausted, tidemill.ErrFull},
 }
 
-// kindOf gives an error of the served bucket its kind, for the way over the wire.
+// kindOf converts an error of the served bucket to a tidemill error kind, which is preserved over gRPC.
 func kindOf(name string, err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
@@ -41,9 +41,9 @@ func kindOf(name string, err error) error {
 	return fmt.Errorf("%w: blob %s: the store failed: %w", tidemill.ErrUnavailable, name, err)
 }
 
-var errUnsupported = fmt.Errorf("%w: a remote store does not keep that", tidemill.ErrInvalid)
+var errUnsupported = fmt.Errorf("%w: a remote store does not support this feature", tidemill.ErrInvalid)
 
-// codeOf is the portable code of an error that came over the wire.
+// codeOf returns the gcerrors code of an error received from the server.
 func codeOf(err error) gcerrors.ErrorCode {
 	switch {
 	case errors.Is(err, errUnsupported):

@@ -30,8 +30,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve serves b in this process until the test ends, and returns a connection to it and a
-// function that cuts every call off.
+// serve serves b in this process until the test ends. It returns a connection to the server and a function that aborts
+// all calls.
 func serve(t *testing.T, b *blob.Bucket) (*grpc.ClientConn, func()) {
 	lis := bufconn.Listen(1 << 20)
 	srv := rpc.NewServer(rpc.ServerConfig{Authorize: func(context.Context, string) error { return nil }})
@@ -75,7 +75,7 @@ func TestStore(t *testing.T) {
 	})
 }
 
-// Who reaches a store from elsewhere learns with each listing whether its disk has little room.
+// Each listing reports to a remote client whether the store's disk is nearly full.
 func TestCrowded(t *testing.T) {
 	var crowded atomic.Bool
 	there, err := fileblob.Open(t.TempDir(), fileblob.Options{Crowded: crowded.Load})
@@ -96,7 +96,7 @@ func TestCrowded(t *testing.T) {
 	}
 }
 
-// TestKinds checks that errors keep their kind on the whole way.
+// TestKinds checks that errors keep their kind from the served bucket to the client.
 func TestKinds(t *testing.T) {
 	ctx := context.Background()
 	files, err := fileblob.Open(filepath.Join(t.TempDir(), "store"), fileblob.Options{})
@@ -131,7 +131,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-// TestUnconfirmed sends puts that do not end as they should: none may leave a blob.
+// TestUnconfirmed sends Put streams with a missing or wrong final message. None of them may create a blob.
 func TestUnconfirmed(t *testing.T) {
 	head := &storepb.PutRequest{Part: &storepb.PutRequest_Head{Head: &storepb.PutHead{Name: "x"}}}
 	chunk := &storepb.PutRequest{Part: &storepb.PutRequest_Chunk{Chunk: []byte("bytes")}}
@@ -142,7 +142,7 @@ func TestUnconfirmed(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		parts []*storepb.PutRequest
-		kind  error // nil: it must succeed
+		kind  error // expected error kind; nil if the put must succeed
 	}{
 		{"whole", []*storepb.PutRequest{head, chunk, tail(5, sum[:])}, nil},
 		{"no tail", []*storepb.PutRequest{head, chunk}, tidemill.ErrInvalid},
@@ -212,7 +212,7 @@ func TestCutOff(t *testing.T) {
 	}
 }
 
-// TestShortAnswer lets a server end its answer early, as one would whose blob was replaced.
+// TestShortAnswer makes a server end its response early, as it might if the blob were replaced during the read.
 func TestShortAnswer(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -250,7 +250,7 @@ func TestShortAnswer(t *testing.T) {
 	}
 }
 
-// getter answers every get with the same parts.
+// getter is a fake server that answers every Get with the same messages.
 type getter struct {
 	storepb.UnimplementedStoreServer
 	parts []*storepb.GetReply
@@ -265,8 +265,8 @@ func (g *getter) Get(_ *storepb.GetRequest, stream grpc.ServerStreamingServer[st
 	return nil
 }
 
-// FuzzPut feeds the server puts made of arbitrary bytes: a blob appears only if the tail is
-// right, and then with exactly the chunks' bytes.
+// FuzzPut sends the server Put streams with arbitrary bytes. A blob must appear only if the size and checksum match,
+// and must then contain exactly the bytes sent.
 func FuzzPut(f *testing.F) {
 	f.Add([]byte("abc"), []byte("def"), int64(6), true)
 	f.Add([]byte(""), []byte(""), int64(0), true)
@@ -292,7 +292,7 @@ func FuzzPut(f *testing.F) {
 	})
 }
 
-// puts is the server's end of a put whose parts are known.
+// puts is a fake server-side Put stream that delivers a fixed list of messages.
 type puts struct {
 	grpc.ServerStream
 	parts []*storepb.PutRequest
@@ -321,7 +321,7 @@ func (p *puts) RecvMsg(m any) error {
 
 func (p *puts) SendAndClose(*storepb.PutReply) error { return nil }
 
-// A blob arrives whole wherever its size and its writes fall between the two sizes of chunks.
+// A blob arrives intact for blob sizes and write sizes around both chunk sizes.
 func TestSizesAroundChunks(t *testing.T) {
 	conn, _ := serve(t, memblob.OpenBucket(nil))
 	b := Open(conn)

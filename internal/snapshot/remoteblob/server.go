@@ -19,51 +19,49 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/storepb"
 )
 
-// maxPage is how many objects one List answer holds at most.
+// maxPage is the maximum number of objects in one List response.
 const maxPage = 1000
 
-// Server serves a bucket. It owns nothing: the bucket is closed by whoever opened it, after
-// the gRPC server has stopped.
+// Server serves a bucket over gRPC. It does not own the bucket: the caller closes it after the gRPC server has stopped.
 type Server struct {
 	storepb.UnimplementedStoreServer
 	bucket *blob.Bucket
-	may    Guards
+	guards Guards
 }
 
-// Guards decide who may read, or put and delete, the blob of a name: an error refuses. Nil lets
-// everybody whom the method lets.
+// Guards authorize access to individual blobs. Read guards reads, and Write guards writes and deletions; an error
+// denies the request. A nil function allows every caller that may call the RPC method.
 type Guards struct {
 	Read, Write func(ctx context.Context, name string) error
 }
 
-// NewServer returns a service over b, to be registered on a server of internal/rpc, which
-// gives its errors their codes and decides who may call it.
-func NewServer(b *blob.Bucket, may Guards) *Server {
-	anybody := func(context.Context, string) error { return nil }
-	if may.Read == nil {
-		may.Read = anybody
+// NewServer returns a service for b. Register it on a server from internal/rpc, which converts its errors to status
+// codes and authorizes callers.
+func NewServer(b *blob.Bucket, guards Guards) *Server {
+	allowAll := func(context.Context, string) error { return nil }
+	if guards.Read == nil {
+		guards.Read = allowAll
 	}
-	if may.Write == nil {
-		may.Write = anybody
+	if guards.Write == nil {
+		guards.Write = allowAll
 	}
-	return &Server{bucket: b, may: may}
+	return &Server{bucket: b, guards: guards}
 }
 
 // Put implements storepb.StoreServer.
 func (s *Server) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply]) error {
 	req, err := stream.Recv()
 	if err != nil {
-		return ended(err)
+		return prematureEnd(err)
 	}
 	head := req.GetHead()
 	if head == nil {
-		return tidemill.Invalid("a put begins with something else than its head", "send name and create_only first")
+		return tidemill.Invalid("a put does not start with its head message", "send name and create_only first")
 	}
-	if err := s.may.Write(stream.Context(), head.GetName()); err != nil {
+	if err := s.guards.Write(stream.Context(), head.GetName()); err != nil {
 		return err
 	}
-	// Ending this context is how a write is given up: a writer closed after that publishes
-	// nothing.
+	// Cancelling this context aborts the write: closing the writer then publishes nothing.
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	w, err := s.bucket.NewWriter(ctx, head.GetName(), &blob.WriterOptions{ContentType: contentType, IfNotExist: head.GetCreateOnly()})
@@ -81,8 +79,8 @@ func (s *Server) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, store
 	return stream.SendAndClose(&storepb.PutReply{})
 }
 
-// receive copies the chunks of a put to w and returns nil only once its tail has confirmed
-// them.
+// receive copies the chunks of a Put stream to w. It returns nil only if the size and checksum in the final message
+// match them.
 func receive(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutReply], w io.Writer) error {
 	var sum hash.Hash = xxh3.New128()
 	size := int64(0)
@@ -91,7 +89,7 @@ func receive(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutRe
 	defer in.Free()
 	for {
 		if err := stream.RecvMsg(&in); err != nil {
-			return ended(err)
+			return prematureEnd(err)
 		}
 		switch part := req.GetPart().(type) {
 		case *storepb.PutRequest_Chunk:
@@ -102,7 +100,7 @@ func receive(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutRe
 			size += int64(len(part.Chunk))
 		case *storepb.PutRequest_Tail:
 			if part.Tail.GetSize() != size || !bytes.Equal(part.Tail.GetXxh3(), sum.Sum(nil)) {
-				return fmt.Errorf("%w on the way: %d bytes came, or others than the %d sent", tidemill.ErrCorrupt, size, part.Tail.GetSize())
+				return fmt.Errorf("%w in transit: the %d bytes received do not match the %d bytes sent", tidemill.ErrCorrupt, size, part.Tail.GetSize())
 			}
 			return nil
 		default:
@@ -111,8 +109,9 @@ func receive(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb.PutRe
 	}
 }
 
-// ended says what the end of a put before its tail means.
-func ended(err error) error {
+// prematureEnd converts io.EOF on a Put stream into an error about the missing final message. It returns other errors
+// unchanged.
+func prematureEnd(err error) error {
 	if errors.Is(err, io.EOF) {
 		return tidemill.Invalid("a put ended without its tail", "send size and xxh3 last")
 	}
@@ -125,9 +124,9 @@ func (s *Server) Get(req *storepb.GetRequest, stream grpc.ServerStreamingServer[
 		return tidemill.Invalid("offset %d", "offsets begin at 0", req.GetOffset())
 	}
 	if req.GetName() == "" {
-		return tidemill.Invalid("a blob without a name", "name it")
+		return tidemill.Invalid("the request has no blob name", "give a name")
 	}
-	if err := s.may.Read(stream.Context(), req.GetName()); err != nil {
+	if err := s.guards.Read(stream.Context(), req.GetName()); err != nil {
 		return err
 	}
 	r, err := s.bucket.NewRangeReader(stream.Context(), req.GetName(), req.GetOffset(), max(-1, req.GetLength()), nil)
@@ -186,7 +185,7 @@ func (s *Server) List(ctx context.Context, req *storepb.ListRequest) (*storepb.L
 
 // Delete implements storepb.StoreServer.
 func (s *Server) Delete(ctx context.Context, req *storepb.DeleteRequest) (*storepb.DeleteReply, error) {
-	if err := s.may.Write(ctx, req.GetName()); err != nil {
+	if err := s.guards.Write(ctx, req.GetName()); err != nil {
 		return nil, err
 	}
 	if err := s.bucket.Delete(ctx, req.GetName()); err != nil {

@@ -1,5 +1,5 @@
-// Package storetest is what every store must do for snapshots to be safe in it. A driver's
-// test calls Run with a way to open an empty store.
+// Package storetest is the conformance suite for object stores. It tests the behaviour that snapshots rely on. A
+// driver's test calls Run with a function that opens an empty store.
 package storetest
 
 import (
@@ -19,15 +19,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Options says what a store is exempt from.
+// Options exempts a store from parts of the suite.
 type Options struct {
-	// AnyName: the store takes names that would leave its folder, because it has none.
+	// AnyName is set if the store has no directory and therefore accepts names such as "../x".
 	AnyName bool
-	// NothingAtEnd: the store refuses ranges that begin at a blob's end, as services over HTTP do.
+	// NothingAtEnd is set if the store rejects ranges that begin at the end of a blob, as HTTP services do.
 	NothingAtEnd bool
-	// Tree: the store keeps a tree of folders, as SeaweedFS does. It lists a folder at the place of its name without the slash, reads a
-	// folder as an empty blob, removes an empty folder only later, and has its own error for a copy of a missing blob. Tidemill relies on
-	// the order only among names of equal length, treats an empty folder like a missing one, and copies by reading and writing.
+	// Tree is set if the store has real folders, as SeaweedFS does. Such a store sorts a folder by its name without the
+	// slash, reads a folder as an empty blob, removes empty folders with a delay, and returns its own error for copying
+	// a missing blob. Tidemill tolerates this: it relies on order only among names of equal length, treats an empty
+	// folder as missing, and copies by reading and writing.
 	Tree bool
 }
 
@@ -80,7 +81,7 @@ func wantCode(t testing.TB, err error, code gcerrors.ErrorCode) {
 	}
 }
 
-// data returns n bytes that differ from place to place.
+// data returns n bytes of test data that vary with their position.
 func data(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
@@ -161,8 +162,9 @@ func createOnly(t *testing.T, b *blob.Bucket) {
 	must(t, b.WriteAll(ctx, "c/1", []byte("third"), only))
 }
 
-// createOnlyRace lets 16 writers create one name, again and again: one wins, and everybody who
-// lost can read what the winner wrote. It begins no round after a minute, because a server may make each loser wait for seconds.
+// createOnlyRace lets 16 writers race to create the same blob, for up to 20 rounds. Exactly one must win, and every
+// loser must be able to read the winner's data. No round starts after the first minute, because a server may delay each
+// loser for seconds.
 func createOnlyRace(t *testing.T, b *blob.Bucket) {
 	for round, began := 0, time.Now(); round < 20 && time.Since(began) < time.Minute; round++ {
 		name := fmt.Sprintf("race/%d", round)
@@ -264,7 +266,8 @@ func (s suite) listing(t *testing.T, b *blob.Bucket) {
 	} {
 		got := keys(t, b, c.prefix, c.delimiter)
 		if s.Tree {
-			got = slices.DeleteFunc(got, func(key string) bool { return key == "probe/" }) // emptied when the store was opened
+			// an empty folder left by the probe that ran when the store was opened
+			got = slices.DeleteFunc(got, func(key string) bool { return key == "probe/" })
 			slices.Sort(got)
 		}
 		if !slices.Equal(got, c.want) {
@@ -349,7 +352,7 @@ func names(t *testing.T, b *blob.Bucket) {
 	}
 }
 
-// model compares random operations with a map.
+// model applies random operations to the store and to a map, and compares the results.
 func model(t *testing.T, b *blob.Bucket) {
 	trial := 0
 	rapid.Check(t, func(r *rapid.T) {

@@ -1,5 +1,5 @@
-// Command servers runs a command while servers that speak the protocols of S3 and of Google Cloud Storage listen on free
-// ports of this machine. $TIDEMILL_TEST_S3 and $TIDEMILL_TEST_GS name them; S3 has a bucket "chaos".
+// Command servers runs a command while emulators of S3 and Google Cloud Storage listen on free local ports. It passes
+// their addresses in $TIDEMILL_TEST_S3 and $TIDEMILL_TEST_GS. The S3 emulator has a bucket named "chaos".
 //
 //	go run ./internal/snapshot/cloudblob/servers -moto moto_server -gcs fake-gcs-server -- go test -tags cloud ./internal/snapshot/cloudblob
 package main
@@ -22,8 +22,8 @@ import (
 )
 
 func main() {
-	moto := flag.String("moto", "moto_server", "program of moto's server")
-	gcs := flag.String("gcs", "fake-gcs-server", "program of fake-gcs-server")
+	moto := flag.String("moto", "moto_server", "path of the moto_server executable")
+	gcs := flag.String("gcs", "fake-gcs-server", "path of the fake-gcs-server executable")
 	flag.Parse()
 	if err := run(*moto, *gcs, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "servers:", err)
@@ -55,10 +55,10 @@ func run(moto, gcs string, args []string) error {
 		}
 		defer func() {
 			_ = cmd.Process.Kill()
-			_ = cmd.Wait() // it was killed
+			_ = cmd.Wait() // Wait always returns an error after Kill
 		}()
 	}
-	if err := ask(ctx, http.MethodPut, "http://127.0.0.1:"+s3+"/chaos"); err != nil {
+	if err := requestWithRetry(ctx, http.MethodPut, "http://127.0.0.1:"+s3+"/chaos"); err != nil {
 		return err
 	}
 	one, stop, err := oneWriter(s3)
@@ -66,7 +66,7 @@ func run(moto, gcs string, args []string) error {
 		return err
 	}
 	defer stop()
-	if err := ask(ctx, http.MethodGet, "http://127.0.0.1:"+gs+"/storage/v1/b?project=p"); err != nil {
+	if err := requestWithRetry(ctx, http.MethodGet, "http://127.0.0.1:"+gs+"/storage/v1/b?project=p"); err != nil {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
@@ -76,8 +76,8 @@ func run(moto, gcs string, args []string) error {
 	return cmd.Run()
 }
 
-// oneWriter passes requests on to moto's server, those that change something one at a time: it looks whether an object is there, and
-// then writes it, so that of two writers both may create it. S3 lets one win. It returns the address to ask instead.
+// oneWriter starts a proxy for moto that serializes modifying requests, and returns the proxy's address. moto checks
+// for an object and writes it in two steps, so two concurrent create-only writes could both succeed, unlike on S3.
 func oneWriter(port string) (address string, stop func(), err error) {
 	to, err := url.Parse("http://127.0.0.1:" + port)
 	if err != nil {
@@ -90,7 +90,7 @@ func oneWriter(port string) (address string, stop func(), err error) {
 	var turn sync.Mutex
 	proxy := &httputil.ReverseProxy{ErrorLog: log.New(io.Discard, "", 0), Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(to)
-		r.Out.Host = r.In.Host // it is signed
+		r.Out.Host = r.In.Host // the request's signature covers the Host header
 	}}
 	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -113,8 +113,8 @@ func port() (string, error) {
 	return p, err
 }
 
-// ask sends a request until the server answers it.
-func ask(ctx context.Context, method, address string) error {
+// requestWithRetry repeats a request until the server responds, and returns an error unless the status is 200.
+func requestWithRetry(ctx context.Context, method, address string) error {
 	for {
 		req, err := http.NewRequestWithContext(ctx, method, address, http.NoBody)
 		if err != nil {
