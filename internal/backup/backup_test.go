@@ -37,7 +37,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// cluster is a stream, its records and a store.
+// cluster is a test cluster that consists of a stream, its records and a store.
 type cluster struct {
 	t     *testing.T
 	nc    *nats.Conn
@@ -88,8 +88,8 @@ func (c *cluster) take(to *blob.Bucket) backup.Taken {
 	return taken
 }
 
-// A backup copies what is new, and is restored as of each time at which it was taken: rows with their offsets, times and keys, records above
-// the revisions that they had, and the store's files as they were then.
+// A backup copies only new data, and can be restored to each time at which it was taken. Rows keep their offsets, times
+// and keys, records get higher revisions than before, and store files have their contents of that time.
 func TestBackup(t *testing.T) {
 	ctx := t.Context()
 	own, to := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
@@ -107,7 +107,7 @@ func TestBackup(t *testing.T) {
 	}
 	one, err := backup.At(ctx, to, time.Time{})
 	must(t, err)
-	retry.Sleep(ctx, 5*time.Millisecond) // times of a cut are to the millisecond
+	retry.Sleep(ctx, 5*time.Millisecond) // cut times have millisecond resolution
 	between := time.Now()
 	retry.Sleep(ctx, 5*time.Millisecond)
 	c.add("in/2", 4)
@@ -167,7 +167,8 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// What is appended, and dropped, while a cut is taken leaves it whole: all rows that were there before it began, without a gap.
+// A cut stays complete if rows are appended and dropped while it is taken. It contains all rows that existed when it
+// began, without a gap.
 func TestBackupWhileRowsCome(t *testing.T) {
 	own, to := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
 	defer own.Close()
@@ -208,7 +209,8 @@ func TestBackupWhileRowsCome(t *testing.T) {
 	}
 }
 
-// An earlier copy of the stream's directory is put back and gets other rows. The next backup has those, and the one before keeps its own.
+// The stream's directory is reverted to an older copy and then receives different rows. The next backup has the new
+// rows, and the previous backup keeps the old ones.
 func TestBackupAfterHistoryChanged(t *testing.T) {
 	own, to := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
 	defer own.Close()
@@ -237,8 +239,8 @@ func TestBackupAfterHistoryChanged(t *testing.T) {
 	}
 }
 
-// Whatever happens to one file of a backup, a restore does not succeed without a word. Once that file is deleted, or if it is the cut's
-// record, the next backup is whole again.
+// Damage to any one file of a backup never goes unnoticed by a restore. The next backup is complete again if the
+// damaged file was deleted or was the cut's record.
 func TestDamagedBackups(t *testing.T) {
 	ctx := t.Context()
 	own := memblob.OpenBucket(nil)
@@ -264,7 +266,7 @@ func TestDamagedBackups(t *testing.T) {
 			to := memblob.OpenBucket(nil)
 			defer to.Close()
 			first := c.take(to)
-			retry.Sleep(ctx, 5*time.Millisecond) // times of a cut are to the millisecond
+			retry.Sleep(ctx, 5*time.Millisecond) // cut times have millisecond resolution
 			c.take(to)
 			want, err := restore(to, time.Time{})
 			must(t, err)
@@ -292,7 +294,8 @@ func TestDamagedBackups(t *testing.T) {
 	}
 }
 
-// An external server is filled by a restore, also after one that failed, and is then refused as not empty.
+// A restore fills an external server, even after a failed attempt. Another restore is then rejected because the server
+// is not empty.
 func TestRestoreIntoServer(t *testing.T) {
 	ctx := t.Context()
 	own, to, store := memblob.OpenBucket(nil), memblob.OpenBucket(nil), memblob.OpenBucket(nil)

@@ -22,16 +22,16 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// format is the newest that this program writes and reads.
+// format is the newest backup format that this program writes and reads.
 const format = 1
 
-// Cut is a cluster at one moment.
+// Cut is one restorable backup: the state of a cluster at one moment.
 type Cut struct {
 	Format  int       `json:"format"`
 	Number  int64     `json:"number"`
-	At      time.Time `json:"at"` // everything that was acknowledged by then is in
+	At      time.Time `json:"at"` // the cut contains all data that was acknowledged by this time
 	Cluster string    `json:"cluster"`
-	// Epoch is above every revision of the records.
+	// Epoch is an upper bound on the revisions of all records. After a restore, revisions continue above it.
 	Epoch   uint64            `json:"epoch"`
 	Records map[string][]byte `json:"records"`
 	Topics  natsource.Entries `json:"topics"`
@@ -39,39 +39,40 @@ type Cut struct {
 	Store   map[string]Blob   `json:"store"`
 }
 
-// Stream is a partition's log.
+// Stream describes the backed-up log of one partition.
 type Stream struct {
 	Config   jetstream.StreamConfig `json:"config"`
 	Created  time.Time              `json:"created"`
-	First    uint64                 `json:"first"` // sequence of the first message held
-	Next     uint64                 `json:"next"`  // sequence after the last one
+	First    uint64                 `json:"first"` // sequence number of the first message in the stream
+	Next     uint64                 `json:"next"`  // sequence number that follows the last message
 	Segments []Segment              `json:"segments,omitempty"`
 }
 
-// Segment is a file of messages, of which a cut may need the last ones only.
+// Segment is a file of messages. A cut may need only the later messages in it.
 type Segment struct {
 	Name string `json:"name"`
-	Next uint64 `json:"next"` // sequence after its last message
-	// Stored is when the server stored that message, in Unix nanoseconds.
+	Next uint64 `json:"next"` // sequence number that follows the segment's last message
+	// Stored is the time at which the server stored the segment's last message, in Unix nanoseconds.
 	Stored int64 `json:"stored"`
 	// Size is the file's size in bytes; 0 if an earlier release wrote it.
 	Size int64 `json:"size,omitempty"`
-	// Lost counts the messages in its range that the stream itself had lost, such as to a damaged disk.
+	// Lost counts the messages in the segment's range that the stream itself had already lost, for example to a damaged
+	// disk.
 	Lost uint64 `json:"lost,omitempty"`
 }
 
-// Blob is one of the store's, as it was copied into folder In (see newFolder).
+// Blob describes a file of the object store that was copied into the backup folder numbered In (see newFolder).
 type Blob struct {
 	Size int64 `json:"size"`
-	Time int64 `json:"time"` // Unix nanoseconds
+	Time int64 `json:"time"` // modification time, in Unix nanoseconds
 	In   int64 `json:"in"`
-	// Sum is the file's XXH3-64 in hexadecimal; "": it was copied by a program that noted none.
+	// Sum is the file's XXH3-64 in hexadecimal. It is empty if an earlier release copied the file without a checksum.
 	Sum string `json:"sum,omitempty"`
 }
 
 func (b Blob) name(of string) string { return fmt.Sprintf("store/%09d/%s", b.In, of) }
 
-// cutPrefix begins the names of the cuts' records, and dataPrefixes those of the files that they name.
+// cutPrefix is the name prefix of the cuts' records. dataPrefixes are the name prefixes of the data files.
 const cutPrefix = "cut/"
 
 var dataPrefixes = []string{"store/", "stream/"}
@@ -160,20 +161,21 @@ func readCut(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
 		return nil, fmt.Errorf("cut %d of the backup: %w", n, err)
 	}
 	if c.Format > format {
-		return nil, tidemill.Invalid("the backup has format %d, and this program reads formats up to %d", "restore it with the program that wrote it, or a newer one", c.Format, format)
+		return nil, tidemill.Invalid("the backup has format %d, but this program reads formats up to %d", "restore it with the program that wrote it, or a newer one", c.Format, format)
 	}
 	return c, nil
 }
 
-// At returns the newest cut that is not later than at; the zero time: the newest. If that may be a damaged one, the error wraps
-// tidemill.ErrCorrupt and names the time of the intact cut before it, which can then be asked for.
+// At returns the newest cut that is not later than at, or the newest of all if at is zero. If that cut may be a damaged
+// one, the error wraps tidemill.ErrCorrupt and gives the time of the previous intact cut, which the caller can request
+// instead.
 func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 	var first time.Time
-	var damage error // of a cut that may be the one asked for
+	var damage error // error of a damaged cut that may be the requested one
 	for _, n := range slices.Backward(numbers) {
 		c, err := readCut(ctx, b, n)
 		switch {
@@ -196,8 +198,9 @@ func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 	return nil, tidemill.Invalid("the backup begins at %s, after %s", "ask for a later time", timetext.Format(first), timetext.Format(at))
 }
 
-// base returns the number of the next cut, and the cut that it may share files with: the newest intact one, without the files that are
-// missing from the backup or have another size. That one is empty if there is none.
+// base returns the number of the next cut, and the cut with which it may share files. That is the newest intact cut,
+// minus any files that are missing from the backup or have the wrong size. If there is no intact cut, was is an empty
+// Cut.
 func base(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error) {
 	numbers, err := cuts(b).List(ctx, 0)
 	if err != nil || len(numbers) == 0 {
@@ -214,7 +217,7 @@ func base(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error)
 	return next, &Cut{}, nil
 }
 
-// dropMissing removes from c the store's files that b lacks, and the partitions of which b lacks a segment.
+// dropMissing removes from c the store files that are missing from b, and the partitions that have a missing segment.
 func (c *Cut) dropMissing(ctx context.Context, b *blob.Bucket) error {
 	sizes, err := fileSizes(ctx, b)
 	if err != nil {

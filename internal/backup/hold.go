@@ -12,38 +12,39 @@ import (
 )
 
 const (
-	// holdLasts is how long rows stay held after a backup has died.
+	// holdLasts is the time for which retention stays suspended after a backup process dies.
 	holdLasts  = time.Minute
 	renewEvery = 10 * time.Second
 )
 
-// hold suspends retention for the partitions that a backup has yet to copy. It only spares the backup a second attempt: the copy
-// is checked whether or not the hold works.
+// hold suspends retention for the partitions that a backup has not yet copied. It only avoids retries: the copy is
+// checked whether or not the hold works.
 type hold struct {
 	topics  *natsource.Stream
 	id      string
 	changed chan struct{}
 
-	writing sync.Mutex // orders the writes of the hold
+	writing sync.Mutex // serializes writes of the hold record
 	mu      sync.Mutex
-	copied  []string // guarded by mu
+	copied  []string // streams that are already copied; guarded by mu
 }
 
-// newHold returns the hold for backups to a place. They share one key, so that keys do not accumulate in the bucket.
+// newHold returns the hold for backups to the given destination. All such backups share one key, so that keys do not
+// accumulate in the bucket.
 func newHold(topics *natsource.Stream, place string) *hold {
 	return &hold{topics: topics, id: fmt.Sprintf("%016x", xxh3.HashString(place)), changed: make(chan struct{}, 1)}
 }
 
-// all holds every partition.
-func (h *hold) all(ctx context.Context) error {
+// holdAll suspends retention for every partition.
+func (h *hold) holdAll(ctx context.Context) error {
 	h.mu.Lock()
 	h.copied = nil
 	h.mu.Unlock()
 	return h.write(ctx)
 }
 
-// done releases the partition with the given stream soon.
-func (h *hold) done(stream string) {
+// markCopied notes that a partition's stream has been copied. Its hold is released asynchronously.
+func (h *hold) markCopied(stream string) {
 	h.mu.Lock()
 	h.copied = append(h.copied, stream)
 	h.mu.Unlock()
@@ -57,7 +58,7 @@ func (h *hold) write(ctx context.Context) error {
 	h.writing.Lock()
 	defer h.writing.Unlock()
 	h.mu.Lock()
-	copied := h.copied // only appended to
+	copied := h.copied // safe to read without the lock, because existing elements never change
 	h.mu.Unlock()
 	return h.topics.HoldAll(ctx, h.id, holdLasts, copied)
 }
@@ -84,6 +85,6 @@ func (h *hold) renew(ctx context.Context) (release func()) {
 		wg.Wait()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
-		_ = h.topics.ReleaseAll(ctx, h.id) // otherwise it expires
+		_ = h.topics.ReleaseAll(ctx, h.id) // if the release fails, the hold expires by itself
 	}
 }

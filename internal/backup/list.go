@@ -18,20 +18,20 @@ import (
 // Summary describes one cut.
 type Summary struct {
 	Number  int64     `json:"number"`
-	At      time.Time `json:"at,omitzero"` // zero if its record is damaged
+	At      time.Time `json:"at,omitzero"` // time of the cut; zero if its record is damaged
 	Cluster string    `json:"cluster,omitempty"`
-	Files   int       `json:"files"` // including those that it shares with other cuts
-	Bytes   int64     `json:"bytes"` // that these files take in the backup
+	Files   int       `json:"files"` // number of files, including those shared with other cuts
+	Bytes   int64     `json:"bytes"` // total size of the cut's files in the backup
 	// Verified is true if every file was read and compared with its checksum.
 	Verified bool `json:"verified"`
-	// Damage has a sentence for each reason why the cut cannot be restored.
+	// Damage has one message for each reason why the cut cannot be restored.
 	Damage []string `json:"damage,omitempty"`
 }
 
-// ListOptions says how thoroughly List checks the cuts.
+// ListOptions controls which cuts List describes and how thoroughly it checks them.
 type ListOptions struct {
-	// Verify reads every file, and checks that each job and pipe finds its rows. Without it, files are only checked for their
-	// presence and size.
+	// Verify makes List read every file, and check that the backup has the rows that each job and pipe needs. Otherwise
+	// List checks only that the files exist and have the right size.
 	Verify bool
 	// Only is the number of the one cut to list; 0 lists all.
 	Only int64
@@ -61,7 +61,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 		switch {
 		case isDamage(err):
 			s.Damage, err = []string{err.Error()}, nil
-		case errors.Is(err, tidemill.ErrNotFound): // pruned meanwhile
+		case errors.Is(err, tidemill.ErrNotFound): // the cut was pruned after the listing
 			continue
 		case err == nil:
 			s.At, s.Cluster = c.At, c.Cluster
@@ -78,7 +78,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 		}
 		if len(s.Damage) > 0 {
 			if there, err := b.Exists(ctx, cuts(b).Name(n)); err == nil && !there {
-				continue // pruned meanwhile
+				continue // the files are missing because the cut was just pruned
 			}
 			s.Verified = false
 		}
@@ -87,7 +87,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 	return out, nil
 }
 
-// verifier reads the files of cuts. It remembers the results, because most files belong to many cuts.
+// verifier reads and checks the files of cuts. It caches the results, because most files belong to many cuts.
 type verifier struct {
 	b        *blob.Bucket
 	progress func(file string)
@@ -100,7 +100,7 @@ type pieceResult struct {
 	err  error
 }
 
-// cut returns a sentence for each reason why c cannot be restored.
+// cut verifies c, and returns one message for each reason why it cannot be restored.
 func (v *verifier) cut(ctx context.Context, c *Cut) (damage []string, err error) {
 	var results []error
 	for _, name := range slices.Sorted(maps.Keys(c.Store)) {
@@ -162,7 +162,7 @@ func (v *verifier) reading(file string) {
 	}
 }
 
-// missingFiles returns a sentence for each file of c that is not in sizes, or has another size.
+// missingFiles returns one message for each file of c that is absent from sizes or has the wrong size.
 func (c *Cut) missingFiles(sizes map[string]int64) []string {
 	var out []string
 	for name, want := range c.files() {
@@ -181,7 +181,7 @@ func Holds(ctx context.Context, b *blob.Bucket) (bool, error) {
 	for _, prefix := range append([]string{cutPrefix}, dataPrefixes...) {
 		if _, err := b.List(&blob.ListOptions{Prefix: prefix}).Next(ctx); err == nil {
 			return true, nil
-		} else if err != io.EOF { // a wrapped EOF is a broken connection
+		} else if err != io.EOF { // compared with != because a wrapped EOF means a broken connection
 			return false, snapshot.StoreError("list", prefix, err)
 		}
 	}

@@ -15,13 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Keep says which cuts Prune keeps. A cut stays if either field keeps it.
+// Keep selects the cuts that Prune keeps. A cut is kept if it satisfies either field.
 type Keep struct {
 	Last  int       // number of newest cuts to keep; cuts with missing files do not count. At least one is always kept.
 	Since time.Time // cuts from this time on are kept; the zero time keeps none
 }
 
-// Pruned says what Prune deleted.
+// Pruned counts the cuts and files that Prune deleted.
 type Pruned struct {
 	Backups int   `json:"backups"`
 	Files   int   `json:"files"`
@@ -29,10 +29,12 @@ type Pruned struct {
 	Kept    int   `json:"kept"` // number of cuts that remain
 }
 
-// Prune deletes the oldest cuts, and then the files that no remaining cut names. It may be interrupted and run again.
+// Prune deletes the oldest cuts, and then the files that no remaining cut refers to. It may be interrupted and run
+// again.
 //
-// A backup may run meanwhile. It shares files only with the newest intact cut, which stays, and its own files belong to a higher
-// number than any cut, so they are left alone. If another backup takes that number first, it fails to commit.
+// A backup may run at the same time. That backup shares files only with the newest intact cut, which is kept. Its own
+// files belong to a number above all existing cuts, so Prune ignores them. If another backup commits that number first,
+// the running backup fails.
 func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error) {
 	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
@@ -48,7 +50,8 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error)
 		if err != nil && !isDamage(err) {
 			return p, err
 		}
-		// A cut with a damaged record has no known age, so the cuts before it decide.
+		// The age of a cut with a damaged record is unknown, so it is kept only if an older cut is kept or more
+		// complete cuts are needed.
 		if err != nil {
 			if complete < max(keep.Last, 1) {
 				p.Kept = int(numbers[len(numbers)-1]-n) + 1

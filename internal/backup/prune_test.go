@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// Pruning beside running backups never deletes a file of the newest one.
+// Pruning while backups run never deletes a file of the newest backup.
 func TestPruneDuringBackups(t *testing.T) {
 	own, to := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
 	defer own.Close()

@@ -28,7 +28,7 @@ func openFile(ctx context.Context, b *blob.Bucket, name string) (*blob.Reader, e
 	return in, snapshot.StoreError("read", name, err)
 }
 
-// readBlob passes a file of the store to read, which must consume it, and then compares its checksum.
+// readBlob passes a backed-up store file to read, which must consume all of it, and then verifies its checksum.
 func readBlob(ctx context.Context, b *blob.Bucket, name string, f Blob, read func(io.Reader) error) error {
 	file := f.name(name)
 	in, err := openFile(ctx, b, file)
@@ -48,7 +48,7 @@ func readBlob(ctx context.Context, b *blob.Bucket, name string, f Blob, read fun
 
 func checksum(h *xxh3.Hasher) string { return fmt.Sprintf("%016x", h.Sum64()) }
 
-// piece is the sequences [from, to) of a segment that belong to a cut.
+// piece is the part of a segment that belongs to a cut: the messages with sequence numbers [from, to).
 type piece struct {
 	Segment
 	from, to uint64
@@ -79,8 +79,8 @@ func (s *Stream) checkEnd() error {
 	return nil
 }
 
-// read calls f with each message of the piece, and returns the rows that it holds. Messages that the cluster itself had lost are
-// no gap: jobs skip their rows, after a restore as before.
+// read calls f with each message of the piece, and returns the span of rows in them. Messages that the cluster itself
+// had lost do not count as a gap, because jobs skip their rows both before and after a restore.
 func (p piece) read(ctx context.Context, b *blob.Bucket, f func(message) error) (rows span, err error) {
 	in, err := openFile(ctx, b, p.Name)
 	if err != nil {

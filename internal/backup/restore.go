@@ -27,37 +27,37 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Target is where a cut is restored to. Stream and store are empty, or were left by an incomplete restore.
+// Target is the destination of a restore. Its stream and store must be empty, or left over from an incomplete restore.
 type Target struct {
 	Stream   string     // directory of the embedded stream, if Server is nil
-	Server   *nats.Conn // an external NATS cluster
-	Replicas int        // with Server: how many servers keep each partition; 0 chooses as a node does
+	Server   *nats.Conn // connection to an external NATS cluster, or nil
+	Replicas int        // copies of each partition if Server is set; 0 selects a node's default
 	Store    *blob.Bucket
-	Records  string // name of the bucket with the records
-	Epoch    uint64 // revisions of the records go on above it
+	Records  string // name of the key-value bucket for the cluster's records
+	Epoch    uint64 // revisions of the restored records start above this number
 	// AllowMissingRows completes the restore even if a job or pipe cannot resume.
 	AllowMissingRows bool
 }
 
-// Restored says what was written.
+// Restored counts the data that a restore wrote.
 type Restored struct {
 	Blobs    int   `json:"blobs"`
 	Messages int64 `json:"messages"`
 	Bytes    int64 `json:"bytes"`
-	// MissingRows has a sentence for each job and pipe that cannot resume; see Target.AllowMissingRows.
+	// MissingRows has one message for each job and pipe that cannot resume; see Target.AllowMissingRows.
 	MissingRows []string `json:"missing_rows,omitempty"`
 }
 
 const (
-	// inFlight is how many messages may wait for their acknowledgement, for at most ackWithin.
+	// inFlight is the maximum number of unacknowledged messages, and ackWithin is the timeout for each acknowledgement.
 	inFlight  = 256
 	ackWithin = 2 * time.Minute
-	// headerBytes is more than the header with the time of its append adds to a stored message.
+	// headerBytes is an upper bound on the bytes that the append-time header adds to a stored message.
 	headerBytes = 96
 )
 
-// Restore writes cut c of the backup in from, which it only reads. If it fails or is killed, nodes refuse the target, and it can be
-// run again.
+// Restore restores cut c from the backup in the bucket from, which it does not modify. If it fails or is killed, nodes
+// refuse to start on the target, and Restore can be run again.
 func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Restored, err error) {
 	if err := checkStore(ctx, to.Store); err != nil {
 		return r, err
@@ -87,7 +87,7 @@ type restorer struct {
 
 	js       jetstream.JetStream
 	records  *natskv.Store
-	replicas int // of each partition
+	replicas int // number of copies of each partition
 }
 
 func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
@@ -126,7 +126,7 @@ func (w *restorer) restore(ctx context.Context, nc *nats.Conn) (err error) {
 	return w.commit(ctx)
 }
 
-// begin marks stream and store, and deletes the remains of an earlier attempt.
+// begin marks the stream and the store as being restored, and deletes the remains of an earlier attempt.
 func (w *restorer) begin(ctx context.Context) error {
 	mark, err := Marker()
 	if err != nil {
@@ -152,7 +152,7 @@ func (w *restorer) begin(ctx context.Context) error {
 	return clearStore(ctx, w.to.Store, mark)
 }
 
-// commit replaces the markers with the cluster's name.
+// commit completes the restore by replacing the markers with the cluster's name.
 func (w *restorer) commit(ctx context.Context) (err error) {
 	if f, ok := w.c.Store[ClusterFile]; ok {
 		err = w.blob(ctx, ClusterFile, f)
@@ -179,7 +179,7 @@ func (w *restorer) setRecord(ctx context.Context, key string, value []byte) erro
 	return err
 }
 
-// store writes the store's files, except the cluster's name.
+// store restores the files of the object store, except the file with the cluster's name.
 func (w *restorer) store(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
@@ -192,13 +192,13 @@ func (w *restorer) store(ctx context.Context) error {
 	return g.Wait()
 }
 
-// blob writes one file of the store. A damaged file is not stored.
+// blob restores one file of the object store. A damaged file is not stored.
 func (w *restorer) blob(ctx context.Context, name string, f Blob) error {
 	kind := "application/octet-stream"
 	if strings.HasSuffix(name, ".json") {
 		kind = "application/json"
 	}
-	wctx, cancel := context.WithCancel(ctx) // a writer whose context ends stores nothing
+	wctx, cancel := context.WithCancel(ctx) // cancelling the context discards the write
 	defer cancel()
 	out, err := w.to.Store.NewWriter(wctx, name, &blob.WriterOptions{ContentType: kind})
 	if err != nil {
@@ -216,7 +216,7 @@ func (w *restorer) blob(ctx context.Context, name string, f Blob) error {
 	return snapshot.StoreError("write", name, out.Close())
 }
 
-// buckets writes the records, except the cluster's name, and the topics' entries.
+// buckets restores the key-value buckets: the topics' entries, and all records except the cluster's name.
 func (w *restorer) buckets(ctx context.Context, nc *nats.Conn) error {
 	for _, key := range slices.Sorted(maps.Keys(w.c.Records)) {
 		if key == ClusterKey || isBucketKey(key) {
@@ -231,7 +231,7 @@ func (w *restorer) buckets(ctx context.Context, nc *nats.Conn) error {
 		return err
 	}
 	defer topics.Close()
-	if w.replicas, err = topics.Replicas(ctx); err != nil { // makes their bucket
+	if w.replicas, err = topics.Replicas(ctx); err != nil { // as a side effect, this creates the topics bucket
 		return err
 	}
 	kv, err := w.js.KeyValue(ctx, natsource.TopicsBucket)
@@ -246,7 +246,7 @@ func (w *restorer) buckets(ctx context.Context, nc *nats.Conn) error {
 	return nil
 }
 
-// log makes a partition's log with its messages, under the sequences that they had, and returns the rows that it holds.
+// log recreates a partition's stream with the original sequence numbers, and returns the span of rows in it.
 func (w *restorer) log(ctx context.Context, s *Stream) (rows span, err error) {
 	if err := s.checkEnd(); err != nil {
 		return rows, err
@@ -276,15 +276,15 @@ func (w *restorer) log(ctx context.Context, s *Stream) (rows span, err error) {
 	if err := out.skipTo(ctx, s.Next); err != nil {
 		return rows, err
 	}
-	return rows, out.settle(ctx)
+	return rows, out.awaitAcks(ctx)
 }
 
-// publisher appends messages to a new stream, and checks that each gets its former sequence.
+// publisher appends messages to a new stream, and checks that each gets its original sequence number.
 type publisher struct {
 	js     jetstream.JetStream
 	stream jetstream.Stream
-	next   uint64                   // sequence of the next message
-	acks   []jetstream.PubAckFuture // of the messages just before next
+	next   uint64                   // sequence number of the next message
+	acks   []jetstream.PubAckFuture // pending acknowledgements of the most recently sent messages
 }
 
 func (p *publisher) publish(ctx context.Context, m message) error {
@@ -306,17 +306,18 @@ func (p *publisher) send(ctx context.Context, m *nats.Msg) error {
 	if p.acks, p.next = append(p.acks, a), p.next+1; len(p.acks) < inFlight {
 		return nil
 	}
-	return p.settle(ctx)
+	return p.awaitAcks(ctx)
 }
 
-// skipTo uses up the sequences of missing messages. JetStream cannot skip one, so an empty message is stored and deleted.
+// skipTo advances the stream to sequence number seq, past missing messages. JetStream cannot skip a number, so an empty
+// message is stored and deleted for each.
 func (p *publisher) skipTo(ctx context.Context, seq uint64) error {
 	for p.next < seq {
 		subject := strings.Replace(p.stream.CachedInfo().Config.Subjects[0], "*", "-", 1)
 		if err := p.send(ctx, &nats.Msg{Subject: subject}); err != nil {
 			return err
 		}
-		if err := p.settle(ctx); err != nil {
+		if err := p.awaitAcks(ctx); err != nil {
 			return err
 		}
 		if err := p.stream.DeleteMsg(ctx, p.next-1); err != nil {
@@ -326,8 +327,8 @@ func (p *publisher) skipTo(ctx context.Context, seq uint64) error {
 	return nil
 }
 
-// settle waits for the outstanding acknowledgements.
-func (p *publisher) settle(ctx context.Context) error {
+// awaitAcks waits for the outstanding acknowledgements and checks their sequence numbers.
+func (p *publisher) awaitAcks(ctx context.Context) error {
 	for i, a := range p.acks {
 		select {
 		case ack := <-a.Ok():

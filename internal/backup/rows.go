@@ -21,16 +21,17 @@ import (
 
 // This file checks that a cut has the rows which its jobs and pipes read next.
 
-// span is the offsets [first, next) that some messages hold without a gap. Rows before a gap do not count.
+// span is the gap-free range of row offsets [first, next) in a sequence of messages. Rows before a gap are not
+// included.
 type span struct {
 	first, next int64
-	known       bool // false if no message tells its offsets
-	afterGap    bool // messages are missing before first
+	known       bool // false if none of the messages has readable offsets
+	afterGap    bool // whether messages are missing just before the span
 }
 
-// spanOf returns the offsets in a message.
+// spanOf returns the range of row offsets in a message.
 func spanOf(data []byte) span {
-	first, next, ok := frame.Torn(data) // reads only the header
+	first, next, ok := frame.Torn(data) // decodes only the message's header
 	return span{first: first, next: next, known: ok}
 }
 
@@ -51,13 +52,14 @@ func (s span) then(t span) span {
 
 // need is the offset from which a job or pipe reads a partition after a restore.
 type need struct {
-	reader    string // such as "job clicks"
+	reader    string // description of the reader, such as "job clicks"
 	topic     string
 	partition int
 	from      int64
 }
 
-// missingRows returns a sentence for each job and pipe that cannot resume from c. spans has the rows of c by stream name.
+// missingRows returns one message for each job and pipe that cannot resume from c. spans maps each stream name to its
+// rows in c.
 func missingRows(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]span) ([]string, error) {
 	var out []string
 	for _, key := range slices.Sorted(maps.Keys(c.Records)) {
@@ -76,7 +78,7 @@ func missingRows(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]s
 		}
 		for _, n := range needs {
 			if why := n.unmet(spans); why != "" {
-				out = append(out, fmt.Sprintf("%s resumes at offset %d of partition %d of topic %s, and %s", n.reader, n.from, n.partition, n.topic, why))
+				out = append(out, fmt.Sprintf("%s resumes at offset %d of partition %d of topic %s, but %s", n.reader, n.from, n.partition, n.topic, why))
 				break
 			}
 		}
@@ -84,7 +86,7 @@ func missingRows(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]s
 	return out, nil
 }
 
-// unmet says why the rows are missing, or returns "".
+// unmet describes the needed rows that spans lacks, or returns "" if none are missing.
 func (n need) unmet(spans map[string]span) string {
 	s, ok := spans[natsource.StreamName(n.topic, n.partition)]
 	switch {
@@ -98,7 +100,8 @@ func (n need) unmet(spans map[string]span) string {
 	return ""
 }
 
-// jobNeeds returns where a job resumes. A job that is over needs no rows, and rows in Kafka are not backed up.
+// jobNeeds returns the offsets at which a job resumes. A job that has ended needs no rows, and rows in Kafka are not
+// backed up.
 func jobNeeds(ctx context.Context, b *blob.Bucket, c *Cut, record []byte) ([]need, error) {
 	var a tidemill.Assignment
 	if json.Unmarshal(record, &a) != nil || tidemill.JobOver(a.State) {
@@ -111,7 +114,7 @@ func jobNeeds(ctx context.Context, b *blob.Bucket, c *Cut, record []byte) ([]nee
 	var needs []need
 	for p := range max(len(a.Cut), len(trained)) {
 		if p >= len(a.Cut) && p >= len(a.Origins) {
-			break // it joined the job after the record was copied
+			break // the partition was added to the job after its record was copied
 		}
 		o := a.Origin(p)
 		from := o.First
@@ -127,8 +130,8 @@ func jobNeeds(ctx context.Context, b *blob.Bucket, c *Cut, record []byte) ([]nee
 	return needs, nil
 }
 
-// lastCut returns the offsets of the job's last snapshot in c, or nil if it has none. They are the offsets of partitions in every
-// snapshot format, also if the job trains in lanes.
+// lastCut returns the offsets of the job's last snapshot in c, or nil if it has none. In every snapshot format these
+// are partition offsets, even if the job trains in lanes.
 func lastCut(ctx context.Context, b *blob.Bucket, c *Cut, a *tidemill.Assignment) (tidemill.Cut, error) {
 	var manifests []string
 	prefix := "jobs/" + a.Job + "/snapshot/"
@@ -161,15 +164,16 @@ func lastCut(ctx context.Context, b *blob.Bucket, c *Cut, a *tidemill.Assignment
 		case m.Lineage == a.Lineage:
 			return m.Cut, nil
 		default:
-			return nil, nil // it belongs to another job of this name
+			return nil, nil // the snapshot belongs to a different job with the same name
 		}
 	}
 	return nil, nil
 }
 
-// pipeNeeds returns where a pipe resumes. Its holds include the earlier rows that it reads again for windows and labels.
+// pipeNeeds returns the offsets at which a pipe resumes. They include its retention holds, which cover the earlier rows
+// that it rereads for windows and labels.
 func pipeNeeds(c *Cut, record []byte) []need {
-	var r struct { // part of pipe.Record
+	var r struct { // subset of the fields of pipe.Record
 		Name  string       `json:"name"`
 		State string       `json:"state"`
 		Cut   tidemill.Cut `json:"cut"`
@@ -199,7 +203,8 @@ func pipeNeeds(c *Cut, record []byte) []need {
 	return needs
 }
 
-// openEnded returns s without its end. A backup copies rows after snapshots, so it has only the beginning to check.
+// openEnded returns s with no upper bound. A backup copies rows after snapshots, so only the start of the span needs to
+// be checked.
 func (s span) openEnded() span {
 	s.next = math.MaxInt64
 	return s

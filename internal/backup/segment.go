@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// message is one of a stream's.
+// message is one message of a stream.
 type message struct {
 	seq     uint64
 	at      time.Time
@@ -23,13 +23,13 @@ type message struct {
 	write   string // value of the message's source.WriteHeader, or "" if it has none
 }
 
-// headerSeq is the sequence of an entry that holds a header of the next message: its name as the subject and its value as the
-// data. No message has this sequence, so releases that know no such entries skip them.
+// headerSeq is the sequence number of a segment entry that holds a header of the next message. The entry's subject is
+// the header's name, and its data is the value. No real message has this number, so older releases skip such entries.
 const headerSeq = 0
 
 const headSize = 8 + 8 + 2 + 4
 
-// maxData bounds what a damaged segment can ask for.
+// maxData limits the allocation for one message, in case a damaged segment has a wrong length.
 const maxData = 64 << 20
 
 // segmentWriter writes messages, compressed and with a checksum.
@@ -65,7 +65,7 @@ func (s *segmentWriter) entry(m message) error {
 
 func (s *segmentWriter) close() error { return s.z.Close() }
 
-// readSegment calls f with each message of segment g, whose file r reads.
+// readSegment reads the file of segment g from r, and calls f with each message.
 func readSegment(r io.Reader, g Segment, f func(message) error) error {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
 	if err != nil {
@@ -83,7 +83,7 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 		m := message{seq: binary.LittleEndian.Uint64(head[0:]), at: time.Unix(0, int64(binary.LittleEndian.Uint64(head[8:])))}
 		subject, size := int(binary.LittleEndian.Uint16(head[16:])), int(binary.LittleEndian.Uint32(head[18:]))
 		if size > maxData {
-			return damaged(g.Name, fmt.Errorf("a message of %d bytes", size))
+			return damaged(g.Name, fmt.Errorf("a message has an impossible size of %d bytes", size))
 		}
 		b := make([]byte, subject+size)
 		if _, err := io.ReadFull(in, b); err != nil {
@@ -103,7 +103,7 @@ func readSegment(r io.Reader, g Segment, f func(message) error) error {
 	}
 }
 
-// damaged is the error for a file of the backup that is not as it was written.
+// damaged returns the error for a corrupt file in the backup.
 func damaged(name string, why error) error {
 	return fmt.Errorf("file %s of the backup is %w (%w): restore an earlier time, or delete the file so that the next backup copies it again", name, tidemill.ErrCorrupt, why)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
 )
 
-// Rows keep their stamps, with and without a Write, also through a backup of a restored stream.
+// Rows keep their append stamps through backup and restore, with or without a Write header, and also through a second
+// backup of the restored stream.
 func TestStampsSurvive(t *testing.T) {
 	ctx, store := t.Context(), memblob.OpenBucket(nil)
 	defer store.Close()

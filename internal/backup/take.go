@@ -23,54 +23,61 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Source is a running cluster.
+// Source is the running cluster to back up.
 type Source struct {
 	Stream  *nats.Conn
 	Store   *blob.Bucket
-	Records string // name of the bucket with the records
+	Records string // name of the key-value bucket with the cluster's records
 	Cluster string
-	// Place names the destination. Backups to different places hold rows independently.
+	// Place identifies the backup's destination. Backups to different destinations suspend retention independently.
 	Place string
 }
 
-// Taken says what a cut cost.
+// Taken describes a new cut and the amount of data copied for it.
 type Taken struct {
 	Number   int64     `json:"number"`
 	At       time.Time `json:"at"`
-	Blobs    int       `json:"blobs"`    // that were copied
-	Messages int64     `json:"messages"` // likewise
-	Bytes    int64     `json:"bytes"`    // of both
-	// NotHeld says why retention could not be suspended, if it could not. The backup is complete nevertheless.
+	Blobs    int       `json:"blobs"`    // number of store files copied
+	Messages int64     `json:"messages"` // number of stream messages copied
+	Bytes    int64     `json:"bytes"`    // total size of the copied files and messages
+	// NotHeld is the reason why retention could not be suspended, or empty if it was. The backup is complete in either
+	// case.
 	NotHeld string `json:"not_held,omitempty"`
 }
 
 const (
-	segmentBytes = 256 << 20 // of messages, before they are compressed
-	mostTries    = 5
-	// filesAtOnce is how many of the store's files are copied in parallel: each copy mostly waits for a disk or a network.
+	segmentBytes = 256 << 20 // uncompressed size of the messages in one segment
+	maxAttempts  = 5
+	// filesAtOnce is the number of store files that are copied in parallel. Each copy mostly waits for a disk or the
+	// network.
 	filesAtOnce = 16
-	// logsAtOnce is how many partitions are copied in parallel. Each fetches up to fetchBytes ahead, which is more than any message.
+	// logsAtOnce is the number of partitions that are copied in parallel. Each copy prefetches up to fetchBytes, which
+	// exceeds the size of any message.
 	logsAtOnce = 8
 	fetchBytes = 2 << 20
-	// requestWithin bounds a request to the stream, whose answer may queue behind rows on a slow link.
+	// requestWithin is the timeout for a request to the stream. On a slow link, the response may queue behind rows.
 	requestWithin = time.Minute
-	// messageWithin bounds the wait for one message, which may have been deleted since its partition was listed.
+	// messageWithin is the timeout for receiving one message, which may have been deleted since its partition was
+	// listed.
 	messageWithin = time.Minute
 )
 
-// errChanged means that rows or topics were deleted during an attempt, which the copied jobs may need.
+// errChanged reports that rows or topics were deleted during an attempt. The copied jobs may need them, so the attempt
+// is repeated.
 var errChanged = errors.New("the stream changed")
 
-// Take adds a cut to the backup in to. The cluster goes on meanwhile, but drops no rows that are yet to be copied.
+// Take adds a cut to the backup in the bucket to. The cluster keeps running, but retention does not delete rows that
+// have yet to be copied.
 //
-// If the cluster itself lacks rows that a job or pipe needs, the cut is added and the error wraps tidemill.ErrCorrupt.
+// If the cluster itself lacks rows that a job or pipe needs, the cut is still added, and the error wraps
+// tidemill.ErrCorrupt.
 func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error) {
 	number, was, err := base(ctx, to)
 	if err != nil {
 		return t, err
 	}
 	if was.Number > 0 && was.Cluster != from.Cluster {
-		return t, tidemill.Invalid("this is a backup of cluster %s, and the cluster that answers is %s", "back each up to a place of its own", was.Cluster, from.Cluster)
+		return t, tidemill.Invalid("the destination holds a backup of cluster %s, but the running cluster is %s", "back up each cluster to its own destination", was.Cluster, from.Cluster)
 	}
 	js, err := jetstream.New(from.Stream, jetstream.WithDefaultTimeout(requestWithin))
 	if err != nil {
@@ -82,8 +89,8 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 	}
 	defer topics.Close()
 	c := &Cut{Format: format, Number: number, Cluster: from.Cluster}
-	k := &taker{js: js, from: from, to: to, c: c, was: was, t: &t, folder: newFolder(number), hold: newHold(topics, from.Place)}
-	if err := k.hold.all(ctx); err != nil { // the credentials may be read-only, or the disk full
+	k := &taker{js: js, from: from, to: to, c: c, previous: was, t: &t, folder: newFolder(number), hold: newHold(topics, from.Place)}
+	if err := k.hold.holdAll(ctx); err != nil { // the credentials may be read-only, or the disk full
 		t.NotHeld = err.Error()
 	} else {
 		defer k.hold.renew(ctx)()
@@ -95,11 +102,11 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 		if !errors.Is(err, errChanged) {
 			return t, err
 		}
-		if try == mostTries {
-			return t, fmt.Errorf("the stream drops rows faster than they are copied; give it more room, or back up more often: %w", tidemill.ErrFull)
+		if try == maxAttempts {
+			return t, fmt.Errorf("the stream drops rows faster than they are copied; give it more space, or back up more often: %w", tidemill.ErrFull)
 		}
 		if t.NotHeld == "" {
-			_ = k.hold.all(ctx) // it is renewed anyway
+			_ = k.hold.holdAll(ctx) // errors are ignored, because the hold is renewed periodically
 		}
 	}
 	missing, err := missingRows(ctx, to, c, k.spans)
@@ -123,17 +130,17 @@ func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error
 	return t, nil
 }
 
-// taker takes one cut.
+// taker holds the state of one call to Take.
 type taker struct {
-	js     jetstream.JetStream
-	from   Source
-	to     *blob.Bucket
-	c      *Cut
-	was    *Cut
-	t      *Taken
-	folder int64 // see newFolder
-	hold   *hold
-	spans  map[string]span // the rows in c, by stream name
+	js       jetstream.JetStream
+	from     Source
+	to       *blob.Bucket
+	c        *Cut
+	previous *Cut
+	t        *Taken
+	folder   int64 // number of the folder for this run's files; see newFolder
+	hold     *hold
+	spans    map[string]span // span of rows in the new cut, by stream name
 
 	mu sync.Mutex // guards c.Store, c.Streams, spans and t while files are copied
 }
@@ -182,7 +189,7 @@ func (k *taker) copy(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			k.hold.done(name)
+			k.hold.markCopied(name)
 			k.mu.Lock()
 			defer k.mu.Unlock()
 			k.c.Streams, k.spans[name] = append(k.c.Streams, s), rows.openEnded()
@@ -192,7 +199,7 @@ func (k *taker) copy(ctx context.Context) error {
 	return g.Wait()
 }
 
-// entries reads a key-value bucket.
+// entries returns the contents of a key-value bucket and their highest revision.
 func entries(ctx context.Context, js jetstream.JetStream, bucket string) (map[string][]byte, uint64, error) {
 	kv, err := js.KeyValue(ctx, bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
@@ -223,7 +230,7 @@ func entries(ctx context.Context, js jetstream.JetStream, bucket string) (map[st
 	}
 }
 
-// logs returns the streams of partitions, by name.
+// logs returns the streams that hold partitions, keyed by stream name.
 func logs(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.StreamInfo, error) {
 	out := map[string]*jetstream.StreamInfo{}
 	all := js.ListStreams(ctx, jetstream.WithStreamListSubject(natsource.Subjects))
@@ -238,8 +245,9 @@ func logs(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.St
 	return out, nil
 }
 
-// store copies the blobs that the cut before lacks. Versions are listed before the snapshots that they were made of, and records count as listed
-// first; of all else, which records name, what came since is taken as well.
+// store copies the blobs that the previous cut lacks. It lists versions before the snapshots that they were made from.
+// A second pass adds the data files that appeared meanwhile, because the copied JSON records may refer to them; it adds
+// no new records.
 func (k *taker) store(ctx context.Context) error {
 	k.c.Store = map[string]Blob{}
 	for whole := true; ; {
@@ -261,7 +269,7 @@ func (k *taker) store(ctx context.Context) error {
 		if !whole && !gone {
 			return nil
 		}
-		if gone { // a record may name what went: look again at all of it
+		if gone { // a copied record may refer to the deleted blob, so list everything again
 			maps.DeleteFunc(k.c.Store, func(name string, _ Blob) bool { _, ok := listed[name]; return !ok })
 		}
 		whole = gone
@@ -278,13 +286,14 @@ func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) e
 	return snapshot.StoreError("list", prefix, listErr())
 }
 
-// blobs copies those of all that the cut before lacks. gone: one has been deleted since it was listed.
+// blobs copies the blobs in all that the previous cut lacks. gone reports whether any blob was deleted after it was
+// listed.
 func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for name, b := range all {
 		g.Go(func() error {
-			had, ok := k.was.Store[name]
+			had, ok := k.previous.Store[name]
 			shared, found := ok && had.Size == b.Size && had.Time == b.Time, true
 			if !shared {
 				var err error
@@ -311,7 +320,7 @@ func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err 
 	return gone, err
 }
 
-// blob copies one file of the store, if it is still there, and notes its checksum in b.
+// blob copies one file of the store, if it still exists, and stores its checksum and size in b.
 func (k *taker) blob(ctx context.Context, name string, b *Blob) (found bool, err error) {
 	in, err := k.from.Store.NewReader(ctx, name, nil)
 	if gcerrors.Code(err) == gcerrors.NotFound {

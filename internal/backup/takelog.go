@@ -15,7 +15,8 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// log copies a partition's messages that the cut before lacks. It also returns the rows of the partition's first message.
+// log copies a partition's messages that the previous cut lacks. It also returns a span that starts at the partition's
+// first row.
 func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (s Stream, first span, err error) {
 	s = Stream{Config: info.Config, Created: info.Created, First: info.State.FirstSeq, Next: info.State.LastSeq + 1}
 	name := s.Config.Name
@@ -62,7 +63,7 @@ func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (s Stream, 
 	return s, first, nil
 }
 
-// readError is the error for a failed request about a partition's stream.
+// readError converts the error of a failed request about a partition's stream.
 func readError(stream string, err error) error {
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return errChanged
@@ -70,7 +71,7 @@ func readError(stream string, err error) error {
 	return fmt.Errorf("read %s: %w: %w", stream, tidemill.ErrUnavailable, err)
 }
 
-// message reads one message of a stream. The error wraps jetstream.ErrMsgNotFound if it is not there.
+// message reads one message of a stream. If the message does not exist, the error wraps jetstream.ErrMsgNotFound.
 func (k *taker) message(ctx context.Context, name string, seq uint64) (m *jetstream.RawStreamMsg, err error) {
 	stream, err := k.js.Stream(ctx, name)
 	if err == nil {
@@ -82,10 +83,11 @@ func (k *taker) message(ctx context.Context, name string, seq uint64) (m *jetstr
 	return m, nil
 }
 
-// sharedSegments returns the segments of the cut before that hold the beginning of s. There are none unless s still has the last
-// message that was copied: if an earlier copy of the data directory was put back, the same sequences hold other rows.
+// sharedSegments returns the segments of the previous cut that hold the beginning of s. It returns none unless s still
+// contains the last copied message. This guards against a data directory that was reverted to an older copy, where the
+// same sequence numbers hold different rows.
 func (k *taker) sharedSegments(ctx context.Context, s *Stream) ([]Segment, error) {
-	for _, old := range k.was.Streams {
+	for _, old := range k.previous.Streams {
 		if old.Config.Name != s.Config.Name || !old.Created.Equal(s.Created) || len(old.Segments) == 0 || old.First > s.First {
 			continue
 		}
@@ -111,10 +113,11 @@ func (k *taker) sharedSegments(ctx context.Context, s *Stream) ([]Segment, error
 	return nil, nil
 }
 
-// segment writes a file with the messages of s from g.Next on, completes g, and returns the rows in the file.
+// segment writes a file with the messages of s starting at g.Next. It fills in g and returns the span of rows in the
+// file.
 func (k *taker) segment(ctx context.Context, s *Stream, g *Segment, in jetstream.MessagesContext) (rows span, err error) {
 	name := g.Name
-	wctx, cancel := context.WithCancel(ctx) // a writer whose context ends stores nothing
+	wctx, cancel := context.WithCancel(ctx) // cancelling the context discards the write
 	defer cancel()
 	out, err := k.to.NewWriter(wctx, name, &blob.WriterOptions{ContentType: "application/zstd"})
 	if err != nil {

@@ -15,10 +15,11 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// This file makes a restore all or nothing. The stream, the store and the data directory each have a record with the cluster's name,
-// which a node reads when it starts. A restore puts a marker there first, and replaces it with the name last.
+// This file makes a restore atomic. The stream, the store and the data directory each have a record with the cluster's
+// name, which a node reads when it starts. A restore first writes a marker into these records, and replaces it with the
+// name as its last step.
 
-// Where the records and the store hold the cluster's name.
+// The record key and the store file that hold the cluster's name.
 const (
 	ClusterKey  = "cluster"
 	ClusterFile = "cluster.json"
@@ -28,8 +29,8 @@ type marker struct {
 	Restoring bool `json:"restoring"`
 }
 
-// Marker returns the record that stands in place of the cluster's name until a restore is complete. It has no name, so earlier
-// releases refuse it too.
+// Marker returns the record that replaces the cluster's name until a restore is complete. It contains no name, so
+// earlier releases reject it too.
 func Marker() ([]byte, error) { return snapshot.Seal(marker{true}) }
 
 // IsMarker reports whether a record is a Marker.
@@ -40,7 +41,7 @@ func IsMarker(record []byte) bool {
 
 // checkStore returns an error unless the store is empty or was left by an incomplete restore.
 func checkStore(ctx context.Context, b *blob.Bucket) error {
-	if _, err := b.List(nil).Next(ctx); err == io.EOF { // a wrapped EOF is a broken connection
+	if _, err := b.List(nil).Next(ctx); err == io.EOF { // compared with == because a wrapped EOF means a broken connection
 		return nil
 	} else if err != nil {
 		return snapshot.StoreError("list", "", err)
@@ -48,10 +49,10 @@ func checkStore(ctx context.Context, b *blob.Bucket) error {
 	if record, err := b.ReadAll(ctx, ClusterFile); err == nil && IsMarker(record) {
 		return nil
 	}
-	return tidemill.Invalid("the store is not empty", "restore into one of its own, such as another prefix of the bucket")
+	return tidemill.Invalid("the store is not empty", "restore into an empty store, such as another prefix of the bucket")
 }
 
-// clearStore marks a store that checkStore has accepted, and deletes everything else in it.
+// clearStore writes the marker to a store that checkStore has accepted, and deletes everything else in it.
 func clearStore(ctx context.Context, b *blob.Bucket, mark []byte) error {
 	if err := b.WriteAll(ctx, ClusterFile, mark, &blob.WriterOptions{ContentType: "application/json"}); err != nil {
 		return snapshot.StoreError("write", ClusterFile, err)
@@ -89,7 +90,8 @@ func checkServer(ctx context.Context, js jetstream.JetStream, recordsBucket stri
 	return nil
 }
 
-// isBucketKey reports whether a key of the records belongs to the bucket itself and not to the cluster.
+// isBucketKey reports whether a key in the records bucket is the bucket's own metadata rather than a record of the
+// cluster.
 func isBucketKey(key string) bool { return strings.HasPrefix(key, "_") }
 
 // clearServer deletes the topics from a server that checkServer has accepted.

@@ -21,14 +21,13 @@ func Champions(b *blob.Bucket, model string) (*snapshot.Chain, error) {
 	return snapshot.NewChain(b, "models/"+model+"/champion/", ".json"), nil
 }
 
-// AppendChampion appends rec, whose Seq is the number it takes, to a model's champion chain.
-// See Chain.Append for its errors.
+// AppendChampion appends rec to a model's champion chain as record number rec.Seq. See Chain.Append for its errors.
 func AppendChampion(ctx context.Context, c *snapshot.Chain, rec tidemill.Champion) error {
 	if err := snapshot.CheckName("model", rec.Model); err != nil {
 		return err
 	}
 	if fence := rec.Kind == ChampionFence; rec.Version < 0 || fence != (rec.Version == 0) {
-		return tidemill.Invalid("champion record of kind %q names version %d", "a fence names none, anything else one", snapshot.Clip(rec.Kind), rec.Version)
+		return tidemill.Invalid("champion record of kind %q names version %d", "a fence must have version 0, and any other record a positive version", snapshot.Clip(rec.Kind), rec.Version)
 	}
 	rec.At = rec.At.Round(0).UTC()
 	record, err := snapshot.Seal(&rec)
@@ -38,14 +37,15 @@ func AppendChampion(ctx context.Context, c *snapshot.Chain, rec tidemill.Champio
 	return c.Append(ctx, rec.Seq, record)
 }
 
-// ChampionFence is the kind of a champion record that only takes a number.
+// ChampionFence is the kind of a champion record that names no version. It only occupies a record number, to fence off
+// the previous writer.
 const ChampionFence = "fence"
 
-// ChampionGate is the kind of one that the gate has written because the version did well.
+// ChampionGate is the kind of a champion record that the gate wrote because the version passed.
 const ChampionGate = "gate"
 
-// FencesAfterChampion returns Since of the next fence record, where serves is what LastChampion
-// returned (nil: none).
+// FencesAfterChampion returns the value of Since for the next fence record. serves is the record that LastChampion
+// returned, and may be nil.
 func FencesAfterChampion(serves *tidemill.Champion) int64 {
 	if serves == nil {
 		return 1
@@ -68,16 +68,16 @@ func decodeChampion(c *snapshot.Chain, n int64, data []byte) (tidemill.Champion,
 		return tidemill.Champion{}, fmt.Errorf("blob %s: %w", c.Name(n), err)
 	}
 	if rec.Seq != n {
-		return tidemill.Champion{}, snapshot.Corrupt(c.Name(n), "it says that it is number %d", rec.Seq)
+		return tidemill.Champion{}, snapshot.Corrupt(c.Name(n), "it contains record number %d", rec.Seq)
 	}
 	return rec, nil
 }
 
-// LastChampion returns the number of a model's last champion record (0: there is none) and
-// the last record that is no fence: what serves (nil: nothing yet).
+// LastChampion returns the number of a model's last champion record, or 0 if there is none. It also returns the last
+// record that is not a fence, which identifies the champion, or nil if there is none yet.
 //
-// An error with a number above 0 wraps tidemill.ErrCorrupt and names a damaged record; serves is then
-// what an intact one before it says. Whoever appends goes on above the damaged one.
+// If it returns an error and last is above 0, the error names a damaged record and wraps tidemill.ErrCorrupt. serves is
+// then the newest intact record before the damaged one. Writers continue the chain after the damaged record.
 func LastChampion(ctx context.Context, c *snapshot.Chain) (last int64, serves *tidemill.Champion, err error) {
 	last, data, err := c.Last(ctx)
 	if err != nil || last == 0 {
@@ -102,13 +102,14 @@ func LastChampion(ctx context.Context, c *snapshot.Chain) (last int64, serves *t
 	return last, &rec, damage
 }
 
-// Serving returns what serves a model, a version or a constant; nil: nothing does yet. Damaged records are passed over.
+// Serving returns a model's current champion record, which names a version or a constant baseline. It returns nil if
+// nothing serves yet. It skips damaged records.
 func Serving(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champion, error) {
 	return ServingFrom(ctx, b, model, 0)
 }
 
-// ServingFrom is Serving for a caller that has seen champion record number seen. It reads on from there, instead of listing the whole
-// chain. The number is only a hint: the record may be gone, as after the model was deleted or restored.
+// ServingFrom is like Serving, but starts reading at champion record number seen instead of listing the whole chain.
+// The number is only a hint: the record may no longer exist, for example after the model was deleted or restored.
 func ServingFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
 	c, err := Champions(b, model)
 	if err != nil {
@@ -125,8 +126,9 @@ func ServingFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) 
 	return serves, nil
 }
 
-// FormerChampion returns the newest intact record before rec of a version with a lower number, or nil:
-// what to go back to from damaged files. Versions with higher numbers were given up for that of rec.
+// FormerChampion returns the newest intact record before rec that names a lower version number, or nil. That version is
+// the fallback if the files of rec's version are damaged. Higher versions are skipped, because they were abandoned in
+// favour of rec's.
 func FormerChampion(ctx context.Context, c *snapshot.Chain, rec *tidemill.Champion) (*tidemill.Champion, error) {
 	for n := rec.Seq - 1; n > 0; {
 		was, err := ReadChampion(ctx, c, n)
@@ -145,7 +147,7 @@ func FormerChampion(ctx context.Context, c *snapshot.Chain, rec *tidemill.Champi
 	return nil, nil
 }
 
-// Crowned returns the newest record that made a version serve; nil when it never did.
+// Crowned returns the newest record that made the given version the champion, or nil if it never served.
 func Crowned(ctx context.Context, b *blob.Bucket, model string, version int64) (*tidemill.Champion, error) {
 	chain, err := Champions(b, model)
 	if err != nil {

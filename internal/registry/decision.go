@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// WriteDecision appends a decision on a version to those before it and returns its number
-// among them: 1, 2, …. A held version can be published later; what was said of it stays.
-// tidemill.ErrExists means that somebody else decided at the same time: read, then decide
-// again. A value of evidence that is not snapshot.Finite is left out.
+// WriteDecision appends a decision to a version's decision chain and returns its number, starting at 1. Earlier
+// decisions are kept, for example when a held version is published later. tidemill.ErrExists means that another process
+// wrote a decision at the same time; the caller should read it and decide again. NaN and infinite evidence values are
+// omitted.
 func WriteDecision(ctx context.Context, b *blob.Bucket, d tidemill.Decision) (int64, error) {
 	c, err := decisions(b, d.Model, d.Version)
 	if err != nil {
@@ -87,7 +87,7 @@ func decodeDecision(name string, data []byte, model string, version int64) (tide
 		return tidemill.Decision{}, fmt.Errorf("blob %s: %w", name, err)
 	}
 	if d.Model != model || d.Version != version {
-		return tidemill.Decision{}, snapshot.Corrupt(name, "it is about version %d of %q", d.Version, snapshot.Clip(d.Model))
+		return tidemill.Decision{}, snapshot.Corrupt(name, "it belongs to version %d of model %q", d.Version, snapshot.Clip(d.Model))
 	}
 	return d, nil
 }

@@ -14,17 +14,17 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file is about what stays of versions whose own records are gone: a line each, many lines to a
-// record of the chain models/MODEL/history/, and the highest number that a version ever had.
+// This file maintains the history of versions whose own records have been deleted. The chain models/MODEL/history/
+// holds a short summary of each such version, many per record, and the highest version number ever used.
 
 const (
-	wholeRecords = 100 // retired versions that keep manifest and decisions
-	perRecord    = 100 // versions that are joined at a time
-	keptRecords  = 50  // of the history: what is older goes
-	keptCrowns   = 1000
+	wholeRecords        = 100 // number of retired versions that keep their manifest and decisions
+	perRecord           = 100 // number of versions summarized in one history record
+	keptRecords         = 50  // number of history records that are retained
+	keptChampionRecords = 1000
 )
 
-// Past is a version whose manifest and decisions are gone.
+// Past is the summary of a version whose manifest and decisions have been deleted.
 type Past struct {
 	tidemill.Version
 	Decision  string `json:"decision"`
@@ -33,10 +33,11 @@ type Past struct {
 	By        string `json:"by"`
 }
 
-// historyRecord joins versions. One that Deleted is set of says that the model was deleted.
+// historyRecord holds the summaries of a batch of versions. If Deleted is set, it instead records that the model was
+// deleted.
 type historyRecord struct {
 	Model    string    `json:"model"`
-	Last     int64     `json:"last"` // the highest number that a version of the model had by then
+	Last     int64     `json:"last"` // highest version number of the model when the record was written
 	Versions []Past    `json:"versions,omitempty"`
 	Deleted  bool      `json:"deleted,omitempty"`
 	By       string    `json:"by"`
@@ -50,7 +51,8 @@ func history(b *blob.Bucket, model string) (*snapshot.Chain, error) {
 	return snapshot.NewChain(b, "models/"+model+"/history/", ".json"), nil
 }
 
-// lastHistory returns the newest record of a model's history and its number; 0: there is none.
+// lastHistory returns the number and contents of the newest record in a model's history. The number is 0 if there is
+// none.
 func lastHistory(ctx context.Context, c *snapshot.Chain) (int64, historyRecord, error) {
 	var rec historyRecord
 	n, data, err := c.Last(ctx)
@@ -60,7 +62,8 @@ func lastHistory(ctx context.Context, c *snapshot.Chain) (int64, historyRecord, 
 	return n, rec, err
 }
 
-// Head returns the highest number that a version of a model had whose records are gone; 0: there is none.
+// Head returns the highest version number recorded in a model's history, or 0 if it has no history. New versions must
+// be numbered above it.
 func Head(ctx context.Context, b *blob.Bucket, model string) (int64, error) {
 	c, err := history(b, model)
 	if err != nil {
@@ -70,7 +73,7 @@ func Head(ctx context.Context, b *blob.Bucket, model string) (int64, error) {
 	return rec.Last, err
 }
 
-// History returns the versions of a model whose own records are gone, ascending, as far back as it goes.
+// History returns the retained summaries of a model's deleted versions, in ascending order.
 func History(ctx context.Context, b *blob.Bucket, model string) ([]Past, error) {
 	c, err := history(b, model)
 	if err != nil {
@@ -84,7 +87,7 @@ func History(ctx context.Context, b *blob.Bucket, model string) ([]Past, error) 
 	for _, n := range numbers {
 		data, err := c.Read(ctx, n)
 		if errors.Is(err, tidemill.ErrNotFound) {
-			continue // it has just become too old
+			continue // the record was trimmed after the listing
 		}
 		var rec historyRecord
 		if err == nil {
@@ -101,14 +104,15 @@ func History(ctx context.Context, b *blob.Bucket, model string) ([]Past, error) 
 	return out, nil
 }
 
-// Compact joins the records of versions that were retired long ago, so that a model which publishes for
-// years takes bounded room. It writes first and removes then; who was interrupted goes on.
+// Compact replaces the records of long-retired versions with summaries in the history, so that a model that publishes
+// for years uses bounded space. It writes the summaries before it deletes the records, so an interrupted call can be
+// resumed.
 func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time) error {
 	versions, err := VersionFolders(ctx, b, model)
 	if err != nil {
 		return err
 	}
-	if len(versions) <= wholeRecords { // as many stay, also where somebody was interrupted
+	if len(versions) <= wholeRecords { // at least this many versions always remain, so there is no interrupted run to finish
 		return nil
 	}
 	c, err := history(b, model)
@@ -126,7 +130,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	var old []int64
 	for _, v := range versions {
 		switch {
-		case joined[v.Number]: // by somebody who did not come to remove it
+		case joined[v.Number]: // an interrupted run summarized this version but did not delete it
 			if err := removeVersion(ctx, b, model, v.Number); err != nil {
 				return err
 			}
@@ -139,7 +143,7 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	}
 	next := historyRecord{Model: model, Last: versions[len(versions)-1].Number, By: by, At: at.Round(0).UTC()}
 	for _, n := range old[:perRecord] {
-		p, err := past(ctx, b, model, n)
+		p, err := summarize(ctx, b, model, n)
 		if err != nil {
 			return err
 		}
@@ -167,8 +171,8 @@ func appendHistory(ctx context.Context, c *snapshot.Chain, n int64, rec historyR
 	return c.Append(ctx, n, data)
 }
 
-// past returns what is to stay of a version. A damaged record loses what it said.
-func past(ctx context.Context, b *blob.Bucket, model string, n int64) (Past, error) {
+// summarize returns the history summary of a version. The fields of a damaged or missing record are left empty.
+func summarize(ctx context.Context, b *blob.Bucket, model string, n int64) (Past, error) {
 	p := Past{}
 	var err error
 	if p.Version, err = ReadVersionRecord(ctx, b, model, n); err != nil && !lost(err) {
@@ -183,7 +187,8 @@ func past(ctx context.Context, b *blob.Bucket, model string, n int64) (Past, err
 	return p, nil
 }
 
-// removeVersion removes the records of a version, its manifest last: that is what says that it is there.
+// removeVersion deletes the records of a version. It deletes the manifest last, because the version is listed as long
+// as its manifest exists.
 func removeVersion(ctx context.Context, b *blob.Bucket, model string, n int64) error {
 	dir, err := snapshot.VersionPrefix(model, n)
 	if err != nil {
@@ -206,14 +211,14 @@ func remove(ctx context.Context, b *blob.Bucket, name string) error {
 	return nil
 }
 
-// removeAll removes every blob below prefix but those named.
-func removeAll(ctx context.Context, b *blob.Bucket, prefix string, but ...string) error {
+// removeAll deletes every blob below prefix, except the named ones.
+func removeAll(ctx context.Context, b *blob.Bucket, prefix string, except ...string) error {
 	var names []string
 	if err := snapshot.List(ctx, b, prefix, func(key string) error { names = append(names, key); return nil }); err != nil {
 		return err
 	}
 	for _, name := range names {
-		if slices.Contains(but, name) {
+		if slices.Contains(except, name) {
 			continue
 		}
 		if err := remove(ctx, b, name); err != nil {
@@ -223,7 +228,7 @@ func removeAll(ctx context.Context, b *blob.Bucket, prefix string, but ...string
 	return nil
 }
 
-// trim removes the records of a chain up to number n, from the front.
+// trim deletes the records of a chain up to number n, oldest first. It never deletes the last record.
 func trim(ctx context.Context, b *blob.Bucket, c *snapshot.Chain, n int64) error {
 	numbers, err := c.List(ctx, 0)
 	if err != nil {
@@ -240,7 +245,7 @@ func trim(ctx context.Context, b *blob.Bucket, c *snapshot.Chain, n int64) error
 	return nil
 }
 
-// trimChampions removes old champion records of versions up to number version, which are gone.
+// trimChampions deletes old champion records that name deleted versions, which are those numbered up to version.
 func trimChampions(ctx context.Context, b *blob.Bucket, model string, version int64) error {
 	c, err := Champions(b, model)
 	if err != nil {
@@ -256,7 +261,7 @@ func trimChampions(ctx context.Context, b *blob.Bucket, model string, version in
 	}
 	end := int64(0)
 	for _, n := range numbers {
-		if n > last-keptCrowns || n >= serves.Seq {
+		if n > last-keptChampionRecords || n >= serves.Seq {
 			break
 		}
 		rec, err := ReadChampion(ctx, c, n)
@@ -268,12 +273,12 @@ func trimChampions(ctx context.Context, b *blob.Bucket, model string, version in
 	return trim(ctx, b, c, end)
 }
 
-// deletedWhy is what the last champion record of a deleted model says: a fence behind which nothing served.
+// deletedWhy is the reason in a deleted model's last champion record, which is a fence with no champion before it.
 const deletedWhy = "the model was deleted"
 
-// DeleteModel removes what there is of a model. Its last champion record and the highest number of its
-// versions stay: replicas learn from the one that nothing serves, and later versions go on above the other. It
-// can be repeated after a failure. Nobody may make versions of the model, or decide on them, meanwhile.
+// DeleteModel deletes a model's files and records. It leaves a final champion record, from which replicas learn that
+// nothing serves, and the highest version number, above which later versions continue. It can be retried after a
+// failure. No process may create or decide on versions of the model while it runs.
 func DeleteModel(ctx context.Context, b *blob.Bucket, model, by string, at time.Time) error {
 	numbers, err := ListVersions(ctx, b, model)
 	if err != nil {
@@ -313,7 +318,7 @@ func DeleteModel(ctx context.Context, b *blob.Bucket, model, by string, at time.
 	return removeAll(ctx, b, "models/"+model+"/", hist.Name(n+1), champs.Name(last+1))
 }
 
-// Deleted reports whether a model that has no champion had one and was deleted.
+// Deleted reports whether a model without a champion lacks one because it was deleted. c is its champion chain.
 func Deleted(ctx context.Context, c *snapshot.Chain) (bool, error) {
 	n, _, err := c.Last(ctx)
 	for ; err == nil && n > 0; n-- {

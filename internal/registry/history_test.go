@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// blobs counts what a model takes.
+// blobs returns the number of blobs under prefix.
 func blobs(t *testing.T, b *blob.Bucket, prefix string) int {
 	t.Helper()
 	n := 0
@@ -22,7 +22,8 @@ func blobs(t *testing.T, b *blob.Bucket, prefix string) int {
 	return n
 }
 
-// A model that publishes on and on takes bounded room, whoever is interrupted, and a line stays of each version.
+// A model that keeps publishing uses bounded space, even if compaction is interrupted, and the history keeps a summary
+// of each version.
 func TestCompact(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -55,7 +56,7 @@ func TestCompact(t *testing.T) {
 	if err != nil || len(past)+len(left) != made || past[0].Reason != "why 1" || past[0].Number != 1 || past[len(past)-1].Number != left[0]-1 {
 		t.Fatalf("%d versions have a line each, %d are whole, of %d: %v", len(past), len(left), made, err)
 	}
-	// Interrupted before the removal: what was joined goes, and is not joined again.
+	// Simulate an interruption before the deletion: the summarized version must be deleted, and not summarized again.
 	must(t, snapshot.WriteVersion(ctx, b, version(past[len(past)-1].Number)))
 	if err := Compact(t.Context(), b, "model", "me", time.Now()); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,8 @@ import (
 // newest version or on the one before it.
 const recentDecisions = 3
 
-// newestDecisions returns the last decision on each of the newest versions that have one, at most recentDecisions. numbers is ascending.
+// newestDecisions returns the last decision on each of the newest decided versions, for at most recentDecisions
+// versions. numbers must be in ascending order.
 func newestDecisions(ctx context.Context, b *blob.Bucket, model string, numbers []int64) ([]tidemill.Decision, error) {
 	var out []tidemill.Decision
 	for i := len(numbers) - 1; i >= 0 && len(out) < recentDecisions; i-- {
@@ -30,7 +31,8 @@ func newestDecisions(ctx context.Context, b *blob.Bucket, model string, numbers 
 	return out, nil
 }
 
-// markedVersions returns the versions that the gate has marked to score rows at the label delay (judge/gate.LineState).
+// markedVersions returns the versions that the gate keeps for scoring rows whose labels arrive with a delay (see
+// judge/gate.LineState).
 func markedVersions(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord) ([]int64, error) {
 	numbers := make([]int64, len(versions))
 	for i, v := range versions {
@@ -51,8 +53,9 @@ func markedVersions(ctx context.Context, b *blob.Bucket, model string, versions 
 	return out, err
 }
 
-// Served returns a model's headline figure, or nil. serves is its last champion record, which may be nil. current is the figure in its
-// judge's lease, or nil. If that is missing or of another champion, the figure is taken from the newest decision that has one.
+// Served returns the summary of a model's serving loss, or nil if there is none. serves is the model's last champion
+// record, and current is the summary in its judge's lease; either may be nil. If current is nil or refers to another
+// champion, Served uses the newest decision that has a summary for this champion.
 func Served(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
 	var named, champion int64
 	if serves != nil {
@@ -64,7 +67,8 @@ func Served(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.
 		return current, nil
 	}
 	numbers, err := VersionsAfter(ctx, b, model, named)
-	if err == nil && len(numbers) == 0 && (serves == nil || serves.Kind != ChampionGate) { // the next versions may be compacted
+	// the next versions may have been compacted, leaving a gap
+	if err == nil && len(numbers) == 0 && (serves == nil || serves.Kind != ChampionGate) {
 		numbers, err = ListVersions(ctx, b, model)
 	}
 	if err != nil {

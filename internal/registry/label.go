@@ -14,33 +14,34 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Labels is one record of models/MODEL/label/: every name that stands for a version of the model by then, and the change that made
-// the record.
+// Labels is one record in the chain models/MODEL/label/. It holds all of the model's version labels, and describes the
+// change that created the record.
 type Labels struct {
 	Model  string           `json:"model"`
-	Seq    int64            `json:"seq"` // 1, 2, …; 0: nobody has given a label yet
+	Seq    int64            `json:"seq"` // record number, starting at 1; 0 if no label was ever set
 	Labels map[string]int64 `json:"labels"`
 
-	Name    string    `json:"name"`    // that was given or taken
-	Version int64     `json:"version"` // 0: taken
+	Name    string    `json:"name"`    // label that this record set or removed
+	Version int64     `json:"version"` // version that got the label; 0 if the label was removed
 	By      string    `json:"by"`
 	Why     string    `json:"why,omitempty"`
 	At      time.Time `json:"at"`
 }
 
 const (
-	mostLabels = 16  // of a model: serving keeps each of their versions in memory
-	keptLabels = 100 // records
-	maxLabel   = 64  // bytes of a name
+	maxLabels     = 16  // maximum labels per model; serving keeps each labelled version in memory
+	keptLabels    = 100 // number of label records that are retained
+	maxLabelBytes = 64  // maximum length of a label, in bytes
 )
 
-// reserved are names that say something without being given to a version.
+// reserved holds the names that have a built-in meaning and cannot be used as labels.
 var reserved = map[string]bool{"champion": true, "previous": true, "latest": true}
 
-// CheckLabel refuses a name that no version may have: one that could be taken for a number, or has a meaning already.
+// CheckLabel returns an error if name is not a valid label: if it is malformed, is reserved, or looks like a version
+// number.
 func CheckLabel(name string) error {
 	const remedy = "use letters, digits, dots, - and _, beginning with a letter, such as canary"
-	bad := name == "" || len(name) > maxLabel
+	bad := name == "" || len(name) > maxLabelBytes
 	for i, c := range name {
 		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
 		bad = bad || !letter && (i == 0 || !(c >= '0' && c <= '9' || c == '.' || c == '-' || c == '_'))
@@ -49,9 +50,9 @@ func CheckLabel(name string) error {
 	case bad:
 		return tidemill.Invalid("%q cannot be a version's label", remedy, snapshot.Clip(name))
 	case reserved[name]:
-		return tidemill.Invalid("the label %s has a meaning of its own", "choose another name", name)
+		return tidemill.Invalid("the label %s is reserved: it has a meaning of its own", "choose another name", name)
 	case name[0] == 'v' && strings.Trim(name[1:], "0123456789") == "":
-		return tidemill.Invalid("the label %s could be taken for a version's number", "choose another name", name)
+		return tidemill.Invalid("the label %s looks like a version number", "choose another name", name)
 	}
 	return nil
 }
@@ -64,7 +65,8 @@ func LabelChain(b *blob.Bucket, model string) (*snapshot.Chain, error) {
 	return snapshot.NewChain(b, "models/"+model+"/label/", ".json"), nil
 }
 
-// ReadLabels returns what the last intact record says. Seq is the number of the last one, damaged or not.
+// ReadLabels returns the last intact label record. Its Seq is set to the number of the last record, even if that record
+// is damaged.
 func ReadLabels(ctx context.Context, c *snapshot.Chain) (Labels, error) {
 	last, data, err := c.Last(ctx)
 	if err != nil || last == 0 {
@@ -81,7 +83,7 @@ func ReadLabels(ctx context.Context, c *snapshot.Chain) (Labels, error) {
 		}
 		data, err = c.Read(ctx, n)
 		if errors.Is(err, tidemill.ErrNotFound) {
-			return Labels{Seq: last}, nil // those before were removed
+			return Labels{Seq: last}, nil // the earlier records were trimmed
 		}
 		if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 			return Labels{}, err
@@ -89,9 +91,9 @@ func ReadLabels(ctx context.Context, c *snapshot.Chain) (Labels, error) {
 	}
 }
 
-// SetLabel gives change.Name to change.Version of change.Model, or takes it away (version 0), and returns all labels after that.
-// A version keeps its files as long as it has a label. tidemill.ErrNotFound: its files are gone already, or no version has the label
-// that is to be taken away.
+// SetLabel assigns the label change.Name to version change.Version of change.Model, or removes the label if the version
+// is 0. It returns the resulting labels. A labelled version keeps its files. It returns tidemill.ErrNotFound if the
+// version is already retired, or if the label to remove does not exist.
 func SetLabel(ctx context.Context, b *blob.Bucket, change Labels) (Labels, error) {
 	c, err := LabelChain(b, change.Model)
 	if err != nil {
@@ -104,7 +106,8 @@ func SetLabel(ctx context.Context, b *blob.Bucket, change Labels) (Labels, error
 	if err != nil || change.Version == 0 {
 		return now, err
 	}
-	// Who retires a version notes that first and looks for labels then: one of us sees the other.
+	// RetireVersion writes its marker and then reads the labels. SetLabel uses the opposite order, so at least one of
+	// them sees the other.
 	if gone := snapshot.CheckNotRetired(ctx, b, change.Model, change.Version); gone != nil {
 		change.Version, change.Why = before, "the version's files are gone"
 		_, _, err := appendLabel(ctx, c, change)
@@ -113,7 +116,8 @@ func SetLabel(ctx context.Context, b *blob.Bucket, change Labels) (Labels, error
 	return now, trim(ctx, b, c, now.Seq-keptLabels)
 }
 
-// appendLabel also returns the version that had the label before.
+// appendLabel appends a record with the change, retrying on conflicts. It returns the new record and the version that
+// had the label before.
 func appendLabel(ctx context.Context, c *snapshot.Chain, change Labels) (now Labels, before int64, err error) {
 	for {
 		was, err := ReadLabels(ctx, c)
@@ -134,8 +138,8 @@ func appendLabel(ctx context.Context, c *snapshot.Chain, change Labels) (now Lab
 		default:
 			delete(now.Labels, change.Name)
 		}
-		if len(now.Labels) > mostLabels {
-			return Labels{}, 0, tidemill.Invalid("model %s would have more than %d labels", "take one away first", change.Model, mostLabels)
+		if len(now.Labels) > maxLabels {
+			return Labels{}, 0, tidemill.Invalid("model %s would have more than %d labels", "remove a label first", change.Model, maxLabels)
 		}
 		record, err := snapshot.Seal(&now)
 		if err != nil {

@@ -44,7 +44,7 @@ func TestLabels(t *testing.T) {
 	must(t, err)
 	check(map[string]int64{"canary": 2, "steady": 1})
 
-	// Files stay as long as a label does, and a version without them gets none.
+	// A labelled version keeps its files, and a retired version cannot be labelled.
 	must(t, RetireVersion(ctx, b, "model", 1, "me", time.Now()))
 	must(t, RetireVersion(ctx, b, "model", 3, "me", time.Now()))
 	if _, err := snapshot.ReadVersion(ctx, b, "model", 3); !errors.Is(err, tidemill.ErrNotFound) {
@@ -71,27 +71,27 @@ func TestLabels(t *testing.T) {
 		t.Errorf("without its label version 1 keeps its files: %+v, %v", folders, err)
 	}
 
-	// A damaged record leaves what the one before it said, and the chain goes on.
+	// After a damaged record, the labels of the previous record apply, and new records can still be appended.
 	c, err := LabelChain(b, "model")
 	must(t, err)
 	now, err := ReadLabels(ctx, c)
 	must(t, err)
 	_, err = set("fresh", 2)
 	must(t, err)
-	spoil(t, b, c.Name(now.Seq+1))
+	flipBit(t, b, c.Name(now.Seq+1))
 	check(map[string]int64{"canary": 2})
 	_, err = set("other", 2)
 	must(t, err)
 	check(map[string]int64{"canary": 2, "other": 2})
 }
 
-// Two who set labels at the same time both succeed, and a model has a bounded number of them.
+// Concurrent calls of SetLabel all succeed, up to the limit on labels per model.
 func TestLabelsAtTheSameTime(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
 	must(t, snapshot.WriteVersion(ctx, b, version(1)))
 	var all sync.WaitGroup
-	for i := range mostLabels {
+	for i := range maxLabels {
 		all.Go(func() {
 			if _, err := SetLabel(ctx, b, Labels{Model: "model", Name: fmt.Sprintf("n%d", i), Version: 1}); err != nil {
 				t.Error(err)
@@ -101,7 +101,7 @@ func TestLabelsAtTheSameTime(t *testing.T) {
 	all.Wait()
 	c, err := LabelChain(b, "model")
 	must(t, err)
-	if now, err := ReadLabels(ctx, c); err != nil || len(now.Labels) != mostLabels {
+	if now, err := ReadLabels(ctx, c); err != nil || len(now.Labels) != maxLabels {
 		t.Errorf("%d labels, %v", len(now.Labels), err)
 	}
 	if _, err := SetLabel(ctx, b, Labels{Model: "model", Name: "more", Version: 1}); !errors.Is(err, tidemill.ErrInvalid) {

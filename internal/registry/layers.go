@@ -12,18 +12,19 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// The retained versions of a model take at most keptSizes times the size of its newest version, or keptBytes if that is more. Versions
-// that stay for another reason than being recent do not count.
+// The retained versions of a model use at most keptSizes times the size of its newest version, or keptBytes if that is
+// more. The limit applies only to versions that are retained for being recent.
 const (
 	keptSizes = 3
 	keptBytes = 1 << 30
 )
 
-// Files knows the files of a model's versions. It reads each manifest once. It belongs to one goroutine.
+// Files caches the file lists of a model's versions, so that each manifest is read only once. It is not safe for
+// concurrent use.
 type Files struct {
-	bucket *blob.Bucket
-	model  string
-	of     map[int64][]storedFile
+	bucket    *blob.Bucket
+	model     string
+	byVersion map[int64][]storedFile
 }
 
 type storedFile struct {
@@ -33,7 +34,7 @@ type storedFile struct {
 
 // NewFiles returns the Files of a model.
 func NewFiles(b *blob.Bucket, model string) *Files {
-	return &Files{bucket: b, model: model, of: map[int64][]storedFile{}}
+	return &Files{bucket: b, model: model, byVersion: map[int64][]storedFile{}}
 }
 
 // list returns the versions that have files, ascending, and the number of the newest version.
@@ -42,23 +43,23 @@ func (f *Files) list(ctx context.Context) (present []int64, newest int64, err er
 	if err != nil {
 		return nil, 0, err
 	}
-	known := make(map[int64][]storedFile, len(f.of))
+	known := make(map[int64][]storedFile, len(f.byVersion))
 	for _, v := range versions {
 		if newest = v.Number; v.Gone {
 			continue
 		}
 		present = append(present, v.Number)
-		if files, ok := f.of[v.Number]; ok {
+		if files, ok := f.byVersion[v.Number]; ok {
 			known[v.Number] = files
 		}
 	}
-	f.of = known
+	f.byVersion = known
 	return present, newest, nil
 }
 
 // read returns the files of a version.
 func (f *Files) read(ctx context.Context, version int64) ([]storedFile, error) {
-	if files, ok := f.of[version]; ok {
+	if files, ok := f.byVersion[version]; ok {
 		return files, nil
 	}
 	m, err := snapshot.ReadVersionManifest(ctx, f.bucket, f.model, version)
@@ -69,19 +70,20 @@ func (f *Files) read(ctx context.Context, version int64) ([]storedFile, error) {
 	for _, info := range m.Files() {
 		files = append(files, storedFile{info.Name, info.Bytes})
 	}
-	f.of[version] = files
+	f.byVersion[version] = files
 	return files, nil
 }
 
-// Fitting returns how many of the newest versions fit into the bound on bytes: at least two, and at most most.
-func (f *Files) Fitting(ctx context.Context, most int) (int, error) {
+// Fitting returns the number of newest versions that fit into the size limit. The result is at least 2, unless limit is
+// lower, and at most limit.
+func (f *Files) Fitting(ctx context.Context, limit int) (int, error) {
 	present, _, err := f.list(ctx)
 	if err != nil {
 		return 0, err
 	}
 	var total, bound int64
 	counted := map[string]bool{}
-	for i, version := range slices.Backward(present[max(0, len(present)-most):]) {
+	for i, version := range slices.Backward(present[max(0, len(present)-limit):]) {
 		files, err := f.read(ctx, version)
 		if err != nil && !lost(err) {
 			return 0, err
@@ -96,13 +98,14 @@ func (f *Files) Fitting(ctx context.Context, most int) (int, error) {
 			bound = max(keptBytes, keptSizes*total)
 		}
 		if total > bound {
-			return min(most, max(2, min(most, len(present))-i-1)), nil
+			return min(limit, max(2, min(limit, len(present))-i-1)), nil
 		}
 	}
-	return most, nil
+	return limit, nil
 }
 
-// CollectLayers deletes the layer files that no version with files names. It keeps those of a version that is still being written.
+// CollectLayers deletes the layer files that no unretired version refers to. It keeps the files of a version that is
+// still being written.
 func (f *Files) CollectLayers(ctx context.Context) error {
 	prefix := snapshot.LayerPrefix(f.model)
 	var names []string
@@ -116,7 +119,7 @@ func (f *Files) CollectLayers(ctx context.Context) error {
 	used, unknown := map[string]bool{}, int64(0)
 	for _, version := range present {
 		files, err := f.read(ctx, version)
-		if errors.Is(err, tidemill.ErrCorrupt) { // it may use any file up to its own
+		if errors.Is(err, tidemill.ErrCorrupt) { // a version with a damaged manifest may use any layer written up to that version
 			unknown = version
 		} else if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 			return err

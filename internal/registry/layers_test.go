@@ -59,7 +59,7 @@ func TestCollectLayers(t *testing.T) {
 	retire(2, 1, 2, 3, 4, 5)
 	retire(3, 1, 2, 4, 5)
 
-	spoil(t, b, "models/model/version/000000004/manifest.json")
+	flipBit(t, b, "models/model/version/000000004/manifest.json")
 	files = NewFiles(b, "model")
 	retire(3, 1, 2, 4, 5)
 }

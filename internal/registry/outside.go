@@ -23,7 +23,7 @@ func AddVersion(ctx context.Context, b *blob.Bucket, v *snapshot.VersionFiles) e
 	if err != nil {
 		return err
 	}
-	last, err := Head(ctx, b, model) // of those that are gone
+	last, err := Head(ctx, b, model) // covers versions whose records were deleted
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,8 @@ func AddVersion(ctx context.Context, b *blob.Bucket, v *snapshot.VersionFiles) e
 		last = max(last, serves.Version)
 	}
 	for v.Version.Number = slices.Max(append(numbers, last)) + 1; ; v.Version.Number++ {
-		if err := snapshot.WriteVersion(ctx, b, v); !errors.Is(err, tidemill.ErrExists) { // else the model's job was quicker
+		// on ErrExists the model's job took this number first, so try the next
+		if err := snapshot.WriteVersion(ctx, b, v); !errors.Is(err, tidemill.ErrExists) {
 			return err
 		}
 	}
@@ -50,7 +51,7 @@ func Imports(ctx context.Context, b *blob.Bucket, model string) ([]int64, error)
 	return newestWhere(ctx, b, model, versions, FollowedImports, (*tidemill.Version).Imported)
 }
 
-// newestWhere returns at most n of the newest versions that have their files and for which f is true, ascending.
+// newestWhere returns up to n of the newest versions that still have their files and satisfy f, in ascending order.
 func newestWhere(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord, n int, f func(*tidemill.Version) bool) ([]int64, error) {
 	var out []int64
 	for i := len(versions) - 1; i >= 0 && len(out) < n; i-- {
@@ -69,8 +70,9 @@ func newestWhere(ctx context.Context, b *blob.Bucket, model string, versions []V
 	return out, nil
 }
 
-// stillScored returns those of the old versions that the judge scores however many have come since: the newest imports, imports that
-// are under test, the newest version of the model's own job, and the versions that score rows at the label delay.
+// stillScored returns the versions that the judge still scores regardless of their age: the newest imports, undecided
+// or held imports among old, the newest version of the model's own job, and the versions kept for scoring delayed
+// labels.
 func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord, old []int64) (map[int64]bool, error) {
 	stay, err := newestWhere(ctx, b, model, versions, 1, func(v *tidemill.Version) bool { return !v.Outside() })
 	if err != nil {
@@ -109,7 +111,7 @@ func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []V
 	return out, nil
 }
 
-// lost reports whether a record is missing or damaged.
+// lost reports whether err means that a record is missing or damaged.
 func lost(err error) bool {
 	return errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt)
 }

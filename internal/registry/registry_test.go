@@ -36,8 +36,8 @@ func version(number int64) *snapshot.VersionFiles {
 	}
 }
 
-// spoil flips a bit in the middle of a blob.
-func spoil(t *testing.T, b *blob.Bucket, name string) {
+// flipBit flips a bit in the middle of a blob.
+func flipBit(t *testing.T, b *blob.Bucket, name string) {
 	t.Helper()
 	data, err := b.ReadAll(ctx, name)
 	must(t, err)
@@ -115,7 +115,7 @@ func TestChampions(t *testing.T) {
 func TestRetirableKeepsWhatIsScored(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
-	for n := int64(1); n <= 11; n++ { // six imports, two versions of the job, three copies
+	for n := int64(1); n <= 11; n++ { // six imports, two versions of the model's job, and three copies of a rival's versions
 		v := version(0)
 		v.Version.Job = ""
 		if n > 6 {
@@ -135,8 +135,8 @@ func TestRetirableKeepsWhatIsScored(t *testing.T) {
 	}
 }
 
-// A damaged decision keeps its own version's files, and a damaged champion record those of all as
-// long as it matters which one it names.
+// A version with a damaged decision keeps its files. A damaged champion record blocks all retirement while it is among
+// the retained champions.
 func TestRetirableWhenDamaged(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -158,16 +158,17 @@ func TestRetirableWhenDamaged(t *testing.T) {
 		}
 	}
 	retirable(1, 5, 6, 7, 8)
-	spoil(t, b, "models/model/decision/000000006/000000001.json")
-	spoil(t, b, champions.Name(2))
+	flipBit(t, b, "models/model/decision/000000006/000000001.json")
+	flipBit(t, b, champions.Name(2))
 	retirable(1, 5, 7, 8)
-	spoil(t, b, champions.Name(3))
+	flipBit(t, b, champions.Name(3))
 	if got, err := Retirable(ctx, b, "model", 1, 1); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("%v may go: %v", got, err)
 	}
 }
 
-// TestRetireVersions: what serves, served, may be gone back to or can still be published stays.
+// TestRetireVersions checks that the champion, previous champions, rollback targets and publishable versions are
+// retained.
 func TestRetireVersions(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 9))
@@ -203,7 +204,7 @@ func TestRetireVersions(t *testing.T) {
 	})
 }
 
-// Every flipped bit of a decision, or of a champion record, is found, and the record named.
+// Any flipped bit in a decision or a champion record causes an error that names the record.
 func TestDamagedRecords(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -235,7 +236,7 @@ func TestDamagedRecords(t *testing.T) {
 	}
 }
 
-// A graph file is needed as long as a version that names it has its files.
+// A graph file is in use while any version that refers to it still has its files.
 func TestGraphs(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -257,8 +258,8 @@ func TestGraphs(t *testing.T) {
 	}
 }
 
-// However many fences stand behind a record that counts, one says where it is: those in between are
-// not read, and can be damaged. Older fences do not say it, and the next one does for them.
+// The newest fence points to the last real record before a run of fences, so the fences in between are not read and may
+// be damaged. Fences from older programs lack this pointer, and the next fence supplies it.
 func TestFencesAreNotWalked(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -298,7 +299,7 @@ func TestFencesAreNotWalked(t *testing.T) {
 	}
 }
 
-// A version is there once its manifest is, and not before.
+// A version is listed only once its manifest exists.
 func TestListVersions(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -317,7 +318,8 @@ func TestListVersions(t *testing.T) {
 	}
 }
 
-// A hint changes how the chain is read, never the answer: it may be old, removed from the front, or of a history that is gone.
+// The hint affects how the chain is read, but never the result. It may be outdated, refer to a trimmed record, or come
+// from a deleted chain.
 func TestServingFromAnyHint(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

@@ -2,22 +2,23 @@ package registry
 
 import "slices"
 
-// VersionRecord is what RetireVersions looks at of a version.
+// VersionRecord is the state of a version that RetireVersions needs.
 type VersionRecord struct {
 	Number int64
-	// Over: the gate has rejected it, or passed it over for a newer one.
+	// Over is set if the gate rejected the version or a newer version superseded it.
 	Over bool
-	// Held: somebody promoted it by hand, or is about to, or has given it a label.
+	// Held is set if the version has a label, or was or is being promoted manually.
 	Held bool
-	// Gone: its files are removed already.
+	// Gone is set if the version's files have already been deleted.
 	Gone bool
 }
 
-// RetireVersions returns the versions whose files may go, ascending, given all versions
-// (ascending) and the champions in the order in which they served. The newest keep versions
-// stay; those that serve, their anchor and the champions before them, as many as older asks
-// for; what is held; and whatever the gate can still publish: every version after the
-// champion that is not over.
+// RetireVersions returns the versions whose files may be deleted, in ascending order. versions must be in ascending
+// order, and champions in the order in which they served. These versions are retained:
+//   - the newest keep versions;
+//   - the champion, its anchor, and up to older previous champions;
+//   - held versions;
+//   - versions that the gate can still publish, which are those after the champion that are not Over.
 func RetireVersions(versions []VersionRecord, champions []int64, anchor int64, keep, older int) []int64 {
 	serves := int64(0)
 	if len(champions) > 0 {
@@ -26,7 +27,7 @@ func RetireVersions(versions []VersionRecord, champions []int64, anchor int64, k
 	stay := map[int64]bool{}
 	for _, v := range slices.Backward(champions) {
 		if len(stay) > older {
-			break // the one that serves, and older before it
+			break // the current champion and the requested number of previous ones are marked
 		}
 		stay[v] = true
 	}

@@ -14,51 +14,53 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// heldName is the name beside a version's manifest of the create-only record that it is not to be retired;
-// snapshot.RetiredName that of the one that its files are going, or gone: manifest and decisions stay.
+// heldName is the name of the create-only marker, next to a version's manifest, that prevents the version from being
+// retired. The marker snapshot.RetiredName means that the version's files are deleted or being deleted; its manifest
+// and decisions remain.
 const heldName = "held.json"
 
-// versionNote is what stands in such a record.
-type versionNote struct {
+// versionMarker is the content of a held or retired marker.
+type versionMarker struct {
 	Model   string    `json:"model"`
 	Version int64     `json:"version"`
 	By      string    `json:"by"`
 	At      time.Time `json:"at"`
 }
 
-func noteVersion(ctx context.Context, b *blob.Bucket, model string, n int64, name, by string, at time.Time) error {
+func writeMarker(ctx context.Context, b *blob.Bucket, model string, n int64, name, by string, at time.Time) error {
 	dir, err := snapshot.VersionPrefix(model, n)
 	if err != nil {
 		return err
 	}
-	record, err := snapshot.Seal(&versionNote{model, n, by, at.Round(0).UTC()})
+	record, err := snapshot.Seal(&versionMarker{model, n, by, at.Round(0).UTC()})
 	if err != nil {
 		return err
 	}
 	if err := snapshot.Create(ctx, b, dir+name, record); !errors.Is(err, tidemill.ErrExists) {
 		return err
 	}
-	return nil // somebody has said so already
+	return nil // the marker already exists
 }
 
-// HoldVersion keeps a version's files for good, which comes before making it serve by hand.
-// tidemill.ErrNotFound: it is retired.
+// HoldVersion keeps a version's files permanently. It must be called before the version is promoted manually. It
+// returns tidemill.ErrNotFound if the version is retired.
 //
-// It writes first and looks then, and RetireVersion does the same: one of them sees the other.
+// HoldVersion and RetireVersion each write their own marker and then check for the other's, so at least one of them
+// sees the other.
 func HoldVersion(ctx context.Context, b *blob.Bucket, model string, n int64, by string, at time.Time) error {
 	if _, err := ReadVersionRecord(ctx, b, model, n); err != nil {
 		return err
 	}
-	if err := noteVersion(ctx, b, model, n, heldName, by, at); err != nil {
+	if err := writeMarker(ctx, b, model, n, heldName, by, at); err != nil {
 		return err
 	}
 	return snapshot.CheckNotRetired(ctx, b, model, n)
 }
 
-// RetireVersion removes a version's files; its manifest stays, and so do the decisions on it.
-// A version that is held, or has a label, keeps what it has. It can be repeated after a failure.
+// RetireVersion deletes a version's files, but keeps its manifest and decisions. A version that is held or labelled
+// keeps its files. RetireVersion can be retried after a failure.
 func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, by string, at time.Time) error {
-	if err := noteVersion(ctx, b, model, n, snapshot.RetiredName, by, at); err != nil {
+	if err := writeMarker(ctx, b, model, n, snapshot.RetiredName, by, at); err != nil {
 		return err
 	}
 	dir, err := snapshot.VersionPrefix(model, n)
@@ -86,8 +88,8 @@ func RetireVersion(ctx context.Context, b *blob.Bucket, model string, n int64, b
 	return nil
 }
 
-// VersionFolders lists a model's versions, ascending, with what is noted beside them; Over is
-// left for the caller to fill in. Retired ones have Gone set once none of their files is left.
+// VersionFolders lists a model's versions in ascending order, with Held and Gone set from their markers. Gone is set
+// only once all files of a retired version are deleted. The caller must fill in Over.
 func VersionFolders(ctx context.Context, b *blob.Bucket, model string) ([]VersionRecord, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
@@ -126,9 +128,9 @@ func VersionFolders(ctx context.Context, b *blob.Bucket, model string) ([]Versio
 	return kept, err
 }
 
-// Retirable returns the versions of a model whose files may go, as RetireVersions decides. A version
-// whose decision is damaged counts as one that can still be published, and stays. While one of the
-// champions that stay is damaged nothing may go: an older one that is, does not matter.
+// Retirable returns the versions of a model whose files may be deleted, as decided by RetireVersions. A version with a
+// damaged decision counts as publishable and is retained. If the record of a retained champion is damaged, Retirable
+// fails; damage to older champion records does not matter.
 func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older int) ([]int64, error) {
 	versions, err := VersionFolders(ctx, b, model)
 	if err != nil {
@@ -165,8 +167,8 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 	return slices.DeleteFunc(gone, func(n int64) bool { return scored[n] }), nil
 }
 
-// lastChampions returns the version that serves, last, and as many others as older asks for that
-// served before it, in their order; and the anchor of the one that serves.
+// lastChampions returns the current champion and up to older distinct previous champions, in the order in which they
+// served. It also returns the current champion's anchor.
 func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int) (champions []int64, anchor int64, err error) {
 	chain, err := Champions(b, model)
 	if err != nil {
@@ -198,8 +200,8 @@ func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int)
 	return champions, anchor, nil
 }
 
-// InPlay returns the versions of a model that count, ascending: the one that serves, its anchor, and those after it that can
-// still be published.
+// InPlay returns a model's active versions in ascending order: the champion, its anchor, and the later versions that
+// can still be published.
 func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
 	chain, err := Champions(b, model)
 	if err != nil {
@@ -232,14 +234,14 @@ func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) 
 	return out, nil
 }
 
-// Undecided returns the newest version, of those that counts names, that waits for a decision; 0: none does. One that is to be published
-// is decided on once a champion record says so too.
+// Undecided returns the newest version that awaits a decision, among those for which counts returns true, or 0 if there
+// is none. A version with the decision "published" counts as undecided until a champion record names it.
 func Undecided(ctx context.Context, b *blob.Bucket, model string, counts func(*tidemill.Version) bool) (int64, error) {
 	numbers, err := ListVersions(ctx, b, model)
 	if err != nil {
 		return 0, err
 	}
-	for _, n := range slices.Backward(numbers[max(0, len(numbers)-mostOpen):]) {
+	for _, n := range slices.Backward(numbers[max(0, len(numbers)-maxUndecided):]) {
 		v, err := ReadVersionRecord(ctx, b, model, n)
 		if err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) {
 			return 0, err
@@ -251,18 +253,18 @@ func Undecided(ctx context.Context, b *blob.Bucket, model string, counts func(*t
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound):
 			return n, nil
-		case errors.Is(err, tidemill.ErrCorrupt): // only what it said is lost
+		case errors.Is(err, tidemill.ErrCorrupt): // the version was decided, although the record is unreadable
 		case err != nil:
 			return 0, err
 		case d.Decision == tidemill.Published:
 			if c, err := Crowned(ctx, b, model, n); c == nil || err != nil {
 				return n, err
 			}
-			return 0, nil // older ones got their decisions before
+			return 0, nil // older versions were decided before this one was published
 		}
 	}
 	return 0, nil
 }
 
-// mostOpen is how many of the newest versions may lack a decision.
-const mostOpen = 20
+// maxUndecided is the number of newest versions that are searched for a missing decision.
+const maxUndecided = 20

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// ReadVersionRecord returns what a version's manifest says of it, without its files.
+// ReadVersionRecord returns a version's metadata from its manifest, without reading its files.
 func ReadVersionRecord(ctx context.Context, b *blob.Bucket, model string, version int64) (tidemill.Version, error) {
 	m, err := snapshot.ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
@@ -20,8 +20,7 @@ func ReadVersionRecord(ctx context.Context, b *blob.Bucket, model string, versio
 	return m.Version, nil
 }
 
-// ListVersions returns the numbers of a model's versions, ascending. Models that nobody made a
-// version of have none.
+// ListVersions returns the numbers of a model's versions in ascending order. The result is empty for an unknown model.
 func ListVersions(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
@@ -39,8 +38,8 @@ func ListVersions(ctx context.Context, b *blob.Bucket, model string) ([]int64, e
 	return out, err
 }
 
-// VersionsAfter returns the versions of a model that follow number n without a gap, ascending. It costs a look-up where there is none:
-// ListVersions reads all names, and finds one beyond a gap too.
+// VersionsAfter returns the consecutive version numbers that follow n, stopping at the first gap. If there is no new
+// version, it costs a single existence check. ListVersions lists all names, and also finds versions after a gap.
 func VersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) ([]int64, error) {
 	var out []int64
 	for n++; ; n++ {
@@ -59,7 +58,7 @@ func VersionsAfter(ctx context.Context, b *blob.Bucket, model string, n int64) (
 	}
 }
 
-// Graphs returns the graph files that the versions of all models name, as far as these have their files.
+// Graphs returns the graph files that the unretired versions of all models refer to.
 func Graphs(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 	used := map[string]bool{}
 	models, err := snapshot.Folders(ctx, b, "models/")
@@ -87,14 +86,15 @@ func Graphs(ctx context.Context, b *blob.Bucket) (map[string]bool, error) {
 	return used, nil
 }
 
-// ParseVersion reads how people name a version: a number, or "champion" or nothing for what serves, which is 0.
+// ParseVersion parses a version given by a user: a positive number, or "champion" or "" for the champion, which it
+// returns as 0.
 func ParseVersion(s string) (int64, error) {
 	if s == "" || s == "champion" {
 		return 0, nil
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 1 {
-		return 0, tidemill.Invalid("version %q", "give a number from 1 on, or champion", s)
+		return 0, tidemill.Invalid("version %q", "give a positive number, or champion", s)
 	}
 	return n, nil
 }
