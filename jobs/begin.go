@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// This file finds the offsets at which a job starts, and those from which rows count for an imported model.
+// This file finds the offsets at which a job starts reading, and the offsets from which an imported model is evaluated.
 
-// needsTime reports whether a job has a key that goes by event time, apart from windowed columns.
+// needsTime reports whether the spec has a setting that depends on event time, not counting windowed aggregates.
 func needsTime(s *tidemill.Spec) bool {
 	return s.Label.Delay.Time > 0 || s.Stream.FromEventTime != "" || s.Dedup.Column != ""
 }
@@ -33,7 +33,7 @@ func (j *newJob) findBegin(ctx context.Context) error {
 	}
 	note := source.BeginNote(j.info, s, cut)
 	if note != "" {
-		note += ". To go by the times in the rows, use stream.from_event_time"
+		note += ". To select rows by their event time, use stream.from_event_time"
 	}
 	if at, err := time.Parse(time.RFC3339, s.FromEventTime); err == nil && !j.offsets {
 		clock := eventtime.Clock(j.doc.Spec, j.info.Schema)
@@ -42,7 +42,7 @@ func (j *newJob) findBegin(ctx context.Context) error {
 			return err
 		}
 		cut = cut.Max(first)
-		note = fmt.Sprintf("stream.from_event_time goes by column %q: %s. Older rows among them are skipped", clock.Column(), source.Selected(j.info, cut))
+		note = fmt.Sprintf("stream.from_event_time uses column %q: %s. Older rows among them are skipped", clock.Column(), source.Selected(j.info, cut))
 	}
 	if s.Offsets = cut; j.origin == nil {
 		j.note(note)
@@ -50,14 +50,15 @@ func (j *newJob) findBegin(ctx context.Context) error {
 	return nil
 }
 
-// unseenCut returns the cut after which rows count for an imported model, and a note on it. from is Import.UnseenFrom.
+// unseenCut returns the cut after which an imported model is evaluated, and a note that describes it. from is
+// Import.UnseenFrom.
 func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.Topic, info source.Info) (tidemill.Cut, string, error) {
 	if from == "" {
 		return info.Next.Clone(), "", nil
 	}
 	cut, err := source.Begin(ctx, topic, info, &tidemill.StreamSpec{From: from}, func(string) tidemill.Place { return tidemill.Place{} })
 	at, notTime := timetext.Parse(from)
-	if err != nil || notTime != nil { // from may be earliest or latest
+	if err != nil || notTime != nil { // from may also be "earliest" or "latest"
 		return cut, "", err
 	}
 	if s.Time.Column == "" {
@@ -66,7 +67,7 @@ func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.T
 			return nil, "", err
 		}
 		defer sample.Release()
-		// The first column in whose order the rows come is taken, or else the first of all.
+		// Use the first time column by which the rows are sorted. If there is none, use the first time column.
 		names := autospec.TimeColumns(info.Schema, []arrow.RecordBatch{sample})
 		for _, name := range slices.Concat(names, names[:min(1, len(names))]) {
 			s.Time.Column = name
@@ -79,13 +80,13 @@ func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.T
 	}
 	clock := eventtime.Clock(&s, info.Schema)
 	if clock == nil {
-		return cut, "the rows have no time column, so --unseen-from goes by the time at which they were appended: " + source.Selected(info, cut), nil
+		return cut, "the rows have no time column, so --unseen-from uses the time at which they were appended: " + source.Selected(info, cut), nil
 	}
 	cut, strays, err := eventtime.Split(ctx, topic, info, clock, at)
 	if err != nil {
 		return nil, "", err
 	}
-	note := fmt.Sprintf("--unseen-from goes by the event time in column %q: %s", clock.Column(), source.Selected(info, cut))
+	note := fmt.Sprintf("--unseen-from uses the event time in column %q: %s", clock.Column(), source.Selected(info, cut))
 	if strays > 0 {
 		note += fmt.Sprintf(". %d of the selected rows are older", strays)
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-// An inferred list of classes may grow to usualMaxClasses, or to twice its length if that is more.
-const usualMaxClasses = 100
+// An inferred list of classes may grow to defaultMaxClasses, or to twice its length if that is more.
+const defaultMaxClasses = 100
 
-// limitClasses sets label.max_classes of a job whose file neither states it nor lists the classes. A job that continues another one, or
-// is its rival, has that job's limit.
+// limitClasses sets label.max_classes if the job file neither sets it nor lists the classes. A warm-started job
+// inherits the limit of its origin, and a rival inherits the limit of its model.
 func (j *newJob) limitClasses(context.Context) error {
 	s, written := j.doc.Spec, &j.writtenLabel
 	l := &s.Label
@@ -35,14 +35,15 @@ func (j *newJob) limitClasses(context.Context) error {
 	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || s.Rules < tidemill.RulesLanes || s.Architecture.Kind == tidemill.Graph:
 		l.MaxClasses = 0
 	case other == nil:
-		l.MaxClasses = max(usualMaxClasses, 2*len(l.Classes))
+		l.MaxClasses = max(defaultMaxClasses, 2*len(l.Classes))
 	case other.MaxClasses > 0:
 		l.MaxClasses = max(other.MaxClasses, len(l.Classes))
 	}
 	return nil
 }
 
-// fitClasses lowers label.max_classes to the number of classes that the architecture can have, and refuses a file that asks for more.
+// fitClasses lowers label.max_classes to the number of classes that the architecture supports. It returns an error if
+// the job file explicitly requests more.
 func (j *newJob) fitClasses(ctx context.Context) error {
 	s := j.doc.Spec
 	l := &s.Label
@@ -66,21 +67,22 @@ func (j *newJob) fitClasses(ctx context.Context) error {
 	return nil
 }
 
-// keepWrittenClasses applies what the file says about classes to s, which has taken the label of the job's origin.
+// keepWrittenClasses applies the class list of the job file to s, whose label was copied from the job's origin.
 func (j *newJob) keepWrittenClasses(s *tidemill.Spec) {
 	if listed := j.writtenLabel.Classes; classes.Extends(listed, s.Label.Classes) {
 		*s = *autospec.WithClasses(s, listed[len(s.Label.Classes):])
 	}
-	s.Label.MaxClasses = 0 // limitClasses sets it
+	s.Label.MaxClasses = 0 // limitClasses sets the limit later
 }
 
-// ReplayClasses is ReplayDead for the rows that were set aside before their label became one of label.Classes.
+// ReplayClasses is like ReplayDead, but replays only the rows that became dead letters because their label was not yet
+// in label.Classes.
 func (svc *Service) ReplayClasses(ctx context.Context, job string, label tidemill.LabelSpec) error {
 	_, err := svc.replayLetters(ctx, job, 0, func(l *deadletter.Letter) bool {
 		v, ok := classes.Value(&label, l.Reason)
 		return ok && slices.Contains(label.Classes, v)
 	})
-	if errors.Is(err, tidemill.ErrInvalid) { // the job is over, and the rows stay dead letters
+	if errors.Is(err, tidemill.ErrInvalid) { // the job has ended, so the rows remain dead letters
 		return nil
 	}
 	return err

@@ -9,12 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Pause stops training; the state stays. by is who says so, as in the other methods.
+// Pause stops training and keeps the job's state. Here and in the other methods, by names the user who gave the
+// command.
 func (svc *Service) Pause(ctx context.Context, job, by string) (Status, error) {
 	return svc.control(ctx, job, wire.JobOrder{Pause: "paused by " + by}, tidemill.JobPaused)
 }
 
-// Resume goes on after a pause, or after a failure from the last snapshot. Rows put aside so far are accepted; budget, such as 1000 or 1%, is a new one, "" leaves it.
+// Resume continues a paused job, or restarts a failed job from its last snapshot. The bad rows so far no longer count
+// against the budget. budget is a new bad-row budget, such as 1000 or 1%; "" keeps the current one.
 func (svc *Service) Resume(ctx context.Context, job, budget string) (Status, error) {
 	var o wire.ResumeJob
 	if budget != "" {
@@ -34,7 +36,7 @@ func (svc *Service) End(ctx context.Context, job, by string, cancel bool) (Statu
 	return svc.control(ctx, job, wire.JobOrder{End: &wire.EndJob{}}, tidemill.JobFinished)
 }
 
-// control tells a running job something, and waits until its record says that it is in a state.
+// control sends an order to a running job and waits until the job's record shows the state want.
 func (svc *Service) control(ctx context.Context, job string, o wire.JobOrder, want string) (Status, error) {
 	a, err := svc.record(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -49,15 +51,15 @@ func (svc *Service) control(ctx context.Context, job string, o wire.JobOrder, wa
 		return svc.resumeFailed(ctx, job, o.Resume.MaxBadRows)
 	}
 	if tidemill.JobOver(a.State) {
-		return Status{}, tidemill.Invalid("job %q is %s", "nothing runs that could be changed", job, a.State)
+		return Status{}, tidemill.Invalid("job %q is %s", "the job has ended, so nothing runs that this command could change", job, a.State)
 	}
-	// A job that is resumed may be paused again by the time that somebody looks.
+	// A resumed job may pause again before its record is polled, so wait for the resume counter instead of the state.
 	resumes := o.Resume != nil && (a.State == tidemill.JobPaused || !o.Resume.MaxBadRows.IsZero())
 	if err := svc.cfg.Leader.Tell(ctx, job, o); err != nil {
 		return Status{}, err
 	}
 	state := a.State
-	err = svc.until(ctx, func() (bool, error) {
+	err = svc.waitUntil(ctx, func() (bool, error) {
 		now, err := svc.record(ctx, job)
 		if err != nil {
 			return false, err

@@ -17,13 +17,13 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// addCounts gives a job whose features were chosen for architecture auto columns that count the rows before, where the topic has a time and
-// keys whose rows come again, and where rows of it were predicted better with them.
+// addCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
+// if the topic has a time column and repeating keys, and the counts lower the loss in a trial.
 func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) error {
 	if s.Remembers() || s.Train.Lanes > 1 || !hasTime(s) {
 		return nil
 	}
-	log, err := begin(ctx, s, topic, info, rowsForTrial(s))
+	log, err := firstRows(ctx, s, topic, info, rowsForTrial(s))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
@@ -32,10 +32,10 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	if err != nil || len(keys.All) == 0 {
 		return err
 	}
-	if err := svc.followed(ctx, s, keys, info.Schema); err != nil {
+	if err := svc.keepFollowedKeys(ctx, s, keys, info.Schema); err != nil {
 		return err
 	}
-	if err := together(ctx, s, keys, topic, info); err != nil {
+	if err := keepPartitionedKeys(ctx, s, keys, topic, info); err != nil {
 		return err
 	}
 	helpful, gain, err := keys.Helpful(ctx, s, info.Schema, log)
@@ -51,15 +51,16 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 			s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsCount, Why: fmt.Sprintf("rows with the same %s within %s", k.Column, windowed.Span(m.Within))})
 		}
 	}
-	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("%s count rows that came before: with them the loss was %.0f %% smaller. Requests count the rows that the topic has by then, so append them as they happen",
+	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("added windowed counts of earlier rows (%s), which lowered the loss by %.0f %%. Predictions count the rows that are in the topic at the time of the request, so append events as they happen",
 		strings.Join(names, " and "), 100*gain))
 	return nil
 }
 
-// begin returns the first n rows of the log that a job reads: the merged log, or else the partition that has the most.
-func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
+// firstRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
+// partition.
+func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
 	if merged.InTimeOrder(s) && info.Partitions > 1 {
-		return beginMerged(ctx, *s, topic, info, n)
+		return firstMergedRows(ctx, *s, topic, info, n)
 	}
 	most := 0
 	for p := range info.Partitions {
@@ -83,8 +84,8 @@ func begin(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sourc
 	return log, nil
 }
 
-// beginMerged returns the first n rows of a job's merged log.
-func beginMerged(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
+// firstMergedRows returns the first n rows of a job's merged log.
+func firstMergedRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
 	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
 		return nil, err
 	}
@@ -98,12 +99,13 @@ func beginMerged(ctx context.Context, s tidemill.Spec, topic source.Topic, info 
 	return log, err
 }
 
-// followed leaves the keys that replicas can count where they follow another topic than the job's.
-func (svc *Service) followed(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
+// keepFollowedKeys removes the keys that replicas could not count. This applies if replicas follow a topic other than
+// the job's: that topic must have the key and time columns with the same types.
+func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
 	name := s.Stream.Follow
 	if name == "" && s.Stream.Kafka == nil {
 		var err error
-		if name, err = svc.happen(ctx, s.Stream.Topic); err != nil {
+		if name, err = svc.eventTopic(ctx, s.Stream.Topic); err != nil {
 			return err
 		}
 	}
@@ -129,8 +131,9 @@ func (svc *Service) followed(ctx context.Context, s *tidemill.Spec, keys *autosp
 	return nil
 }
 
-// together leaves the keys whose rows lie in one partition each, and says which do not.
-func together(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
+// keepPartitionedKeys removes each key column whose equal values are spread over several partitions, and adds a note
+// about it.
+func keepPartitionedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic source.Topic, info source.Info) error {
 	if info.Partitions == 1 || merged.InTimeOrder(s) {
 		return nil
 	}
@@ -142,7 +145,7 @@ func together(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic 
 		}
 		seen, apart := plan.Spread(info.Name), error(nil)
 		seen.Grown = len(info.Former) > 0
-		if err := source.Sample(ctx, topic, info, dealtRows, func(p int, rec arrow.RecordBatch) {
+		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rec arrow.RecordBatch) {
 			if apart == nil {
 				apart = seen.See(p, rec)
 			}
@@ -153,7 +156,7 @@ func together(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, topic 
 			kept = append(kept, k)
 			continue
 		}
-		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("%q comes again %.0f times on average: rows produced with --key %s could be counted by it", k.Column, k.Again, k.Column))
+		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("each value of %q occurs %.0f times on average: produce the rows with --key %s to allow windowed counts by it", k.Column, k.Again, k.Column))
 	}
 	keys.All = kept
 	return nil

@@ -14,14 +14,15 @@ import (
 
 // This file sets label.delay for a job whose file does not state it.
 
-// labelDelay is a delay that follows from something other than the job's file.
+// labelDelay is a label delay that the job file does not state. It is derived from a label join or from a rival's
+// model.
 type labelDelay struct {
 	delay  tidemill.Delay
-	column string // the rows' event time; "" if the job's topic has no such column
-	origin string // where the delay comes from, for notes
+	column string // name of the event time column; "" if the job's topic has none
+	origin string // describes the source of the delay, for notes to the user
 }
 
-// joinDelay returns the delay of a label join that waits for within.
+// joinDelay returns the delay of a label join that waits for labels for the duration within.
 func joinDelay(topic string, within time.Duration, column string) labelDelay {
 	return labelDelay{tidemill.Delay{Time: within}, column, "the interval of the label join that fills topic " + topic}
 }
@@ -41,8 +42,9 @@ func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (lab
 	return longest, err
 }
 
-// implyDelay gives a rival the delay of its model, and any other job that of the label join which fills its topic. A value in the job's
-// file wins, also 0. A delay in event time gets the time column of the same origin, unless the file names one.
+// implyDelay gives a rival the label delay of its model, and any other job the delay of the label join that fills its
+// topic. A value in the job file takes precedence, even 0. A delay in event time also sets the time column from the
+// same source, unless the file names one.
 func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
@@ -60,7 +62,7 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	switch {
 	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
 	case j.rules() < tidemill.RulesLanes:
-		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its losses may be lower than those of its clients", implied.delay, j.rules()))
+		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.rules()))
 	case implied.delay.Time > 0 && column == "":
 		j.note(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
 	default:
@@ -73,13 +75,14 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 		}
 	})
 	if delay.Forever && !doc.Spec.Train.UntilEnd && doc.Spec.Train.End == nil {
-		j.note("label.delay is forever, which is meant for a job that ends. This job goes on, and uses new labels later than it could: " +
+		j.note("label.delay is forever, which is meant for a job that ends. This job keeps running, and uses new labels later than it could: " +
 			"write how late labels arrive, such as 7d or 50 rows, or 0 if they are known at once")
 	}
 	return nil
 }
 
-// inferTimeColumn returns the first column of times by which the topic is in order, or "". The features of s were chosen.
+// inferTimeColumn returns the first time column by which the topic is sorted, or "". The features of s must have been
+// inferred.
 func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, error) {
 	for _, u := range s.Choice.Columns {
 		if !autospec.HoldsTimes(u) {
@@ -93,13 +96,15 @@ func (j *newJob) inferTimeColumn(ctx context.Context, s tidemill.Spec) (string, 
 	return "", nil
 }
 
-// topicColumn returns the topic's spelling of a column's name, in which case is ignored, or "" if it has no such column.
+// topicColumn looks up a column name without regard to case. It returns the topic's spelling, or "" if the topic has no
+// such column.
 func (j *newJob) topicColumn(name string) string {
 	f, _ := colname.Field(j.info.Schema, name)
 	return f.Name
 }
 
-// rules returns the edition that the job will have. A job that starts from a snapshot keeps the snapshot's, unless its file names one.
+// rules returns the edition of the rules that the job will have. A warm-started job keeps the edition of its snapshot,
+// unless its file names one.
 func (j *newJob) rules() int {
 	if j.origin != nil && (!j.doc.Says("rules") || j.doc.Open() && j.origin.Spec.Rules < tidemill.RulesTrees) {
 		return j.origin.Spec.Rules
@@ -107,7 +112,8 @@ func (j *newJob) rules() int {
 	return j.doc.Spec.Rules
 }
 
-// fileOf returns a job's file. Where a label join would imply a delay that the job does not have, the file states the 0.
+// fileOf returns a job's spec as YAML. If the job has no label delay although a label join would imply one, the YAML
+// states a delay of 0 explicitly.
 func (svc *Service) fileOf(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
 	if !s.Label.Delay.IsZero() || s.Rules < tidemill.RulesLanes {
 		return spec.Write(s), nil

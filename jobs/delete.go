@@ -17,32 +17,32 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// What VerbDelete deletes.
+// The kinds of object that VerbDelete can delete.
 const (
 	DeletesJob   = "job"
 	DeletesModel = "model"
 )
 
-// Deletion says what goes, or has gone, with a job or a model.
+// Deletion lists the data that is removed with a job or a model, or would be removed in a dry run.
 type Deletion struct {
 	Kind       string   `json:"kind"`
 	Name       string   `json:"name"`
 	Snapshots  int      `json:"snapshots,omitempty"`
 	Savepoints []string `json:"savepoints,omitempty"`
-	Topics     []string `json:"topics,omitempty"` // dead letters and rows that were replayed
+	Topics     []string `json:"topics,omitempty"` // the job's dead-letter and replay topics
 	Versions   int      `json:"versions,omitempty"`
-	Serves     int64    `json:"serves,omitempty"` // the version that serves now
+	Serves     int64    `json:"serves,omitempty"` // number of the version that currently serves
 	Bytes      int64    `json:"bytes"`
 	Deleted    bool     `json:"deleted"`
 }
 
-// Delete removes a job that is over with all that it stored, or a model with all its versions; dry only says what
-// would go. What a job that is not over needs is refused with tidemill.ErrConflict.
+// Delete removes an ended job with all its stored data, or a model with all its versions. With dry, it only reports the
+// data that it would remove. It returns tidemill.ErrConflict if a job that has not ended still needs the data.
 func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by string) (Deletion, error) {
 	if !svc.Leads() {
-		return Deletion{}, fmt.Errorf("this trainer does not lead: %w", tidemill.ErrNotReady)
+		return Deletion{}, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady)
 	}
-	svc.submits.Lock() // no job of the name begins meanwhile
+	svc.submits.Lock() // prevents a job with this name from starting during the deletion
 	defer svc.submits.Unlock()
 	if err := ctx.Err(); err != nil { // the caller gave up while it waited for the lock
 		return Deletion{}, err
@@ -56,8 +56,8 @@ func (svc *Service) Delete(ctx context.Context, kind, name string, dry bool, by 
 	return Deletion{}, tidemill.Invalid("%q cannot be deleted", "give job or model", snapshot.Clip(kind))
 }
 
-// over refuses a job that is not over, or of which something is left to do.
-func (svc *Service) over(ctx context.Context, job string) error {
+// checkEnded returns an error if the job has not ended, or if its cleanup is still in progress.
+func (svc *Service) checkEnded(ctx context.Context, job string) error {
 	a, err := svc.record(ctx, job)
 	switch {
 	case err != nil:
@@ -65,8 +65,8 @@ func (svc *Service) over(ctx context.Context, job string) error {
 	case !tidemill.JobOver(a.State):
 		return fmt.Errorf("job %s is %s; cancel it first (tidemill job %s cancel): %w", job, a.State, job, tidemill.ErrConflict)
 	}
-	if !svc.cfg.Leader.Idle(ctx, job, lastRites) {
-		return fmt.Errorf("the last versions of job %s are still being decided on; try again in a moment: %w", job, tidemill.ErrConflict)
+	if !svc.cfg.Leader.Idle(ctx, job, cleanupTimeout) {
+		return fmt.Errorf("the last versions of job %s are still being evaluated; try again in a moment: %w", job, tidemill.ErrConflict)
 	}
 	return nil
 }
@@ -79,13 +79,13 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		return svc.deletePipe(ctx, job, dry)
 	}
 	d := Deletion{Kind: DeletesJob, Name: job}
-	if err := svc.over(ctx, job); err != nil {
+	if err := svc.checkEnded(ctx, job); err != nil {
 		return d, err
 	}
 	b := svc.cfg.Bucket
 	dir := "jobs/" + job + "/"
 	var names []string
-	err := sizes(ctx, b, dir, func(name string, size int64) {
+	err := walkBlobs(ctx, b, dir, func(name string, size int64) {
 		names = append(names, name)
 		d.Bytes += size
 		if strings.HasSuffix(name, "/manifest.json") {
@@ -108,8 +108,8 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	if err != nil {
 		return d, err
 	}
-	// The chain's head stays: a job of this name counts on from there, and what a process that was away
-	// still writes finds its number taken.
+	// The snapshot chain ends with a fence record that is kept. A new job of this name continues the numbering from
+	// there, and a late write by a stale process fails because its number is taken.
 	last, m, err := snapshot.Latest(ctx, chain)
 	if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 		return d, err
@@ -129,7 +129,7 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		}
 	}
 	head := chain.Name(max(last, 1))
-	for _, name := range names { // in order, so that the chain has no gap when this is interrupted
+	for _, name := range names { // delete in order, so that an interruption leaves no gap in the chain
 		if name == head {
 			continue
 		}
@@ -147,7 +147,8 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	return d, err
 }
 
-// ownTopics returns the topics that a job has made, and refuses those that another one reads.
+// ownTopics returns the dead-letter and replay topics of a job. It returns an error if another active job reads one of
+// them.
 func (svc *Service) ownTopics(ctx context.Context, job string) ([]string, error) {
 	all, err := svc.cfg.Source.Topics(ctx)
 	if err != nil {
@@ -183,7 +184,7 @@ func (svc *Service) ownTopics(ctx context.Context, job string) ([]string, error)
 
 func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by string) (Deletion, error) {
 	d := Deletion{Kind: DeletesModel, Name: model}
-	if err := svc.over(ctx, model); err != nil && !errors.Is(err, tidemill.ErrNotFound) { // a job is named as its model
+	if err := svc.checkEnded(ctx, model); err != nil && !errors.Is(err, tidemill.ErrNotFound) { // a job has the same name as its model
 		return d, err
 	}
 	b := svc.cfg.Bucket
@@ -201,19 +202,19 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 	if c != nil {
 		d.Serves = c.Version
 	}
-	if err := sizes(ctx, b, "models/"+model+"/", func(_ string, size int64) { d.Bytes += size }); err != nil || dry {
+	if err := walkBlobs(ctx, b, "models/"+model+"/", func(_ string, size int64) { d.Bytes += size }); err != nil || dry {
 		return d, err
 	}
 	err = registry.DeleteModel(ctx, b, model, by, time.Now())
 	if svc.cfg.Judge != nil {
-		svc.cfg.Judge.Offered(model) // it may still follow versions of it
+		svc.cfg.Judge.Offered(model) // the judge may still be following versions of this model
 	}
 	d.Deleted = err == nil
 	return d, err
 }
 
-// sizes calls f with every blob below prefix, in order.
-func sizes(ctx context.Context, b *blob.Bucket, prefix string, f func(name string, size int64)) error {
+// walkBlobs calls f with the name and size of every blob under prefix, in order.
+func walkBlobs(ctx context.Context, b *blob.Bucket, prefix string, f func(name string, size int64)) error {
 	objects, listErr := b.List(&blob.ListOptions{Prefix: prefix}).All(ctx)
 	for o := range objects {
 		if !o.IsDir {

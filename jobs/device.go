@@ -7,8 +7,9 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// chooseDevice decides whether a job with device: auto may use GPUs, and notes the choice. The record keeps it, so the job's bits depend
-// neither on timing nor on the thresholds of a later program. Jobs of earlier editions use GPUs whatever their size.
+// chooseDevice decides whether a job with device: auto may use GPUs, and adds a note about the choice. The job record
+// stores the choice, so the model's bits depend neither on timing nor on the thresholds of a later release. Jobs of
+// earlier editions use GPUs regardless of their size.
 func (j *newJob) chooseDevice(context.Context) error {
 	s := j.doc.Spec
 	if s.CPUReason = ""; s.Device != tidemill.DeviceAuto {

@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// The choices of device: auto for 26 categorical and 13 numeric features. A change here changes the bits of new jobs.
+// The test pins the choices of device: auto for 26 categorical and 13 numeric features. A change here changes the bits
+// of new jobs.
 func TestAutoChoosesBySize(t *testing.T) {
 	const head = "model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\n"
 	const wide = "architecture: {kind: dcn, hidden: [1024, 512, 256]}\n"

@@ -1,16 +1,14 @@
-// Package jobs implements users' commands and queries on jobs: submit, watch, pause, finish,
-// delete.
+// Package jobs implements users' commands and queries on jobs: submit, watch, pause, finish, delete.
 //
-// A Service runs next to the trainer of its process. While that trainer leads, the Service calls it
-// through the Leader interface; all other answers come from the records and the store. A new
-// command is added here and in package api, which exposes it over gRPC. This package does not take
-// part in the training protocol (package trainer/core).
+// A Service runs next to the trainer of its process. While that trainer leads, the Service calls it through the Leader
+// interface; all other answers come from the records and the store. A new command is added here and in package api,
+// which exposes it over gRPC. This package does not take part in the training protocol (package trainer/core).
 //
 // The files:
 //
 //	file.go         the job file as submitted; submit.go turns it into the job's record
 //	features.go     infers the columns and label that the file leaves open (label.go, counts.go, score.go, graph.go)
-//	from.go         warm start; memory.go carries over windowed aggregates, proof.go sets the cuts at which versions are judged
+//	from.go         warm start; windowed.go carries over windowed aggregates, proof.go sets the cuts at which versions are judged
 //	control.go      pause, resume, finish, cancel; savepoint.go, delete.go, replay.go
 //	status.go       a job's status; events.go has its history, watch.go streams changes
 //	pipe.go         the same for jobs without a model

@@ -10,15 +10,16 @@ import (
 	"github.com/tidemill/tidemill/internal/jobrecord"
 )
 
-// A job's edition of the rules decides the formats of its snapshots and versions. While a cluster is being upgraded, new jobs get the newest
-// edition that every node knows, so no node meets files that it cannot read.
+// A job's edition of the rules decides the formats of its snapshots and versions. While a cluster is being upgraded,
+// new jobs get the newest edition that every node supports, so every node can read their files.
 
-// lowerRules gives a job that starts from nothing and names no rules those of the oldest member.
+// lowerRules limits a job's rules to the edition that the oldest member supports. It does not affect warm starts, or
+// jobs whose file names an edition.
 func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	if j.oldest, err = jobrecord.OldestMembers(ctx, j.svc.cfg.Sessions); err != nil {
 		return err
 	}
-	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.Rules < tidemill.RulesLanes { // lower rules would not have the key
+	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.Rules < tidemill.RulesLanes { // older editions do not support label.delay
 		return j.unknownKey("label.delay")
 	}
 	if j.from.Name != "" {
@@ -32,12 +33,14 @@ func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	return nil
 }
 
-// newerPart reports whether a feature is a part of a time that programs before tidemill.RulesTrees do not know.
+// newerPart reports whether a feature uses a time part (week or month) that releases before tidemill.RulesTrees do not
+// support.
 func newerPart(f tidemill.FeatureSpec) bool {
 	return f.Part == tidemill.PartWeek || f.Part == tidemill.PartMonth
 }
 
-// newerKey returns a key that those programs would refuse or ignore, of the keys that a job can get without its file naming them; else "".
+// newerKey returns a key of s that releases before tidemill.RulesTrees would reject or ignore, or "". It checks only
+// the keys that can be set by inference, without the job file naming them.
 func newerKey(s *tidemill.Spec) string {
 	if s.Label.Offset != 0 {
 		return "label.offset"
@@ -53,7 +56,8 @@ func newerKey(s *tidemill.Spec) string {
 	return ""
 }
 
-// rankingKey returns a key of ranking models, which programs before tidemill.RulesLanes would ignore; else "".
+// rankingKey returns a ranking-model key that s uses, or "". Releases before tidemill.RulesLanes would ignore such
+// keys.
 func rankingKey(s *tidemill.Spec) string {
 	if i := feature.Attends(s); i >= 0 {
 		return fmt.Sprintf("features[%d].multi_hot.attend", i)
@@ -74,7 +78,7 @@ func rankingKey(s *tidemill.Spec) string {
 	return ""
 }
 
-// unknownKey is the error for a key that the oldest members do not know.
+// unknownKey returns the error for a job key that the oldest members do not support.
 func (j *newJob) unknownKey(key string) error {
 	return &tidemill.InputError{
 		Place:  j.doc.Place(key),
@@ -83,7 +87,7 @@ func (j *newJob) unknownKey(key string) error {
 	}
 }
 
-// checkRules refuses a job whose rules or keys some member does not know.
+// checkRules rejects a job if some member does not support its edition of the rules or one of its keys.
 func (j *newJob) checkRules(context.Context) error {
 	if len(j.oldest.Members) == 0 {
 		return nil

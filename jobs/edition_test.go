@@ -13,14 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A new job gets the newest rules that every member knows, and one that names newer ones is refused.
+// A new job gets the newest edition of the rules that every member supports. A job that requests a newer edition is
+// refused.
 func TestRulesOfAMixedCluster(t *testing.T) {
 	const delayed = "model: m\nstream: {topic: t}\nlabel: {column: y, delay: 50 rows}\n"
 	const open, written = "model: m\nstream: {topic: t}\nlabel: {column: y}\n", "features: [{column: x}]\narchitecture: {kind: logistic}\n"
 	speaks := tidemill.Protocols{Min: 1, Max: 1}
 	for _, c := range []struct {
 		what, yaml string
-		knows      int // of the member "old"; 0: it is a released program, which does not say
+		knows      int // edition that the member "old" supports; 0 for a release that does not report one
 		want       int
 		refused    bool
 	}{

@@ -12,10 +12,10 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// shownRecords is how many of the newest snapshots, versions and champions are looked at.
+// shownRecords is the number of recent snapshots, versions and champion records from which Events reports.
 const shownRecords = 50
 
-// Events returns what happened to a job and to the versions that it made, oldest first.
+// Events returns the history of a job and of its versions, oldest first.
 func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
 	a, err := svc.record(ctx, job)
 	_, perr := svc.pipe(ctx, job)
@@ -26,7 +26,7 @@ func (svc *Service) Events(ctx context.Context, job string) ([]jobrecord.Event, 
 	if err != nil {
 		return nil, err
 	}
-	if perr == nil { // it has neither snapshots nor versions
+	if perr == nil { // a pipe has neither snapshots nor versions
 		return out, nil
 	}
 	for _, more := range []func(context.Context, *tidemill.Assignment) ([]jobrecord.Event, error){svc.snapshotsMade, svc.versionsMade} {

@@ -49,13 +49,14 @@ func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported
 	return out, true, err
 }
 
-// errExportedFacts refuses the options that describe or verify a file of another library.
+// errExportedFacts returns the error for import options that apply only to another library's model file.
 func errExportedFacts(o *Import) error {
 	return tidemill.Invalid("%s is an exported model, which names its columns and classes and has its own checks",
 		"give no option but --topic and --unseen-from", o.File)
 }
 
-// exportedVersion returns the file's version as one of o.Model. It keeps the file's probe rows, with which the judge verifies it.
+// exportedVersion converts the version in an exported file into a version of o.Model. It keeps the file's probe rows,
+// with which the judge verifies the version.
 func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.File, out *Imported) (*snapshot.VersionFiles, error) {
 	v, err := snapshot.ReadVersionBeside(ctx, f.Store, f.VersionManifest, nil)
 	if err != nil {
@@ -80,14 +81,14 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 		return nil, err
 	}
 	if out.Joins, err = sameColumns(s, f.Schema, info.Schema); err != nil {
-		return nil, readable(err, o.File)
+		return nil, withFilePlace(err, o.File)
 	}
 	if v.SchemaIPC, err = model.EncodeSchema(info.Schema); err != nil {
 		return nil, err
 	}
 	if v.Graph != nil && svc.cfg.TryGraph != nil {
 		if err := svc.cfg.TryGraph(ctx, s, v.SchemaIPC, v.Graph); err != nil {
-			return nil, readable(err, o.File)
+			return nil, withFilePlace(err, o.File)
 		}
 	}
 	if windowed.Needed(s) && info.Partitions > 1 { // this topic may be partitioned by another key
@@ -104,7 +105,7 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	return v, err
 }
 
-// adoptSpec changes the spec of an exported version into one of o.Model. It changes nothing that predictions depend on.
+// adoptSpec adapts the spec of an exported version to the model o.Model. It changes nothing that predictions depend on.
 func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) error {
 	host, err := svc.newestTrained(ctx, o.Model)
 	if err != nil {
@@ -116,13 +117,13 @@ func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) 
 		return tidemill.Invalid("%s predicts column %s, not %s", "leave --label out", o.File, s.Label.Column, o.Label)
 	case host == nil:
 		s.Stream = tidemill.StreamSpec{Topic: cmp.Or(o.Topic, s.Stream.Topic)}
-		return svc.free(ctx, o.Model)
+		return svc.checkNameFree(ctx, o.Model)
 	case o.Topic != "" && o.Topic != host.Stream.Topic:
 		return tidemill.Invalid("model %q has versions, which read topic %s", "leave --topic out, or choose another name", o.Model, host.Stream.Topic)
 	}
 	s.Stream, s.Gate, s.Weight = host.Stream, host.Gate, host.Weight
 	s.Serve.MaxBatch, s.Serve.Keep = host.Serve.MaxBatch, host.Serve.Keep
-	if !s.Remembers() { // windows count only the rows that meet the condition
+	if !s.Remembers() { // windowed aggregates count only rows that match Where, so changing it would change predictions
 		s.Where = host.Where
 	}
 	if len(s.Label.Positive) > 0 && slices.Equal(s.Label.Positive, host.Label.Positive) {
@@ -162,7 +163,8 @@ func taskText(s *tidemill.Spec) string {
 	return text
 }
 
-// sameColumns returns the columns that s reads. It checks that a topic has them with the types that s was trained on.
+// sameColumns returns the columns that s reads. It checks that the topic has each of them, with the type that s was
+// trained on.
 func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, error) {
 	names, err := requestColumns(s, trained)
 	if err != nil {
@@ -173,7 +175,7 @@ func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, e
 		want, _ := trained.FieldsByName(name)
 		got, ok := topic.FieldsByName(name)
 		switch {
-		case len(want) == 0: // the job computes it
+		case len(want) == 0: // the column is computed by the job, not read from the topic
 			continue
 		case !ok:
 			return nil, tidemill.Invalid("it reads column %q, which topic %s lacks", "produce rows with that column first", name, s.Stream.Topic)
@@ -183,7 +185,7 @@ func sameColumns(s *tidemill.Spec, trained, topic *arrow.Schema) ([]expr.Join, e
 		}
 		joins = append(joins, expr.Join{Input: name, Column: name})
 	}
-	_, _, err = model.Plans(s, topic) // checks the label too
+	_, _, err = model.Plans(s, topic) // this also checks the label column
 	return joins, err
 }
 

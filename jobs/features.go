@@ -17,14 +17,16 @@ import (
 )
 
 const (
-	// sampleRows is from how many rows of a topic features are chosen, labelRows from how many the label's values are counted.
+	// sampleRows is the number of rows sampled to infer features. labelRows is the number of rows sampled to count the
+	// label's values.
 	sampleRows, labelRows = 1000, 200_000
-	// labelCells bounds the rows times columns that are read for that, so a wide topic gives fewer rows.
+	// labelCells limits the rows times columns read to count the label's values, so a wide topic is sampled with fewer
+	// rows.
 	labelCells = 20_000_000
 )
 
-// chooseFeatures completes a spec that names no features from what its topic holds. A job that starts from a snapshot of one whose
-// features were chosen for the same label goes on with those.
+// chooseFeatures infers the features from the topic's rows if the spec lists none. A warm-started job instead reuses
+// the features of its origin, if those were inferred for the same label.
 func (j *newJob) chooseFeatures(ctx context.Context) error {
 	svc, doc, topic, info := j.svc, j.doc, j.topic, j.info
 	if !doc.Open() {
@@ -35,7 +37,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			if readsLabel(was) && !was.Label.Delay.IsZero() && !j.knowsDelay() {
 				return &tidemill.InputError{
 					Place:  doc.Place("label"),
-					What:   "the job would take over inputs that hold earlier labels, and it does not state how late labels arrive",
+					What:   "the job would inherit inputs that hold earlier labels, and it does not state how late labels arrive",
 					Remedy: "add label.delay; the job that it starts from had " + was.Label.Delay.String(),
 				}
 			}
@@ -47,7 +49,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				if s.Label.Delay = delay; needsTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
-				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // later editions choose the same features
+				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // editions from RulesTrees on infer the same features
 					s.Rules = was.Rules
 				}
 				inheritColumns(s, was)
@@ -75,7 +77,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
 		}
 	}
-	err := j.sample(ctx, doc.Spec, sampleRows, add) // a time column that is still to be inferred cannot order the sample
+	err := j.sample(ctx, doc.Spec, sampleRows, add) // the time column may not be inferred yet, so it cannot order this sample
 	if err = errors.Join(err, broken); err != nil {
 		return err
 	}
@@ -86,7 +88,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		return err
 	}
 	err = source.Sample(ctx, topic, info, int64(min(labelRows, labelCells/max(1, info.Schema.NumFields()))), func(_ int, rec arrow.RecordBatch) {
-		if rec, err := rows.Of(rec); err == nil { // as the sample's were
+		if rec, err := rows.Of(rec); err == nil { // add the computed columns, as for the feature sample
 			labels.Add(rec)
 			rec.Release()
 		}
@@ -106,7 +108,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		if j.oldest.Rules < tidemill.RulesTrees && len(j.oldest.Members) > 0 {
 			s.Features = slices.DeleteFunc(s.Features, newerPart)
 		}
-		for _, m := range s.Columns { // they are there to be used
+		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature
 			if m.Expr == "" && !schema.HasField(m.Name) {
 				f := tidemill.FeatureSpec{Name: m.Name, Column: m.Name}
 				if m.Recent != "" {
@@ -119,7 +121,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	})
 }
 
-// inheritColumns gives s the columns that were chosen for the job whose features it takes over.
+// inheritColumns copies to s the windowed aggregates and computed columns of was, the job whose features s reuses.
 func inheritColumns(s, was *tidemill.Spec) {
 	windows := !s.Remembers() && was.Remembers()
 	if windows {

@@ -10,21 +10,22 @@ import (
 	"github.com/tidemill/tidemill/internal/upload"
 )
 
-// Submission is a job's file as somebody hands it in.
+// Submission is a job file together with the options of the submit command.
 type Submission struct {
-	YAML []byte // or a statement in SQL
-	File string // its name, for errors
-	// UntilEnd has the job finish at the end of the stream as it is now.
+	YAML []byte // content of the job file: YAML or an SQL statement
+	File string // name of the job file, for error messages
+	// UntilEnd makes the job finish at the current end of the stream.
 	UntilEnd bool
 	From     From
-	Graph    string // SHA-256 of the graph file that was sent before
-	// Files are those that columns compute with, sent before too: the SHA-256 of each by its name in the job.
+	Graph    string // SHA-256 of the previously uploaded graph file
+	// Files maps the name of each model file that the job's columns use to its SHA-256. The files must already be
+	// uploaded.
 	Files map[string]string
-	// RivalOf names the model that the job competes with; "": none.
+	// RivalOf names the model that the job competes with. It is "" if the job is not a rival.
 	RivalOf string
 }
 
-// Accept checks a submission whole, against its topic, and starts the job; see SubmitFrom.
+// Accept validates a whole submission against its topic and starts the job; see SubmitFrom.
 func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, error) {
 	if err := upload.CheckJobFile(s.YAML); err != nil {
 		return SubmitStatus{}, err
@@ -51,20 +52,21 @@ func (svc *Service) Accept(ctx context.Context, s *Submission) (SubmitStatus, er
 	return st, located(err)
 }
 
-// document is written with the submission's flags and files applied. Each call returns a new document.
+// document parses the job file with parseJobFile, and applies the submission's flags and files. Each call returns a new
+// document.
 func (s *Submission) document() (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
-	if doc, rows, located, err = written(s.YAML, s.File); err != nil {
+	if doc, rows, located, err = parseJobFile(s.YAML, s.File); err != nil {
 		return nil, nil, nil, err
 	}
 	doc.Change(func(d *tidemill.Spec) {
 		d.Train.UntilEnd = d.Train.UntilEnd || s.UntilEnd
-		named(d, s.Graph)
-		namedFiles(d, s.Files)
+		setGraph(d, s.Graph)
+		setModelFiles(d, s.Files)
 	})
 	return doc, rows, located, nil
 }
 
-// NeedsOf returns the files that a job's file needs beside itself.
+// NeedsOf returns the graph file and model files that a job file refers to.
 func NeedsOf(yaml []byte, file string) (Needs, error) {
 	if err := upload.CheckJobFile(yaml); err != nil {
 		return Needs{}, err
@@ -72,14 +74,15 @@ func NeedsOf(yaml []byte, file string) (Needs, error) {
 	if sql.Fills(yaml) {
 		return Needs{}, nil
 	}
-	doc, _, _, err := written(yaml, file)
+	doc, _, _, err := parseJobFile(yaml, file)
 	if err != nil {
 		return Needs{}, err
 	}
 	return Needs{Graph: doc.Spec.Architecture.File, Files: expr.Scored(doc.Spec)}, nil
 }
 
-// Spec returns a job's file with every choice and default written out; of a pipe its statement.
+// Spec returns a job's file with every inferred choice and default written out. For a pipe it returns the SQL
+// statement.
 func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	if p, err := svc.pipe(ctx, job); err == nil {
 		return p.SQL + "\n", nil
@@ -92,13 +95,13 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	return string(text), err
 }
 
-// written reads the job that a command brings, as YAML or as a statement in SQL. Errors that name places in it are to pass through
-// located: it gives them those of the text that was sent.
+// parseJobFile parses a job given as YAML or as an SQL statement. Pass later errors through located, which maps
+// positions in the generated YAML back to the submitted text.
 //
-// rows are what the job learns from where its labels come later, and nil elsewhere.
-func written(text []byte, file string) (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
+// rows describes the label join if the job's labels arrive later in another topic. Otherwise it is nil.
+func parseJobFile(text []byte, file string) (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {
 	located = func(err error) error { return err }
-	if sql.Begins(text) { // whatever the file's name: a client may have translated it
+	if sql.Begins(text) { // check the content, not the file name, because a client may have translated the SQL already
 		t, err := sql.Translate(text, file)
 		if err != nil {
 			return nil, nil, nil, err

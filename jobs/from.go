@@ -21,26 +21,26 @@ import (
 	"github.com/tidemill/tidemill/internal/warmstart"
 )
 
-// SubmitStatus answers VerbSubmit: how the job stands, and what became of the snapshot that it
-// starts from.
+// SubmitStatus is the response to VerbSubmit. It holds the job's status and, for a warm start, the state that was
+// carried over or dropped.
 type SubmitStatus struct {
 	Status
 	From    *snapshot.Ancestor `json:"from,omitempty"`
-	Carried []warmstart.Item   `json:"carried,omitempty"` // what is dropped comes first
-	Notes   []string           `json:"notes,omitempty"`   // on keys that have no effect any more
+	Carried []warmstart.Item   `json:"carried,omitempty"` // outcome of the warm start for each item; dropped items come first
+	Notes   []string           `json:"notes,omitempty"`   // notes for the user, for example about obsolete keys
 }
 
-// From says what a new job starts from.
+// From specifies the snapshot from which a new job is warm-started.
 type From struct {
-	// Name is a savepoint of the job's own name (LABEL) or of another job (JOB/LABEL), a
-	// snapshot (JOB/NUMBER), or a version (MODEL@V); "" starts from nothing.
+	// Name is a savepoint of the job's own name (LABEL) or of another job (JOB/LABEL), a snapshot (JOB/NUMBER), or a
+	// version (MODEL@V). With "", the job starts from scratch.
 	Name string
-	// Yes agrees to the loss of something trained, and to rows that are never trained.
+	// Yes confirms a warm start that drops trained state or skips rows.
 	Yes bool
 }
 
-// serves returns the version of a model that serves, or tidemill.ErrNotFound.
-func (svc *Service) serves(ctx context.Context, model string) (int64, error) {
+// servingVersion returns the number of the model's serving version, or tidemill.ErrNotFound.
+func (svc *Service) servingVersion(ctx context.Context, model string) (int64, error) {
 	rec, err := registry.Serving(ctx, svc.cfg.Bucket, model)
 	if err != nil {
 		return 0, err
@@ -51,7 +51,8 @@ func (svc *Service) serves(ctx context.Context, model string) (int64, error) {
 	return rec.Version, nil
 }
 
-// origin resolves a From: the manifest, and the savepoint's name if it is one.
+// origin resolves From.Name to a snapshot's manifest. If name refers to a savepoint, it also returns the savepoint's
+// label.
 func (svc *Service) origin(ctx context.Context, name, own string) (m *snapshot.Manifest, label string, err error) {
 	if mod, version, ok := strings.Cut(name, "@"); ok {
 		n, err := registry.ParseVersion(strings.TrimPrefix(version, "v"))
@@ -59,7 +60,7 @@ func (svc *Service) origin(ctx context.Context, name, own string) (m *snapshot.M
 			return nil, "", err
 		}
 		if n == 0 {
-			if n, err = svc.serves(ctx, mod); err != nil {
+			if n, err = svc.servingVersion(ctx, mod); err != nil {
 				return nil, "", err
 			}
 		}
@@ -68,11 +69,11 @@ func (svc *Service) origin(ctx context.Context, name, own string) (m *snapshot.M
 			return nil, "", err
 		}
 		if v.Imported() {
-			return nil, "", tidemill.Invalid("version %d of model %q was imported from a file, and holds nothing that a job could go on with", "read the file in a column of the job: columns: [{name: base, score: FILE}]", n, mod)
+			return nil, "", tidemill.Invalid("version %d of model %q was imported from a file, and holds no training state for a warm start", "read the file in a column of the job: columns: [{name: base, score: FILE}]", n, mod)
 		}
 		m, err := svc.manifestOf(ctx, v.Job, v.Snapshot)
 		if err == nil && (m.Lineage != v.Lineage || m.Digest.String() != v.Digest) {
-			err = fmt.Errorf("snapshot %d of job %s is not the one that version %d was made of: %w", v.Snapshot, v.Job, n, tidemill.ErrNotFound)
+			err = fmt.Errorf("snapshot %d of job %s is not the one that version %d was made from: %w", v.Snapshot, v.Job, n, tidemill.ErrNotFound)
 		}
 		return m, "", err
 	}
@@ -103,7 +104,7 @@ func (svc *Service) manifestOf(ctx context.Context, job string, number int64) (*
 	}
 	m, err := snapshot.ReadManifest(ctx, chain, number)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, fmt.Errorf("snapshot %d of job %s is not, or no longer, there; a savepoint would have kept it: %w", number, job, tidemill.ErrNotFound)
+		return nil, fmt.Errorf("snapshot %d of job %s does not exist or was deleted; use a savepoint to keep a snapshot: %w", number, job, tidemill.ErrNotFound)
 	}
 	if err == nil && m.Fence != nil {
 		return nil, tidemill.Invalid("record %d of job %s is a fence and holds no state", "name the snapshot before it", number, job)
@@ -111,8 +112,8 @@ func (svc *Service) manifestOf(ctx context.Context, job string, number int64) (*
 	return m, err
 }
 
-// planFrom decides what becomes of m in a job of spec doc, which says by offsets where to begin
-// or does not, on a topic.
+// planFrom plans the warm start of the job in doc from the snapshot m. offsets reports whether the job file gives
+// explicit start offsets.
 func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
 	from, err := warmstart.Compile(ctx, svc.cfg.Bucket, m)
 	if err != nil {
@@ -133,16 +134,16 @@ func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info sourc
 	return p, p.Err()
 }
 
-// inherit lets a's job read what m's did beside its topic, from where m left it, and keeps the
-// numbers of the job's partitions, since what a snapshot holds is by them. What was put aside is
-// no longer held against the job. next bounds the topic; a.Cut is by its partitions.
+// inherit makes the job a continue the additional topics, such as replay topics, that the job of snapshot m was
+// reading. It keeps the job's partition numbers, because a snapshot's state is indexed by them. Earlier bad rows no
+// longer count against the budget. next is the end of the topic. On entry, a.Cut is indexed by the topic's partitions.
 func (svc *Service) inherit(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, next tidemill.Cut) error {
 	a.Pardon = tidemill.Pardon{Bad: m.Bad(), Read: m.Examples + m.Bad()}
 	begin := a.Cut
 	read := make([]bool, len(begin))
 	var origins []tidemill.Origin
 	var end tidemill.Cut
-	plain := true // partition i of the topic is partition i of the job
+	plain := true // true while each partition i of the topic is also partition i of the job
 	for p, at := range m.Cut {
 		o := tidemill.Origin{Topic: m.StreamTopic, Partition: p}
 		if p < len(m.Origins) && m.Origins[p].Topic != "" {
@@ -156,16 +157,16 @@ func (svc *Service) inherit(ctx context.Context, a *tidemill.Assignment, m *snap
 		} else {
 			log, err := source.OpenPicker(ctx, svc.cfg.Source, &a.Spec.Stream, o)
 			if err != nil {
-				return fmt.Errorf("what the snapshot's job reads beside its topic: %w", err)
+				return fmt.Errorf("opening an additional topic that the snapshot's job reads: %w", err)
 			}
 			log.Close()
 			if log.Info.Identity != o.Identity || at < log.Info.First[o.Partition] || at > log.Info.Next[o.Partition] {
-				return tidemill.Invalid("topic %q, which the snapshot's job reads too, no longer holds what follows the snapshot", "start from a later snapshot", o.Topic)
+				return tidemill.Invalid("topic %q, which the snapshot's job also reads, no longer holds the rows after the snapshot", "start from a later snapshot", o.Topic)
 			}
 			o.First, plain = at, false
 			end = append(end, log.Info.Next[o.Partition])
 			if m.Job != a.Job {
-				o.End = end[p] // what its own job replays from now on is not this one's
+				o.End = end[p] // rows that the other job replays from now on do not belong to this job
 			}
 		}
 		origins = append(origins, o)
@@ -190,8 +191,8 @@ func (svc *Service) inherit(ctx context.Context, a *tidemill.Assignment, m *snap
 	return nil
 }
 
-// agree returns an error that lists what would be lost, unless somebody agreed to it.
-func agree(p *warmstart.Plan, yes bool) error {
+// checkLossAccepted returns an error that lists everything the warm start would drop, unless yes is set.
+func checkLossAccepted(p *warmstart.Plan, yes bool) error {
 	losses := p.Losses()
 	if len(losses) == 0 || yes {
 		return nil
@@ -203,12 +204,12 @@ func agree(p *warmstart.Plan, yes bool) error {
 	return tidemill.Invalid("this would be lost:\n%s", "agree with --yes", strings.Join(lines, "\n"))
 }
 
-// seed makes the first snapshot of a new lineage of a's job: m, as the plan changes it. a is
-// then told to begin there. The job must not be running.
+// seed writes the first snapshot of the job's new lineage, by applying the plan p to the snapshot m. It then updates a
+// to start from that snapshot. The job must not be running.
 func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, label string, p *warmstart.Plan) (*snapshot.Manifest, error) {
 	b := svc.cfg.Bucket
 	if label == "" {
-		// Nothing else keeps a collector from what is read here.
+		// A temporary savepoint protects the snapshot from garbage collection while it is read.
 		var nonce [4]byte
 		_, _ = rand.Read(nonce[:])
 		s, err := snapshot.NewSavepoint(ctx, b, m, "start-"+hex.EncodeToString(nonce[:]), svc.cfg.Member, "job "+a.Job+" starts from it", time.Now())
@@ -217,7 +218,7 @@ func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapsho
 		}
 		defer func() {
 			if err := snapshot.DeleteSavepoint(context.WithoutCancel(ctx), b, s.Job, s.Name); err != nil {
-				svc.log.Warn("a savepoint of our own is left", "job", s.Job, "savepoint", s.Name, "err", err)
+				svc.log.Warn("could not delete the temporary savepoint of a warm start", "job", s.Job, "savepoint", s.Name, "err", err)
 			}
 		}()
 	}
@@ -226,7 +227,7 @@ func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapsho
 		return nil, err
 	}
 	for {
-		last, generation, err := top(ctx, chain)
+		last, generation, err := chainHead(ctx, chain)
 		if err != nil {
 			return nil, err
 		}
@@ -252,7 +253,7 @@ func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapsho
 		err = snapshot.Commit(cctx, chain, first)
 		stop()
 		if errors.Is(err, tidemill.ErrExists) {
-			continue // somebody took the number meanwhile
+			continue // another writer took this snapshot number first
 		}
 		if err != nil {
 			return nil, err
@@ -262,9 +263,9 @@ func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapsho
 	}
 }
 
-// top returns the number of a chain's last record and the largest generation it can know of:
-// damaged records at its end count as if each had raised it by one, as fence records do.
-func top(ctx context.Context, chain *snapshot.Chain) (last int64, generation uint64, err error) {
+// chainHead returns the number of the chain's last record and an upper bound on its generation. Each damaged record at
+// the end of the chain is assumed to have raised the generation by one, as a fence record does.
+func chainHead(ctx context.Context, chain *snapshot.Chain) (last int64, generation uint64, err error) {
 	last, _, err = chain.Last(ctx)
 	if err != nil || last == 0 {
 		return 0, 0, err
@@ -275,7 +276,7 @@ func top(ctx context.Context, chain *snapshot.Chain) (last int64, generation uin
 			generation++
 			continue
 		}
-		if errors.Is(err, tidemill.ErrNotFound) && n < last { // all that is left is damaged
+		if errors.Is(err, tidemill.ErrNotFound) && n < last { // every remaining record is damaged
 			break
 		}
 		if err != nil {
@@ -290,8 +291,9 @@ func top(ctx context.Context, chain *snapshot.Chain) (last int64, generation uin
 	return last, generation, nil
 }
 
-// begun returns where the partitions of a snapshot's job began, or those of the first one of which it is a part.
-func begun(m *snapshot.Manifest) tidemill.Cut {
+// startOffsets returns the offset at which training began in each partition of a snapshot's job. If that job continued
+// another one, these are the offsets of the first job.
+func startOffsets(m *snapshot.Manifest) tidemill.Cut {
 	a := tidemill.Assignment{Spec: m.Spec, Origins: m.Origins}
 	first := make(tidemill.Cut, len(m.Cut))
 	for p := range first {

@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// gradients says where a job's are computed, for one whose spec names a device.
+// gradients describes whether a job's gradients are computed on CPUs or GPUs. It returns "" if the spec names no
+// device.
 func (svc *Service) gradients(ctx context.Context, a *tidemill.Assignment) string {
 	gpus, only := engine.GPUs(&a.Spec)
 	switch {
@@ -56,11 +57,11 @@ func (svc *Service) gradients(ctx context.Context, a *tidemill.Assignment) strin
 	}
 	switch {
 	case !some && (only || pinned):
-		return "wait for a worker with a GPU; `tidemill doctor` says on a machine what is missing there"
+		return "wait for a worker with a GPU; run `tidemill doctor` on a machine to see what it lacks"
 	case pinned:
 		return "on GPUs, " + a.Profile
 	case a.Profile != "":
-		return "on processors, as most workers can: " + a.Profile
+		return "on processors, with the profile that most workers support: " + a.Profile
 	case on == 0:
 		return "on processors: no worker has a GPU to use"
 	case on < at:

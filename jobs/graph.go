@@ -16,10 +16,10 @@ import (
 	"github.com/tidemill/tidemill/internal/upload"
 )
 
-// Uploads takes the graph files that jobs are submitted with.
+// Uploads returns the receiver of the graph and model files that clients upload before a submit.
 func (svc *Service) Uploads() *upload.Desk { return svc.uploads }
 
-// graphs returns the graphs that jobs name.
+// graphs returns the checksums of the graph and model files that job records refer to.
 func (svc *Service) graphs(ctx context.Context) (map[string]bool, error) {
 	used := map[string]bool{}
 	all, err := jobrecord.All(ctx, svc.cfg.Records)
@@ -34,14 +34,14 @@ func (svc *Service) graphs(ctx context.Context) (map[string]bool, error) {
 	return used, nil
 }
 
-// Needs names the files that a spec needs beside itself, for clients that do not read specs.
+// Needs lists the files that a spec refers to, for clients that do not parse specs.
 type Needs struct {
-	Graph string   `json:"graph,omitempty"` // architecture.file
-	Files []string `json:"files,omitempty"` // models that columns compute with
+	Graph string   `json:"graph,omitempty"` // value of architecture.file
+	Files []string `json:"files,omitempty"` // model files that the job's columns use
 }
 
-// fitGraph returns the graph file that a submission named, nil where the spec has none, once it is
-// checked that it fits the spec. Errors have the place of architecture.file.
+// fitGraph reads the uploaded graph file, checks that it matches the spec, and returns its content. It returns nil if
+// the spec has no graph. Errors point to architecture.file.
 func (svc *Service) fitGraph(ctx context.Context, doc *spec.Document, schema *arrow.Schema) ([]byte, error) {
 	s := doc.Spec
 	if s.Architecture.Kind != tidemill.Graph {
@@ -49,12 +49,12 @@ func (svc *Service) fitGraph(ctx context.Context, doc *spec.Document, schema *ar
 	}
 	place := doc.Place("architecture.file")
 	if s.Architecture.Graph == "" {
-		return nil, &tidemill.InputError{Place: place, What: "the graph file was not sent along", Remedy: "submit with a program that knows graph files"}
+		return nil, &tidemill.InputError{Place: place, What: "the graph file was not sent along", Remedy: "submit with a client that supports graph files"}
 	}
 	svc.uploads.Note(s.Architecture.Graph)
 	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, s.Architecture.Graph)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again, which sends it again"}
+		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
 	}
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (svc *Service) fitGraph(ctx context.Context, doc *spec.Document, schema *ar
 	return data, err
 }
 
-// tryGraph has the spec's graph computed by a process that may end of it.
+// tryGraph runs the spec's graph in a separate process, because a bad graph may crash the process that runs it.
 func (svc *Service) tryGraph(ctx context.Context, doc *spec.Document, schema *arrow.Schema, data []byte) error {
 	if svc.cfg.TryGraph == nil || data == nil {
 		return nil
@@ -92,9 +92,9 @@ func (svc *Service) tryGraph(ctx context.Context, doc *spec.Document, schema *ar
 	return err
 }
 
-// named sets the graph that a submission names. The record keeps the file's name without its folder, which is the submitter's
-// own business.
-func named(s *tidemill.Spec, graph string) {
+// setGraph stores the checksum of the submitted graph file in s. It strips the directory from the file name, because
+// that path is private to the submitter.
+func setGraph(s *tidemill.Spec, graph string) {
 	if a := &s.Architecture; a.Kind == tidemill.Graph {
 		a.Graph = graph
 		a.File = a.File[strings.LastIndexAny(a.File, `/\`)+1:]

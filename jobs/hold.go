@@ -9,13 +9,13 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// holdTries is how often a submission tries to hold the rows of a topic that keeps dropping them.
+// holdTries is the number of attempts that a submit makes to retain the rows of a topic that keeps dropping them.
 const holdTries = 10
 
 // holdRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
 // since findBegin. A job that names no offsets and continues no other job then begins at the oldest row that is left.
 func (j *newJob) holdRows(ctx context.Context) error {
-	// The stream refuses to hold rows shortly before it deletes them, so Info may still list them at first.
+	// The stream refuses to retain rows shortly before it deletes them, so Info may still list them at first.
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for try := 1; ; try++ {
 		err := j.topic.Retain(ctx, j.a.Job, j.a.Cut)
@@ -28,7 +28,8 @@ func (j *newJob) holdRows(ctx context.Context) error {
 	}
 }
 
-// skipDropped moves the job's begin behind the rows that the topic has dropped, and its end if that lies among them.
+// skipDropped advances the job's start offsets past the rows that the topic has dropped. It also advances the job's end
+// if that lies among these rows.
 func (j *newJob) skipDropped(ctx context.Context) error {
 	now, err := j.topic.Info(ctx)
 	if err != nil {

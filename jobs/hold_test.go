@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// shrinking is a topic of one partition and 100 rows that drops ten of them just before each of its first two holds.
+// shrinking is a topic with one partition of 100 rows. It drops ten rows just before each of the first two Retain
+// calls.
 type shrinking struct {
 	source.Topic
 	first int64

@@ -24,31 +24,35 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Import is a file of another library's model that is to become a version.
+// Import is a request to turn another library's model file into a version.
 type Import struct {
 	Model string
-	File  string // its name
-	Sum   string // SHA-256 of the file, which was sent before
-	// Columns are those of the topic that it reads, in order, where the file does not name them.
+	File  string // name of the model file
+	Sum   string // SHA-256 of the previously uploaded file
+	// Columns lists the topic columns that the model reads, in order. It is needed if the file does not name its
+	// inputs.
 	Columns []string
-	// Positive is the file's class that the label's positive one is; "": the file says so by the same name.
+	// Positive names the file's class that corresponds to the positive label. If it is "", the class is matched by
+	// name.
 	Positive string
-	// Topic and Label begin a new model; "": it has versions, and the file predicts what they do.
+	// Topic and Label define a new model. They are "" if the model already has versions; the file then predicts the
+	// same label as those.
 	Topic, Label string
-	// UnseenFrom is an event time from which on no row was used to train the file; "": only future rows are unseen.
+	// UnseenFrom is an event time; the file was not trained on any row from that time on. If it is "", only future rows
+	// count as unseen.
 	UnseenFrom string
 	By         string
 
 	// Classes names the file's classes in its own order, if the file does not.
 	Classes []string
-	// Scale says how to read a file that predicts plain numbers: ScaleProbability or ScaleLogOdds for classes, ScaleValue or ScaleLog for a
-	// regression. It may be "" if the file tells.
+	// Scale gives the meaning of a file's outputs if they are plain numbers: ScaleProbability or ScaleLogOdds for
+	// classes, ScaleValue or ScaleLog for a regression. It may be "" if the file specifies its scale.
 	Scale string
 	tidemill.ImportSpec
 	// Check is an Arrow IPC stream of rows with the library's own predictions, in columns that the topic lacks: one column with the
 	// expected answer, or one for each class in the file's order. The import is refused if its answers differ.
 	Check []byte
-	// NoCheck accepts a file although a sample of the topic speaks against it.
+	// NoCheck accepts the file even if it fails the plausibility checks on a sample of the topic.
 	NoCheck bool
 }
 
@@ -60,23 +64,24 @@ const (
 	ScaleLog         = "log" // the logarithm of the value, as with a Poisson or Tweedie loss
 )
 
-// Imported says what became of an Import.
+// Imported is the result of an Import.
 type Imported struct {
 	Model   string `json:"model"`
 	Version int64  `json:"version"`
-	// Joins says which column goes into which input.
+	// Joins maps the topic's columns to the model's inputs.
 	Joins []expr.Join `json:"joins"`
-	// Answers are the version's predictions for three of the topic's first rows, a number for each row and class; none where the topic has none.
+	// Answers are the version's predictions for three of the topic's first rows, one number per row and class. It is
+	// empty if the topic has no rows.
 	Answers []float32 `json:"answers"`
-	// Against is the version that it is compared with; 0: none serves.
+	// Against is the serving version that the imported version is compared with, or 0 if no version serves.
 	Against int64    `json:"against,omitempty"`
 	Notes   []string `json:"notes,omitempty"`
 }
 
-// scoreColumn is the column of an imported version that says what its file does.
+// scoreColumn is the name of the computed column that holds the imported file's output.
 const scoreColumn = "score"
 
-// Import makes a version of a file, for the judge to compare with what serves.
+// Import creates a version from a model file. The judge then compares it with the serving version.
 func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	out := Imported{Model: o.Model}
 	if err := snapshot.CheckName("model", o.Model); err != nil {
@@ -147,8 +152,8 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	return out, nil
 }
 
-// addImported stores v and tells the judge. store writes the graph and model files of v again, because they may have been collected while
-// no version referred to them.
+// addImported stores v and notifies the judge. store writes the graph and model files of v again, because they may have
+// been garbage-collected while no version referred to them.
 func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.VersionFiles, out *Imported, store func(context.Context) error) error {
 	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
 	if err != nil {
@@ -160,7 +165,7 @@ func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.Vers
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ctx, stop := completing(ctx) // a version is never left without its file or its judge
+	ctx, stop := completing(ctx) // finish even if the command is cancelled, so that the version gets its file and the judge is notified
 	defer stop()
 	if err := registry.AddVersion(ctx, svc.cfg.Bucket, v); err != nil {
 		return err
@@ -170,7 +175,7 @@ func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.Vers
 	}
 	out.Version = v.Version.Number
 	if _, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model); err == nil {
-		svc.happened(ctx, o.Model, "imported", fmt.Sprintf("version %d, from %s, by %s", out.Version, o.File, o.By))
+		svc.logEvent(ctx, o.Model, "imported", fmt.Sprintf("version %d, from %s, by %s", out.Version, o.File, o.By))
 	}
 	if svc.cfg.Judge != nil {
 		svc.cfg.Judge.Offered(o.Model)
@@ -178,7 +183,7 @@ func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.Vers
 	return nil
 }
 
-// ImportPreview has the columns and rows from which a client makes Import.Check.
+// ImportPreview holds the columns and rows from which a client builds Import.Check.
 type ImportPreview struct {
 	Topic string      `json:"topic"`
 	Joins []expr.Join `json:"joins"`
@@ -186,8 +191,9 @@ type ImportPreview struct {
 	Rows []byte `json:"rows,omitempty"`
 }
 
-// PreviewImport matches the inputs of an import and changes nothing. If rowsOf names the model's topic, the result has some hundred of its
-// rows, including rows with missing values. The caller has to be allowed to read that topic.
+// PreviewImport matches the inputs of an import to the topic's columns, and changes nothing. If rowsOf names the
+// model's topic, the result includes a few hundred of its rows, some with missing values. The caller must be allowed to
+// read that topic.
 func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string) (out ImportPreview, err error) {
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return out, err
@@ -225,7 +231,8 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	return out, err
 }
 
-// importSpec returns the spec of an imported version without its columns: it predicts what the model's other versions do, or a label of a topic.
+// importSpec returns the spec of an imported version, without its columns. The version predicts the same label as the
+// model's other versions, or o.Label for a new model.
 func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
 	var base *tidemill.Spec
 	var notes []string
@@ -247,9 +254,9 @@ func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, 
 	return importedSpec(o.Model, base), notes, nil
 }
 
-// importedSpec returns the spec of an imported version, without its columns, that predicts the label of base.
+// importedSpec returns the spec of an imported version that predicts the label of base. The spec has no columns yet.
 func importedSpec(name string, base *tidemill.Spec) *tidemill.Spec {
-	rate := tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.01} // nothing is learned
+	rate := tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 0.01} // placeholder: an imported model is never trained
 	s := &tidemill.Spec{
 		Model: name, Stream: base.Stream, Label: base.Label, Gate: base.Gate, Serve: base.Serve, Time: base.Time, Weight: base.Weight, Shards: max(1, base.Shards),
 		Optimizer: tidemill.OptimizerSpec{Sparse: rate, Dense: rate},
@@ -267,7 +274,8 @@ func importedSpec(name string, base *tidemill.Spec) *tidemill.Spec {
 	return s
 }
 
-// newestTrained returns the spec of the model's newest version, of one that its own job made if there is any; nil: there is none.
+// newestTrained returns the spec of the newest version that the model's own job trained, or else the spec of its newest
+// other version. It returns nil if the model has no version.
 func (svc *Service) newestTrained(ctx context.Context, name string) (*tidemill.Spec, error) {
 	numbers, err := registry.ListVersions(ctx, svc.cfg.Bucket, name)
 	if err != nil {
@@ -289,18 +297,18 @@ func (svc *Service) newestTrained(ctx context.Context, name string) (*tidemill.S
 	return imported, nil
 }
 
-// importLabel finds out what the label of a new model is.
+// importLabel infers the label type and classes of a new model from its topic.
 func (svc *Service) importLabel(ctx context.Context, o *Import) (*tidemill.Spec, []string, error) {
 	if o.Topic == "" || o.Label == "" {
 		return nil, nil, tidemill.Invalid("a new model needs a topic and the column that it predicts", "give --topic and --label")
 	}
-	if err := svc.free(ctx, o.Model); err != nil {
+	if err := svc.checkNameFree(ctx, o.Model); err != nil {
 		return nil, nil, err
 	}
 	return svc.labelIn(ctx, o, nil)
 }
 
-// labelIn reads the values of the label in a topic, or in the topic that o names if that is nil.
+// labelIn infers the label from its values in topic. If topic is nil, it opens o.Topic.
 func (svc *Service) labelIn(ctx context.Context, o *Import, topic source.Topic) (*tidemill.Spec, []string, error) {
 	given := tidemill.Spec{Model: o.Model, Stream: tidemill.StreamSpec{Topic: o.Topic}, Label: tidemill.LabelSpec{Column: o.Label}}
 	doc, err := spec.Parse(spec.Write(&given), o.File)
@@ -315,13 +323,13 @@ func (svc *Service) labelIn(ctx context.Context, o *Import, topic source.Topic) 
 		defer j.topic.Close()
 	}
 	if !feature.Extend(doc.Spec, j.info.Schema).HasField(o.Label) {
-		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(names(j.info.Schema), ", "), o.Topic, o.Label)
+		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(columnNames(j.info.Schema), ", "), o.Topic, o.Label)
 	}
 	err = j.readLabel(ctx)
 	return j.doc.Spec, j.out.Notes, err
 }
 
-func names(schema *arrow.Schema) []string {
+func columnNames(schema *arrow.Schema) []string {
 	var all []string
 	for _, f := range schema.Fields() {
 		all = append(all, f.Name)
@@ -329,7 +337,8 @@ func names(schema *arrow.Schema) []string {
 	return all
 }
 
-// importedFiles returns the parameters of an imported version: a linear model with a column for each output, whose weight there is 1.
+// importedFiles returns the parameters of an imported version. They form an identity linear model: each output has one
+// score column, with weight 1.
 func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 	s := m.Spec
 	schema, err := model.EncodeSchema(m.Schema)
@@ -352,7 +361,7 @@ func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 	return v, nil
 }
 
-// importVersion makes the version, with its cut and its probe rows.
+// importVersion builds the imported version, including its cut and its probe rows.
 func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, cut tidemill.Cut, info source.Info) (*snapshot.VersionFiles, error) {
 	s := m.Spec
 	v, err := importedFiles(m)
@@ -380,8 +389,8 @@ func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model
 	return v, err
 }
 
-// readable names the file in an error that has no better place.
-func readable(err error, file string) error {
+// withFilePlace sets the location of an input or expression error to the given file. It returns other errors unchanged.
+func withFilePlace(err error, file string) error {
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		return &tidemill.InputError{Place: tidemill.Place{File: file}, What: e.What, Remedy: e.Remedy}
 	}

@@ -30,8 +30,8 @@ import (
 // This file tests an imported file before it becomes a version: on a sample of the topic, and against its library's own predictions.
 
 const (
-	importRows, importCells = 10_000, 1_000_000 // bound the sample
-	checkRows, checkBytes   = 400, 1 << 20      // bound the evenly spaced rows that a client is given to predict
+	importRows, importCells = 10_000, 1_000_000 // limits on the size of the topic sample
+	checkRows, checkBytes   = 400, 1 << 20      // limits on the evenly spaced rows that a client receives to predict
 	// checkTolerance is the allowed difference between two probabilities, and the allowed relative difference between two values.
 	checkTolerance = 1e-3
 )
@@ -42,19 +42,20 @@ type candidate struct {
 	o      *Import
 	spec   *tidemill.Spec
 	file   *foreign.Model
-	sample arrow.RecordBatch // rows of the topic; may be empty
+	sample arrow.RecordBatch // sample of the topic's rows; may be empty
 	joins  []expr.Join
 	notes  []string
 
-	outputs                        []int // by output of the version: the file's class or output
-	assumedLogits, assumedPositive bool  // the sample has to support these guesses
+	outputs                        []int // index of the file's class or output, for each output of the version
+	assumedLogits, assumedPositive bool  // assumptions about the file that must be verified on the sample
 }
 
 func (c *candidate) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }
 
-// newCandidate matches the inputs of a held file with a topic, and completes s with the file. The caller releases the sample.
+// newCandidate matches the inputs of a loaded model file to the topic's columns, and adds the file to s. The caller
+// must release the candidate's sample.
 func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spec, topic source.Topic, info source.Info) (*candidate, error) {
 	oldest, err := jobrecord.OldestMembers(ctx, svc.cfg.Sessions)
 	if err != nil {
@@ -63,11 +64,11 @@ func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spe
 	c := &candidate{svc: svc, o: o, spec: s}
 	switch facts := o.ImportSpec; {
 	case facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)):
-		return nil, misfit(o, "leave --missing out", "the mark for missing values is not a finite number")
+		return nil, importError(o, "leave --missing out", "the marker for missing values is not a finite number")
 	case oldest.Rules >= tidemill.RulesLanes:
 		s.Import = &facts
 	case facts.Missing != nil || facts.Categorical != nil:
-		return nil, misfit(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))
+		return nil, importError(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))
 	default:
 		c.note("the file is read as the older programs on %s read it; import it again after their upgrade", strings.Join(oldest.Members, ", "))
 	}
@@ -81,7 +82,7 @@ func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spe
 	}
 	if c.joins, err = expr.Joins(s, c.sample, o.File, o.Columns); err != nil {
 		c.sample.Release()
-		return nil, readable(err, o.File)
+		return nil, withFilePlace(err, o.File)
 	}
 	for i := range c.joins {
 		if j := &c.joins[i]; c.file.Numbered && j.Input != j.Column {
@@ -98,7 +99,7 @@ func sampleOf(ctx context.Context, topic source.Topic, info source.Info, n int64
 	parts, fit := []arrow.RecordBatch{empty.NewRecordBatch()}, rows.NewFitter(info.Schema, nil)
 	defer func() { rows.ReleaseAll(parts) }()
 	err := source.Sample(ctx, topic, info, n, func(_ int, rec arrow.RecordBatch) {
-		if rec, err := fit.Fit(rec); err == nil { // otherwise the schema has changed meanwhile
+		if rec, err := fit.Fit(rec); err == nil { // skip batches whose schema has changed since info was read
 			parts = append(parts, rec)
 		}
 	})
@@ -156,7 +157,7 @@ func (c *candidate) compile(ctx context.Context) (*model.Model, error) {
 	}
 	m, err := model.CompileIn(ctx, c.svc.cfg.Bucket, s, schema, engine.Options{})
 	if err != nil {
-		return nil, readable(err, c.o.File)
+		return nil, withFilePlace(err, c.o.File)
 	}
 	if err := c.checkAnswers(m); err != nil {
 		m.Close()
@@ -165,14 +166,15 @@ func (c *candidate) compile(ctx context.Context) (*model.Model, error) {
 	return m, nil
 }
 
-// checkInputs reports values that match no category, and refuses a column in which no value matches.
+// checkInputs adds a note about values that match none of the model's categories. It returns an error if no value of a
+// column matches.
 func (c *candidate) checkInputs() error {
 	if len(c.o.Columns) == 0 && len(c.joins) > 1 && c.joins[0].Input == "" {
 		c.note("the file does not name its inputs, so it gets the topic's numeric columns in order; --columns names others")
 	}
 	for _, j := range c.joins {
 		if j.Unknown > 0 && j.Unknown == j.Values && !c.o.NoCheck {
-			return misfit(c.o, "train it on the values that the topic has, or add --no-check", "none of %d sampled values of column %q is one of the model's categories, such as %q", j.Values, j.Column, j.Example)
+			return importError(c.o, "train it on the values that the topic has, or add --no-check", "none of %d sampled values of column %q is one of the model's categories, such as %q", j.Values, j.Column, j.Example)
 		}
 		if j.Unknown > 0 {
 			c.note("%.3g %% of the sampled values of column %q match no category of the model", 100*float64(j.Unknown)/float64(j.Values), j.Column)
@@ -217,7 +219,8 @@ func (c *candidate) checkAnswers(m *model.Model) error {
 	return c.checkClasses(answers, labels)
 }
 
-// checkLink refuses a regressor whose outputs fit the labels far better as logarithms. Exporters drop the link of a Poisson or Tweedie loss.
+// checkLink rejects a regressor whose outputs fit the labels far better when read as logarithms. Exporters drop the
+// link function of a Poisson or Tweedie loss.
 func (c *candidate) checkLink(answers, labels []float32) error {
 	if c.o.Scale != "" || c.o.NoCheck || c.o.Check != nil || c.spec.Label.Offset != 0 || len(labels) < 100 || slices.Min(labels) < 0 || !c.file.MayLackLink {
 		return nil
@@ -227,12 +230,12 @@ func (c *candidate) checkLink(answers, labels []float32) error {
 		want, plain, exponentiated = want+float64(y), plain+float64(answers[i]), exponentiated+kernel.Exp(float64(answers[i]))
 	}
 	if n := float64(len(labels)); plain < want/2 && math.Abs(exponentiated-want) < want/2 {
-		return misfit(c.o, "say what they are: --scale log or --scale value", "its outputs look like logarithms: their mean is %.4g, and that of column %s is %.4g", plain/n, c.spec.Label.Column, want/n)
+		return importError(c.o, "specify their scale: --scale log or --scale value", "its outputs look like logarithms: their mean is %.4g, and that of column %s is %.4g", plain/n, c.spec.Label.Column, want/n)
 	}
 	return nil
 }
 
-// checkClasses tests the guesses about a classifier, and warns of one that ranks the sample the wrong way round.
+// checkClasses verifies the assumptions about a classifier on the sample, and warns if its ranking is inverted.
 func (c *candidate) checkClasses(answers, labels []float32) error {
 	sheet, width, others := evaluate.New(c.spec.Label), len(answers)/len(labels), 0
 	for i, y := range labels {
@@ -245,16 +248,16 @@ func (c *candidate) checkClasses(answers, labels []float32) error {
 	}
 	auc, margin := 0.5, 0.0
 	if known := sheet.Result().AUC; known != nil {
-		// Three standard errors of the AUC of a model that guesses.
+		// The margin is three standard errors of the AUC of a random model.
 		auc, margin = *known, 3*math.Sqrt(float64(len(labels)+1)/float64(12*max(1, others)*max(1, len(labels)-others)))
 	}
 	const ofOne = 0.7311 // the probability whose log-odds are 1
 	switch {
 	case c.o.NoCheck:
 	case c.assumedLogits && c.file.Outputs == 1 && len(labels) >= 100 && slices.Min(answers) >= 0.5 && slices.Max(answers) <= ofOne:
-		return misfit(c.o, askScale, "all of its outputs lie between 0 and 1, and the file does not tell their scale")
+		return importError(c.o, scaleRemedy, "all of its outputs lie between 0 and 1, and the file does not specify their scale")
 	case c.assumedPositive && auc < 0.5:
-		return misfit(c.o, "say which class is the positive label: --positive 0 or --positive 1",
+		return importError(c.o, "say which class is the positive label: --positive 0 or --positive 1",
 			"the file does not name its classes, and it may be inverted: with class 1 as %s, its AUC on the topic is %.2f", evaluate.Positive(c.spec.Label), auc)
 	}
 	if auc < 0.5-margin {
@@ -263,7 +266,7 @@ func (c *candidate) checkClasses(answers, labels []float32) error {
 	return nil
 }
 
-// expected returns the columns of a check that hold the library's predictions, by output of the version.
+// expected returns the columns of check that hold the library's predictions, one for each output of the version.
 func (c *candidate) expected(check arrow.RecordBatch) ([]arrow.Array, error) {
 	var extra, named []arrow.Array
 	for i, f := range check.Schema().Fields() {
@@ -282,7 +285,7 @@ func (c *candidate) expected(check arrow.RecordBatch) ([]arrow.Array, error) {
 		return extra, nil
 	}
 	if len(extra) != max(2, c.file.Outputs) || c.spec.Label.Type == tidemill.Regression && c.file.Outputs == 1 {
-		return nil, misfit(c.o, "add a column named prediction, or prediction_0, prediction_1 … for the classes in the file's order", "the rows to check have %d columns of predictions", len(extra))
+		return nil, importError(c.o, "add a column named prediction, or prediction_0, prediction_1 … for the classes in the file's order", "the rows to check have %d columns of predictions", len(extra))
 	}
 	var out []arrow.Array
 	for _, k := range c.outputs {
@@ -291,16 +294,16 @@ func (c *candidate) expected(check arrow.RecordBatch) ([]arrow.Array, error) {
 	return out, nil
 }
 
-// compare refuses the file unless the version's answers equal those in Import.Check.
+// compare rejects the file unless the version's predictions equal those in Import.Check.
 func (c *candidate) compare(scorer *predict.Scorer) error {
 	check, err := predict.DecodeRows(c.o.Check)
 	if err != nil || check == nil {
-		return misfit(c.o, "send them as an Arrow IPC stream", "the rows to check cannot be read: %v", err)
+		return importError(c.o, "send them as an Arrow IPC stream", "the rows to check cannot be read: %v", err)
 	}
 	defer check.Release()
 	n, label := int(check.NumRows()), &c.spec.Label
 	if n == 0 {
-		return misfit(c.o, "give some hundred rows", "there are no rows to check")
+		return importError(c.o, "give a few hundred rows", "there are no rows to check")
 	}
 	columns, err := c.expected(check)
 	if err != nil {
@@ -308,7 +311,7 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 	}
 	answers, err := scorer.Predict(nil, check)
 	if err != nil {
-		return readable(err, "the rows to check")
+		return withFilePlace(err, "the rows to check")
 	}
 	differs, first := map[int]bool{}, ""
 	for k, column := range columns {
@@ -331,7 +334,7 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 		}
 	}
 	if len(differs) > 0 {
-		return misfit(c.o, "check --columns, --positive, --scale and --missing; if the export has lost a part of the model, use another kind of model",
+		return importError(c.o, "check --columns, --positive, --scale and --missing; if the export has lost a part of the model, use another kind of model",
 			"its predictions differ from the library's on %d of %d rows: %s", len(differs), n, first)
 	}
 	c.assumedLogits = false
@@ -339,7 +342,7 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 	return nil
 }
 
-// describe lists the first inputs of a row.
+// describe formats the first few inputs of a row, for an error message.
 func (c *candidate) describe(rec arrow.RecordBatch, row int) string {
 	var values []string
 	for _, j := range c.joins[:min(len(c.joins), 8)] {

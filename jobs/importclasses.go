@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign"
 )
 
-// This file matches the outputs of an imported file with the label. Where the file does not tell, the user is asked, or a note states the assumption.
+// This file matches the outputs of an imported file to the label. If the file is ambiguous, the user must set an
+// option, or a note states the assumption.
 
 // score returns the expression for one output or class of the file.
 func (c *candidate) score(k int) string {
@@ -30,7 +31,7 @@ func (c *candidate) classNames(n int) ([]string, error) {
 	case len(c.o.Classes) == n:
 		return c.o.Classes, nil
 	case len(c.o.Classes) > 0:
-		return nil, misfit(c.o, "name each class once, in the file's order", "--classes has %d names, and the file predicts %s", len(c.o.Classes), c.file.Says())
+		return nil, importError(c.o, "name each class once, in the file's order", "--classes has %d names, and the file predicts %s", len(c.o.Classes), c.file.Says())
 	case len(c.file.Classes) == n:
 		return c.file.Classes, nil
 	}
@@ -50,52 +51,52 @@ func (c *candidate) scores() ([]string, error) {
 	}
 	switch {
 	case o.Scale != "" && !slices.Contains(scales, o.Scale):
-		return nil, misfit(o, "use "+strings.Join(scales, " or "), "the scale %q does not fit the label in column %s", o.Scale, l.Column)
+		return nil, importError(o, "use "+strings.Join(scales, " or "), "the scale %q does not fit the label in column %s", o.Scale, l.Column)
 	case o.Scale == ScaleLogOdds && m.Predicts != foreign.Number:
-		return nil, misfit(o, "leave --scale out", "it predicts %s", m.Says())
+		return nil, importError(o, "leave --scale out", "it predicts %s", m.Says())
 	case l.Type == tidemill.Multiclass:
 		return c.classScores()
 	case l.Type != tidemill.Regression:
 		score, err := c.binaryScore()
 		return []string{score}, err
 	case m.Predicts != foreign.Number:
-		return nil, misfit(o, "import a regressor", "it predicts %s, and column %s is a number", m.Says(), l.Column)
+		return nil, importError(o, "import a regressor", "it predicts %s, and column %s is a number", m.Says(), l.Column)
 	case m.Outputs > 1 && o.Positive == "":
-		return nil, misfit(o, "choose one by its position from 0, as in --positive 0", "it predicts %s", m.Says())
+		return nil, importError(o, "choose one by its position from 0, as in --positive 0", "it predicts %s", m.Says())
 	}
 	score := expr.Score(o.File, o.Positive, o.Columns)
 	k, _ := strconv.Atoi(o.Positive)
 	if c.outputs = []int{k}; o.Scale == ScaleLog {
 		score = "EXP(" + score + ")"
 	}
-	if l.Offset != 0 { // a version computes differences from it
+	if l.Offset != 0 { // a version predicts the difference from label.offset
 		score = fmt.Sprintf("%s - (%.17e)", score, l.Offset)
 	}
 	return []string{score}, nil
 }
 
-const askScale = "say what they are: --scale probability or --scale log-odds"
+const scaleRemedy = "specify their scale: --scale probability or --scale log-odds"
 
-// holdsProbabilities reports whether the plain numbers of a file are probabilities, or else log-odds.
+// holdsProbabilities reports whether the file's numeric outputs are probabilities. Otherwise they are log-odds.
 func (c *candidate) holdsProbabilities() (bool, error) {
 	switch {
 	case c.o.Scale != "":
 		return c.o.Scale == ScaleProbability, nil
 	case c.file.Scale == foreign.UnknownScale:
-		return false, misfit(c.o, askScale, "column %s has classes, and the file does not tell the scale of its outputs", c.spec.Label.Column)
+		return false, importError(c.o, scaleRemedy, "column %s has classes, and the file does not specify the scale of its outputs", c.spec.Label.Column)
 	case c.file.Scale == foreign.Logits:
 		c.assumedLogits = true
-		c.note("the network's outputs are taken for logits; --scale probability takes them as they are")
+		c.note("the network's outputs are assumed to be logits; --scale probability uses them unchanged")
 	}
 	return c.file.Scale == foreign.Probability, nil
 }
 
-// clamped limits a probability so that its logarithm and log-odds are finite.
+// clamped returns an expression that limits a probability, so that its logarithm and log-odds are finite.
 func clamped(score string) string {
 	return fmt.Sprintf("(CASE WHEN %s < 6e-8 THEN 6e-8 WHEN %[1]s > 1 - 6e-8 THEN 1 - 6e-8 ELSE %[1]s END)", score)
 }
 
-// binaryScore returns the log-odds of the label's positive class.
+// binaryScore returns an expression for the log-odds of the label's positive class.
 func (c *candidate) binaryScore() (string, error) {
 	m := c.file
 	k, err := c.positiveClass()
@@ -107,7 +108,8 @@ func (c *candidate) binaryScore() (string, error) {
 	switch {
 	case probabilities:
 		score = "-LN(1 / " + clamped(score) + " - 1)"
-	case m.Outputs > 1 && m.Scale == foreign.Logits: // logits of a softmax. The margins of other classifiers are log-odds already
+	// The outputs are logits of a softmax. The margins of other classifiers are already log-odds.
+	case m.Outputs > 1 && m.Scale == foreign.Logits:
 		var others []string
 		for j := range m.Outputs {
 			if j != k {
@@ -126,7 +128,7 @@ func (c *candidate) binaryScore() (string, error) {
 	return score, err
 }
 
-// positiveClass returns the position of the file's class that is the label's positive one.
+// positiveClass returns the index of the file's class that corresponds to the positive label.
 func (c *candidate) positiveClass() (int, error) {
 	o, l := c.o, &c.spec.Label
 	names, err := c.classNames(max(2, c.file.Outputs))
@@ -140,20 +142,20 @@ func (c *candidate) positiveClass() (int, error) {
 		if k, err := strconv.Atoi(o.Positive); err == nil && len(c.file.Classes) == 0 && k >= 0 && k < len(names) {
 			return k, nil
 		}
-		return 0, misfit(o, "it has "+strings.Join(names, ", "), "the model has no class %q", o.Positive)
+		return 0, importError(o, "it has "+strings.Join(names, ", "), "the model has no class %q", o.Positive)
 	}
-	ask := misfit(o, "say which one is the positive label: --positive "+names[0], "its classes are %s, and no label of column %s is called so", strings.Join(names, " and "), l.Column)
+	ask := importError(o, "say which one is the positive label: --positive "+names[0], "its classes are %s, and no label of column %s has one of these names", strings.Join(names, " and "), l.Column)
 	if len(names) > 2 {
 		return 0, ask
 	}
 	in := func(values []string, k int) bool { return classIndex(values, names[k]) >= 0 }
 	numbered := sameClass(names[0], "0") && sameClass(names[1], "1")
-	// With the labels 1 and 2, a class that is called 1 may just be the second one.
+	// If the labels are 1 and 2, the file's class "1" may mean the second label, so names cannot be trusted.
 	byName := !numbered || !slices.ContainsFunc(slices.Concat(l.Positive, l.Negative), func(v string) bool { return classIndex(names, v) < 0 })
 	for k := range 2 {
 		if byName && (in(l.Positive, k) && !in(l.Positive, 1-k) || in(l.Negative, 1-k) && !in(l.Negative, k)) {
 			if len(c.file.Classes) == 0 && len(o.Classes) == 0 {
-				c.note("the file does not name its classes: its class %d is taken for %s = %s; --positive %d takes the other class", k, l.Column, evaluate.Positive(*l), 1-k)
+				c.note("the file does not name its classes: its class %d is taken to mean %s = %s; --positive %d takes the other class", k, l.Column, evaluate.Positive(*l), 1-k)
 			}
 			return k, nil
 		}
@@ -161,22 +163,24 @@ func (c *candidate) positiveClass() (int, error) {
 	if _, number := classValue(names[1]); !number {
 		return 0, ask
 	}
-	// scikit-learn's classifiers number the labels in sorted order, while people who encode them give the positive one the 1.
+	// scikit-learn's classifiers number the labels in sorted order, while users who encode labels by hand give 1 to the
+	// positive label.
 	c.assumedPositive = len(l.Positive) > 0 && (len(l.Negative) == 0 || slices.Contains(l.Positive, sortedClasses(slices.Concat(l.Positive, l.Negative))[0]))
-	c.note("the file's classes are not named as the label's: its class %s is taken for %s = %s; --positive %s takes the other class", names[1], l.Column, evaluate.Positive(*l), names[0])
+	c.note("the file's class names differ from the label's: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evaluate.Positive(*l), names[0])
 	return 1, nil
 }
 
-// classScores returns the logarithm of each class's probability, or the logits of a network: the softmax of either gives the probabilities.
+// classScores returns one expression per class: the logarithm of its probability, or a network's logit. The softmax of
+// either gives the probabilities.
 func (c *candidate) classScores() (scores []string, err error) {
 	m, o, l := c.file, c.o, &c.spec.Label
 	switch {
 	case max(m.Outputs, 2) != len(l.Classes) || m.Predicts == foreign.Number && m.Outputs == 1:
-		return nil, misfit(o, "import a model of these classes", "it predicts %s, and column %s has %d classes: %s", m.Says(), l.Column, len(l.Classes), strings.Join(l.Classes, ", "))
+		return nil, importError(o, "import a model of these classes", "it predicts %s, and column %s has %d classes: %s", m.Says(), l.Column, len(l.Classes), strings.Join(l.Classes, ", "))
 	case o.Positive != "":
-		return nil, misfit(o, "leave --positive out", "column %s has several classes, and no positive one", l.Column)
+		return nil, importError(o, "leave --positive out", "column %s has several classes, and no positive one", l.Column)
 	case m.OneVersusRest && !o.NoCheck:
-		return nil, misfit(o, "train with objective='multiclass', or accept normalized probabilities with --no-check", "its probabilities do not add up to 1, and those of a version do")
+		return nil, importError(o, "train with objective='multiclass', or accept normalized probabilities with --no-check", "its probabilities do not add up to 1, and those of a version do")
 	}
 	names, err := c.classNames(len(l.Classes))
 	if err != nil {
@@ -186,11 +190,11 @@ func (c *candidate) classScores() (scores []string, err error) {
 		sorted := sortedClasses(l.Classes)
 		for k, name := range names {
 			if !sameClass(name, strconv.Itoa(k)) {
-				return nil, misfit(o, "name the label's values in the file's order with --classes", "its classes are %s, and those of column %s are %s", strings.Join(names, ", "), l.Column, strings.Join(sorted, ", "))
+				return nil, importError(o, "name the label's values in the file's order with --classes", "its classes are %s, and those of column %s are %s", strings.Join(names, ", "), l.Column, strings.Join(sorted, ", "))
 			}
 		}
 		names = sorted
-		c.note("the file numbers its classes from 0: they are taken for the values of %s in sorted order, %s; --classes gives another order", l.Column, strings.Join(sorted, ", "))
+		c.note("the file numbers its classes from 0: they are taken to mean the values of %s in sorted order, %s; --classes gives another order", l.Column, strings.Join(sorted, ", "))
 	}
 	probabilities := false
 	if m.Predicts == foreign.Number {
@@ -199,7 +203,7 @@ func (c *candidate) classScores() (scores []string, err error) {
 	for _, class := range l.Classes {
 		k := classIndex(names, class)
 		score := c.score(k)
-		if m.Predicts != foreign.Number { // log-odds
+		if m.Predicts != foreign.Number { // convert the log-odds to a log-probability
 			score = "-LN(1 + EXP(-" + score + "))"
 		} else if probabilities {
 			score = "LN(" + clamped(score) + ")"
@@ -209,7 +213,7 @@ func (c *candidate) classScores() (scores []string, err error) {
 	return scores, err
 }
 
-// classValue reads a class that is a number or a boolean.
+// classValue parses a class name that is a number or a boolean.
 func classValue(name string) (float64, bool) {
 	if at := slices.Index([]string{"false", "true"}, strings.ToLower(name)); at >= 0 {
 		return float64(at), true
@@ -248,6 +252,6 @@ func sortedClasses(classes []string) []string {
 	return out
 }
 
-func misfit(o *Import, remedy, format string, args ...any) error {
+func importError(o *Import, remedy, format string, args ...any) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: o.File}, What: fmt.Sprintf(format, args...), Remedy: remedy}
 }

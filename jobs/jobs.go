@@ -18,69 +18,73 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Leader is the trainer of this process, which runs the jobs while it leads. What it is asked about jobs that it does not run it answers with
-// nothing, or at once.
+// Leader is the trainer of this process, which runs the jobs while it leads. For a job that it does not run, its
+// methods return immediately or with zero values.
 type Leader interface {
 	Leads() bool
-	// Changed returns a channel that is closed with the next change of a job.
+	// Changed returns a channel that is closed when any job next changes.
 	Changed() <-chan struct{}
-	// Busy reports whether a job runs, its last versions wait for a decision, or that is not known yet.
+	// Busy reports whether a job is running or its last versions await a decision. It also returns true while the job's
+	// state is not yet known.
 	Busy(job string) bool
-	// Idle waits up to patience until a job that is over is no longer busy, and reports whether that is so.
+	// Idle waits up to patience for an ended job to stop being busy, and reports whether it has.
 	Idle(ctx context.Context, job string, patience time.Duration) bool
-	// TakeUp waits until the leader has seen a record.
+	// TakeUp waits until the leader has seen the given revision of the job's record.
 	TakeUp(ctx context.Context, job string, revision uint64)
-	// Tell passes an order on to a job. It returns once the job will hear it, before anything has changed.
+	// Tell passes an order to a job. It returns once the order is queued, before the order takes effect.
 	Tell(ctx context.Context, job string, o wire.JobOrder) error
-	// Between calls f while no snapshot of a job is committed.
+	// Between calls f, and keeps the job from committing a snapshot until f returns.
 	Between(ctx context.Context, job string, f func(context.Context) error) error
-	// Wrote returns a job's record if the leader wrote it at that revision. It spares a listing the decoding.
+	// Wrote returns a job's record from memory if the leader wrote that revision. It saves decoding the record when
+	// jobs are listed.
 	Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool)
-	// Live returns what the leader alone knows of a job; nil: it does not run it. unknown says why it leaves the job alone, if it does.
+	// Live returns the job state that exists only in the leader's memory, or nil if the leader does not run the job. If
+	// the leader cannot run the job, unknown gives the reason.
 	Live(job string) (live *wire.JobLive, unknown string)
 }
 
-// Judge answers what is about versions.
+// Judge handles the commands and queries on model versions.
 type Judge interface {
-	// Offered tells that a version of a model is in the store. It waits for nothing.
+	// Offered notifies the judge that a version of the model is in the store. It does not block.
 	Offered(model string)
-	// Answer carries out a verb, for programs that say it by Command.
+	// Answer executes a verb, for clients that use Command.
 	Answer(ctx context.Context, verb string, args map[string]string) (any, error)
 }
 
-// Config of a Service.
+// Config configures a Service.
 type Config struct {
-	Member   string      // this process, for what it writes
-	Records  lease.Store // durable
-	Sessions lease.Store // with a TTL
+	Member   string      // member name of this process, stored in the records that it writes
+	Records  lease.Store // durable store for job records
+	Sessions lease.Store // store for session leases, whose entries have a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
 	PS       func(ctx context.Context, m tidemill.Member) (wire.PS, error)
 	Leader   Leader
 	Logger   *slog.Logger
-	// Judge answers what is about versions; nil: nobody does here.
+	// Judge handles the commands on versions. It is nil if this process has no judge.
 	Judge Judge
-	// Pipes are the jobs without a model; nil: there are none here.
+	// Pipes manages the jobs without a model. It is nil if this process runs no pipes.
 	Pipes Pipes
-	// TryGraph computes something with a job's graph in a process of its own, before this one does;
-	// schema is the topic's. Without a spec, graph is a model file of another library. Nil: nothing is tried.
+	// TryGraph test-runs a job's graph in a separate process, before this process loads it. schema is the topic's
+	// encoded schema. If s is nil, graph is another library's model file. If TryGraph is nil, files are not test-run.
 	TryGraph func(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
-	// Replayed is told how many rows of a job's dead letters are trained again; nil: nobody is.
+	// Replayed is called with the number of dead letters that a replay has queued for training. It may be nil.
 	Replayed func(job string, rows int)
 }
 
-// Service answers people about jobs, and does with them what they say, where its process leads. Its methods are safe for concurrent use.
+// Service handles users' commands and queries on jobs while its process is the leading trainer. Its methods are safe
+// for concurrent use.
 type Service struct {
 	cfg     Config
 	log     *slog.Logger
 	uploads *upload.Desk
 
-	submits sync.Mutex // held while a job is made, or deleted
-	settles keyed      // by pipe: held while a job with late labels is submitted, and taken before submits
-	replays keyed      // by job: held while its dead letters are replayed
+	submits     sync.Mutex // held while a job is created or deleted
+	lateSubmits namedLocks // One lock per pipe, held while a job with late labels is submitted. It is taken before submits.
+	replays     namedLocks // one lock per job, held while the job's dead letters are replayed
 }
 
-// New returns a service that begins nothing by itself.
+// New returns a Service. It starts no background work.
 func New(cfg Config) *Service {
 	svc := &Service{cfg: cfg, log: cfg.Logger}
 	uploads := upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.graphs}
@@ -91,10 +95,10 @@ func New(cfg Config) *Service {
 	return svc
 }
 
-// Leads reports whether the trainer of this process leads: else another one answers.
+// Leads reports whether the trainer of this process is the leader. If not, requests must go to another trainer.
 func (svc *Service) Leads() bool { return svc.cfg.Leader.Leads() }
 
-// Busy reports whether a job runs, or something is left to do of it.
+// Busy reports whether a job is running or its cleanup is still in progress.
 func (svc *Service) Busy(job string) bool { return svc.cfg.Leader.Busy(job) }
 
 // Names lists all jobs, sorted.
@@ -102,12 +106,13 @@ func (svc *Service) Names(ctx context.Context) ([]string, error) {
 	return jobrecord.Names(ctx, svc.cfg.Records)
 }
 
-// Members lists the processes that hold a session, by name.
+// Members lists the processes that hold a session, sorted by name.
 func (svc *Service) Members(ctx context.Context) ([]wire.Session, error) {
 	return jobrecord.Members(ctx, svc.cfg.Sessions)
 }
 
-// record reads a job's record for somebody who expects one: if there is none, it reads all records to suggest a name.
+// record reads the record of a job that is expected to exist. If it does not, record lists all jobs to suggest a
+// similar name in the error.
 func (svc *Service) record(ctx context.Context, job string) (tidemill.Assignment, error) {
 	a, err := jobrecord.Read(ctx, svc.cfg.Records, job)
 	if !errors.Is(err, tidemill.ErrNotFound) {
@@ -127,20 +132,22 @@ func (svc *Service) record(ctx context.Context, job string) (tidemill.Assignment
 	return a, fmt.Errorf("no job %q%s: %w", job, hint, tidemill.ErrNotFound)
 }
 
-// happened logs what happened to a job, and stores it.
-func (svc *Service) happened(ctx context.Context, job, kind, what string) {
+// logEvent logs an event of a job and stores it in the job's history.
+func (svc *Service) logEvent(ctx context.Context, job, kind, what string) {
 	jobrecord.Log(ctx, svc.log, svc.cfg.Bucket, job, kind, what)
 }
 
-// lookAnyway is how often until asks although nothing was heard: another trainer may lead by now, which this one is told nothing of.
-const lookAnyway = time.Second
+// pollInterval is how often waitUntil checks its condition without a change notification. Another trainer may have
+// become the leader, and this trainer is not notified of its changes.
+const pollInterval = time.Second
 
-// until returns once done says so, or fails, or ctx ends. done is asked whenever something has changed that this trainer knows of.
-func (svc *Service) until(ctx context.Context, done func() (bool, error)) error {
-	tick := time.NewTicker(lookAnyway)
+// waitUntil blocks until done returns true or an error, or ctx ends. It calls done after each change that this trainer
+// sees, and every pollInterval.
+func (svc *Service) waitUntil(ctx context.Context, done func() (bool, error)) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		changed := svc.cfg.Leader.Changed() // before looking, so that no change falls in between
+		changed := svc.cfg.Leader.Changed() // subscribe before calling done, so that no change is missed
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
@@ -153,14 +160,14 @@ func (svc *Service) until(ctx context.Context, done func() (bool, error)) error 
 	}
 }
 
-// keyed are locks by name. Its zero value has none.
-type keyed struct {
+// namedLocks is a set of mutexes, one per name. The zero value is ready to use.
+type namedLocks struct {
 	mu  sync.Mutex
 	all map[string]*sync.Mutex // guarded by mu
 }
 
-// lock takes the lock of a name and returns what lets go of it.
-func (k *keyed) lock(name string) (unlock func()) {
+// lock acquires the mutex for name and returns the function that releases it.
+func (k *namedLocks) lock(name string) (unlock func()) {
 	k.mu.Lock()
 	if k.all == nil {
 		k.all = map[string]*sync.Mutex{}

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// completeKafka fills in the columns of a topic in Kafka, and tries them on a sample of its records.
+// completeKafka infers the columns of a Kafka topic, and verifies them on a sample of its records.
 func (j *newJob) completeKafka(ctx context.Context) error {
 	job := *j.doc.Spec
 	k := job.Stream.Kafka
@@ -18,7 +18,7 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 		return nil
 	}
 	if j.origin != nil && !j.doc.Says("rules") {
-		job.Rules = min(job.Rules, j.origin.Spec.Rules) // its features expect the columns of its edition
+		job.Rules = min(job.Rules, j.origin.Spec.Rules) // the origin's features expect the columns of the origin's edition
 	}
 	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
 		host, own := j.host.Stream.Kafka, *k
@@ -31,7 +31,7 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	}
 	k, notes, err := source.Complete(ctx, j.svc.cfg.Source, &job)
 	if err != nil {
-		return notOpened(j.doc, err)
+		return openTopicError(j.doc, err)
 	}
 	if key := newerKafkaKey(k); key != "" && len(j.oldest.Members) > 0 && j.oldest.Rules < tidemill.RulesLanes {
 		return j.unknownKey("stream.kafka." + key)
@@ -41,7 +41,7 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	return nil
 }
 
-// newerKafkaKey returns a key of k that programs before tidemill.RulesLanes would refuse or ignore, or "".
+// newerKafkaKey returns a key of k that releases before tidemill.RulesLanes would reject or ignore, or "".
 func newerKafkaKey(k *tidemill.KafkaSpec) string {
 	switch {
 	case k.Format == tidemill.KafkaProtobuf:

@@ -12,11 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// taskRows is from how many rows it is seen that a label is not 0 or 1.
+// taskRows is the number of rows sampled to detect a label with values other than 0 and 1.
 const taskRows = 20_000
 
-// completeLabel completes the label of a job that lists its features, but says of its label no more than the column, where most of the topic's
-// labels are neither 0 nor 1: no row could be learned.
+// completeLabel infers the label type for a job that lists its features but gives only the label's column. This matters
+// if most labels in the topic are neither 0 nor 1, because the default binary label would reject these rows.
 func (j *newJob) completeLabel(ctx context.Context) error {
 	doc := j.doc
 	l := &doc.Spec.Label
@@ -32,13 +32,13 @@ func (j *newJob) completeLabel(ctx context.Context) error {
 	return j.readLabel(ctx)
 }
 
-// readLabel finds out by the topic's rows what the label is, where it is more than 0 and 1.
+// readLabel samples the topic and infers the label's type and classes, unless its values are just 0 and 1.
 func (j *newJob) readLabel(ctx context.Context) error {
 	doc, l := j.doc, &j.doc.Spec.Label
 	schema := feature.Extend(doc.Spec, j.info.Schema)
 	at := schema.FieldIndices(l.Column)
 	if len(at) == 0 {
-		return nil // Check says so
+		return nil // Document.Check reports the missing column
 	}
 	rows, labels := feature.NewRows(doc.Spec, j.info.Schema), autospec.NewLabels(l.Column)
 	err := source.Sample(ctx, j.topic, j.info, taskRows, func(_ int, rec arrow.RecordBatch) {
@@ -59,6 +59,6 @@ func (j *newJob) readLabel(ctx context.Context) error {
 		return err
 	}
 	doc.Label(completed)
-	j.note("the label is taken for " + what)
+	j.note("the label is inferred to be " + what)
 	return nil
 }

@@ -20,18 +20,18 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// This file submits a model whose labels come later, in another topic. Its statement stands for a pipe that joins rows and labels, and a
-// job that trains on the pipe's topic. Either both start or neither does.
+// This file submits a model whose labels arrive later, in another topic. Its SQL statement expands to a pipe that joins
+// rows and labels, and a job that trains on the pipe's topic. Either both start or neither does.
 
-// submitLate validates the job, starts its pipe, and then starts the job. With an end, the job starts once the pipe has written all rows.
-// If the job cannot start after all, or ctx ends first, the pipe is undone.
+// submitLate validates the job, starts its pipe, and then starts the job. With until_end, the job starts once the pipe
+// has written all rows. If the job then cannot start, or ctx ends first, the pipe is undone.
 func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Document, rows *sql.Rows, located func(error) error) (SubmitStatus, error) {
-	defer svc.settles.lock(rows.Name)()
+	defer svc.lateSubmits.lock(rows.Name)()
 	was, err := svc.pipe(ctx, rows.Name)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		return SubmitStatus{}, err
 	}
-	hadTopic, err := svc.rehearse(ctx, s, rows)
+	hadTopic, err := svc.validateBeforePipe(ctx, s, rows)
 	if err != nil {
 		return SubmitStatus{}, located(err)
 	}
@@ -45,7 +45,8 @@ func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Doc
 			return SubmitStatus{}, tidemill.Invalid("topic %s holds rows that were labelled by another EXISTS or come from another topic",
 				"choose another model name, or end the pipe and delete the topic: tidemill delete topic "+rows.Name, rows.Name)
 		}
-		running = was.State == tidemill.JobRunning && !untilEnd && reflect.DeepEqual(own, theirs) // for an earlier job of this name
+		// the same pipe already runs for an earlier job of this name
+		running = was.State == tidemill.JobRunning && !untilEnd && reflect.DeepEqual(own, theirs)
 	}
 	if running {
 		st, err := svc.submit(ctx, doc, s.From, "")
@@ -71,15 +72,15 @@ func (svc *Service) submitLate(ctx context.Context, s *Submission, doc *spec.Doc
 		}
 		return SubmitStatus{}, located(err)
 	}
-	note := fmt.Sprintf("pipe %s puts the rows of topic %s with their labels into a topic of its own, which the model learns from", rows.Name, rows.Topic)
+	note := fmt.Sprintf("pipe %s joins the rows of topic %s with their labels and writes them to its own topic, on which the model trains", rows.Name, rows.Topic)
 	st.Notes = slices.Concat(started.Notes, []string{note}, st.Notes)
 	return st, nil
 }
 
-// rehearse validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does not, an empty topic in memory
-// stands in for it.
-func (svc *Service) rehearse(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
-	doc, _, _, err := s.document() // a copy, because validation completes it
+// validateBeforePipe validates the job before its pipe starts, and reports whether the pipe's topic exists. If it does
+// not, validation uses an empty in-memory topic instead.
+func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows *sql.Rows) (hadTopic bool, err error) {
+	doc, _, _, err := s.document() // parse a fresh copy, because validation modifies the document
 	if err != nil {
 		return false, err
 	}
@@ -90,7 +91,7 @@ func (svc *Service) rehearse(ctx context.Context, s *Submission, rows *sql.Rows)
 	if hadTopic = err == nil; errors.Is(err, tidemill.ErrNotFound) {
 		scratch := mem.New(mem.Config{})
 		defer scratch.Close()
-		topic, err = svc.standIn(ctx, scratch, doc, rows)
+		topic, err = svc.placeholderTopic(ctx, scratch, doc, rows)
 	}
 	if err != nil {
 		return false, err
@@ -99,11 +100,11 @@ func (svc *Service) rehearse(ctx context.Context, s *Submission, rows *sql.Rows)
 	return hadTopic, j.validate(ctx)
 }
 
-// standIn creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
-func (svc *Service) standIn(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
+// placeholderTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
+func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
 	events, err := svc.cfg.Source.Open(ctx, rows.Topic)
 	if err != nil {
-		return nil, notOpened(doc, err)
+		return nil, openTopicError(doc, err)
 	}
 	defer events.Close()
 	info, err := events.Info(ctx)
@@ -115,13 +116,14 @@ func (svc *Service) standIn(ctx context.Context, scratch source.Stream, doc *spe
 	return scratch.Create(ctx, rows.Name, info.Partitions, arrow.NewSchema(fields, nil))
 }
 
-// awaitPipe waits until a pipe with an end has written all its rows. It returns notes on the rows that the pipe left out.
+// awaitPipe waits until a pipe with until_end has written all its rows. It returns notes on the rows that the pipe left
+// out.
 func (svc *Service) awaitPipe(ctx context.Context, name string) (notes []string, err error) {
 	var now wire.PipeStatus
-	err = svc.until(ctx, func() (done bool, err error) {
+	err = svc.waitUntil(ctx, func() (done bool, err error) {
 		now, err = svc.pipe(ctx, name)
 		if err == nil && (now.State == tidemill.JobFailed || now.State == tidemill.JobPaused || now.State == tidemill.JobCancelled) {
-			err = fmt.Errorf("pipe %s is %s, and the job was not begun: %s: %w", name, now.State, now.Reason, tidemill.ErrConflict)
+			err = fmt.Errorf("pipe %s is %s, and the job was not started: %s: %w", name, now.State, now.Reason, tidemill.ErrConflict)
 		}
 		return now.State == tidemill.JobFinished, err
 	})
@@ -152,7 +154,8 @@ func (svc *Service) undoPipe(ctx context.Context, name string, was *wire.PipeSta
 	if tidemill.JobOver(was.State) {
 		state, reason = was.State, was.Reason
 	}
-	if err := svc.cfg.Pipes.Set(ctx, name, state, reason); err != nil && !errors.Is(err, tidemill.ErrInvalid) { // ErrInvalid: it has ended already
+	// ErrInvalid means that the pipe has already ended
+	if err := svc.cfg.Pipes.Set(ctx, name, state, reason); err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 		return err
 	}
 	if was.Name == "" {
@@ -195,19 +198,20 @@ func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spe
 	return st, err
 }
 
-// hostRows returns the name that rows would have in a statement of the model host.
+// hostRows returns the name that the joined topic rows would have if the statement defined the model host.
 func hostRows(doc *spec.Document, rows *sql.Rows, host string) string {
 	return host + strings.TrimPrefix(rows.Name, doc.Spec.Model)
 }
 
-// join is the meaning of a pipe that joins rows and labels, without its name and its spelling.
+// join is a normalized description of a pipe that joins rows and labels. It omits the pipe's name and the statement's
+// formatting, so two joins can be compared.
 type join struct {
-	labels              string // the rows and the label that each gets
+	labels              string // canonical text of the row selection and the label definitions
 	stream              tidemill.StreamSpec
-	silence, outOfOrder time.Duration // labels.silence and time.max_out_of_order
+	silence, outOfOrder time.Duration // values of labels.silence and time.max_out_of_order
 }
 
-// joinsOf returns the join that a statement asks for, and that of an existing pipe.
+// joinsOf returns the join that a statement requests, and the join of an existing pipe.
 func joinsOf(rows *sql.Rows, pipe *wire.PipeStatus, file string) (own, theirs join, err error) {
 	if own, err = joinOf(rows.SQL, file); err != nil {
 		return own, theirs, rows.Located(err)
@@ -228,7 +232,7 @@ func joinOf(statement, file string) (join, error) {
 	s := doc.Spec
 	labels := fmt.Sprintf("%q %q", s.Stream.Topic, s.Where)
 	for _, item := range stmt.Items {
-		if l := item.Later; l != nil { // the names of columns ignore case
+		if l := item.Later; l != nil { // column names are case-insensitive
 			labels += fmt.Sprintf(" %q %v %#v ", l.Topic, l.Within, l.Query) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))
 		}
 	}

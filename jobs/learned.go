@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// learned says how the learner of a job has done so far.
-func (svc *Service) learned(ctx context.Context, job string) (progress.Curve, error) {
+// learningCurve returns the job's progressive validation curve so far.
+func (svc *Service) learningCurve(ctx context.Context, job string) (progress.Curve, error) {
 	st, err := svc.Status(ctx, job)
 	if err != nil || st.Validation == nil {
 		return progress.Curve{Windows: []progress.Window{}}, err
@@ -18,7 +18,7 @@ func (svc *Service) learned(ctx context.Context, job string) (progress.Curve, er
 	return st.Validation.Curve(), nil
 }
 
-// Now says how a job's model stands, for its history.
+// Now converts a job's status into a sample for the model's history.
 func Now(j *Status) history.Now {
 	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served}
 	for _, rows := range j.Behind {

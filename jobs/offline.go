@@ -13,14 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 )
 
-// Offline completes jobs and imports as a Service does, but without a cluster, and starts nothing. A backtest uses it.
+// Offline validates and completes jobs and imports like a Service, but needs no cluster and starts nothing. Backtests
+// use it.
 type Offline struct {
 	svc   *Service
 	topic source.Topic
 }
 
-// NewOffline returns an Offline for which topic stands in for the topic of every job. files holds the graph files and model files that
-// submissions name.
+// NewOffline returns an Offline that uses topic in place of every job's topic. files holds the graph files and model
+// files that submissions name.
 func NewOffline(topic source.Topic, files *blob.Bucket) (*Offline, error) {
 	empty, err := lease.NewMem(lease.Options{})
 	if err != nil {
@@ -29,7 +30,8 @@ func NewOffline(topic source.Topic, files *blob.Bucket) (*Offline, error) {
 	return &Offline{New(Config{Records: empty, Sessions: empty, Bucket: files, Logger: slog.New(slog.DiscardHandler)}), topic}, nil
 }
 
-// Draft returns the spec of a submission as it is written, and its label join, which is nil if it has none.
+// Draft returns the spec of a submission as written, before inference. It also returns the label join, or nil if there
+// is none.
 func (s *Submission) Draft() (*tidemill.Spec, *sql.Rows, error) {
 	doc, rows, _, err := s.document()
 	if err != nil {
@@ -38,8 +40,8 @@ func (s *Submission) Draft() (*tidemill.Spec, *sql.Rows, error) {
 	return doc.Spec, rows, nil
 }
 
-// Complete makes every check and choice of a submit, and returns the job's spec with the notes for its author. The job reads the
-// stand-in topic from its first row, whatever its file says.
+// Complete runs all validation and inference of a submit, and returns the job's spec with the notes for its author. The
+// job reads the Offline's topic from its first row, regardless of the job file.
 func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, []string, error) {
 	doc, rows, located, err := s.document()
 	if err != nil {

@@ -14,43 +14,46 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Pipes are the jobs without a model: they fill topics. Package pipe runs them; the trainer that leads answers for them as for its own
-// jobs, so that people need not know the difference. A name is that of a job or of a pipe.
+// Pipes manages the jobs that have no model and fill topics. Package pipe runs them. The leading trainer accepts the
+// same commands for pipes as for training jobs, so users need not distinguish them. Jobs and pipes share one namespace.
 type Pipes interface {
-	// Submit checks a statement and starts the pipe; free refuses a name that is taken. It returns what there is to say.
+	// Submit validates a statement and starts the pipe. free returns an error if the name is taken. Submit returns the
+	// pipe's status and notes for the user.
 	Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
 	List(ctx context.Context) ([]wire.PipeStatus, error)
-	// Get returns how a pipe stands, or tidemill.ErrNotFound; so do the others.
+	// Get returns a pipe's status. Like the other methods, it returns tidemill.ErrNotFound if the pipe does not exist.
 	Get(ctx context.Context, name string) (wire.PipeStatus, error)
-	// Set puts a pipe that is not over into another state.
+	// Set changes the state of a pipe that has not ended.
 	Set(ctx context.Context, name, state, reason string) error
-	// Delete forgets a pipe that is over; dry only says whether it would.
+	// Delete removes the record of an ended pipe. With dry, it only checks that the pipe can be deleted.
 	Delete(ctx context.Context, name string, dry bool) error
 }
 
-// PipeStatus is what Status says of a pipe alone.
+// PipeStatus holds the fields of Status that apply only to pipes.
 type PipeStatus struct {
-	Into    string `json:"into"`             // the topic that it fills
-	Labels  string `json:"labels,omitempty"` // topic in which the rows' labels come later
-	Written int64  `json:"written"`          // rows that it added there, about
-	// Versions that score at present, by model; 0: a constant answers.
+	Into    string `json:"into"`             // topic that the pipe writes to
+	Labels  string `json:"labels,omitempty"` // topic in which the rows' labels arrive later
+	Written int64  `json:"written"`          // approximate number of rows written to Into
+	// Versions maps each model to the version that currently scores the rows. 0 means the constant baseline.
 	Versions map[string]int64 `json:"versions,omitempty"`
-	// Waiting counts the rows whose labels may still come. OddLabels changed nothing: they came early, outside their row's time, late when
-	// it was settled, or lone without a row.
+	// Waiting counts the rows whose labels may still arrive. OddLabels counts the labels that had no effect, by reason:
+	// "early", "outside" their row's interval, "late" (after the row was settled), or "lone" (without a row).
 	Waiting   int64            `json:"waiting,omitempty"`
 	OddLabels map[string]int64 `json:"odd_labels,omitempty"`
-	// NotNumbers counts by column, about, the values that are missing because what was computed is no number, or could not be read.
+	// NotNumbers is the approximate number of values per column that are missing because the computed result was not a
+	// number or the input could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	// LeftOut counts, about, the rows that were not written, by reason: outage, young, ahead, late, untimed or repeat.
+	// LeftOut is the approximate number of rows that were not written, by reason: outage, young, ahead, late, untimed
+	// or repeat.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
 }
 
-// deletesPipe is the kind of a Deletion of a pipe.
+// deletesPipe is the value of Deletion.Kind for a pipe.
 const deletesPipe = "pipe"
 
 var errNoPipes = fmt.Errorf("this trainer runs no pipes: %w", tidemill.ErrNotFound)
 
-// pipe returns how a pipe stands. tidemill.ErrNotFound: there is none of this name.
+// pipe returns a pipe's status, or tidemill.ErrNotFound if there is no pipe of this name.
 func (svc *Service) pipe(ctx context.Context, name string) (wire.PipeStatus, error) {
 	if svc.cfg.Pipes == nil {
 		return wire.PipeStatus{}, errNoPipes
@@ -58,23 +61,24 @@ func (svc *Service) pipe(ctx context.Context, name string) (wire.PipeStatus, err
 	return svc.cfg.Pipes.Get(ctx, name)
 }
 
-// events has a job whose columns remember, and whose topic is one of settled labels, follow the events where they happen: in its own
-// topic they are days old. It returns what there is to say.
-func (svc *Service) events(ctx context.Context, doc *spec.Document) (string, error) {
+// followEventTopic sets stream.follow for a job that has windowed aggregates and trains on the output of a label join.
+// Rows reach that topic only when their labels are settled, possibly days later, so replicas must follow the original
+// event topic. It returns a note for the user.
+func (svc *Service) followEventTopic(ctx context.Context, doc *spec.Document) (string, error) {
 	s := doc.Spec
 	if svc.cfg.Pipes == nil || !s.Remembers() || s.Stream.Follow != "" || s.Stream.Kafka != nil {
 		return "", nil
 	}
-	topic, err := svc.happen(ctx, s.Stream.Topic)
+	topic, err := svc.eventTopic(ctx, s.Stream.Topic)
 	if err != nil || topic == "" {
 		return "", err
 	}
 	doc.Change(func(s *tidemill.Spec) { s.Stream.Follow = topic })
-	return fmt.Sprintf("topic %s has its rows once their labels are settled: replicas follow topic %s for the columns that remember (stream.follow)", s.Stream.Topic, topic), nil
+	return fmt.Sprintf("rows reach topic %s only once their labels are final, so replicas follow topic %s to keep the windowed aggregates current (stream.follow)", s.Stream.Topic, topic), nil
 }
 
-// happen returns the topic whose rows another one has once their labels are settled; "": it is none such.
-func (svc *Service) happen(ctx context.Context, settled string) (string, error) {
+// eventTopic returns the input topic of the label join that fills the topic settled, or "" if no label join fills it.
+func (svc *Service) eventTopic(ctx context.Context, settled string) (string, error) {
 	if svc.cfg.Pipes == nil {
 		return "", nil
 	}
@@ -90,7 +94,7 @@ func (svc *Service) happen(ctx context.Context, settled string) (string, error) 
 // submitPipe starts a pipe.
 func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus, error) {
 	if s.From.Name != "" {
-		return SubmitStatus{}, tidemill.Invalid("a pipe starts from no snapshot", "leave --from out: submitted again, a pipe goes on where it ended")
+		return SubmitStatus{}, tidemill.Invalid("a pipe cannot start from a snapshot", "leave --from out: a pipe that is submitted again continues where it ended")
 	}
 	if svc.cfg.Pipes == nil {
 		return SubmitStatus{}, errNoPipes
@@ -110,11 +114,11 @@ func (svc *Service) submitPipe(ctx context.Context, s *Submission) (SubmitStatus
 	if err != nil {
 		return SubmitStatus{}, err
 	}
-	return SubmitStatus{Status: ofPipe(&st), Notes: notes}, nil
+	return SubmitStatus{Status: statusOfPipe(&st), Notes: notes}, nil
 }
 
-// ofPipe is how a pipe stands in the words of jobs.
-func ofPipe(s *wire.PipeStatus) Status {
+// statusOfPipe converts a pipe's status into a job Status.
+func statusOfPipe(s *wire.PipeStatus) Status {
 	st := Status{
 		Job: s.Name, Topic: s.Topic, State: s.State, Reason: s.Reason, Cut: s.Cut, Examples: s.Read, Trouble: s.Trouble,
 		Pipe: &PipeStatus{Into: s.Into, Labels: s.Labels, Written: s.Written, Versions: s.Versions, Waiting: s.Waiting, OddLabels: s.Odd, NotNumbers: s.NotNumbers, LeftOut: s.LeftOut},
@@ -125,7 +129,7 @@ func ofPipe(s *wire.PipeStatus) Status {
 	return st
 }
 
-// withPipes adds the pipes to a list of jobs, by name.
+// withPipes adds the pipes to a list of job statuses, and sorts the list by name.
 func (svc *Service) withPipes(ctx context.Context, jobs []Status) ([]Status, error) {
 	if svc.cfg.Pipes == nil {
 		return jobs, nil
@@ -135,13 +139,13 @@ func (svc *Service) withPipes(ctx context.Context, jobs []Status) ([]Status, err
 		return nil, err
 	}
 	for i := range pipes {
-		jobs = append(jobs, ofPipe(&pipes[i]))
+		jobs = append(jobs, statusOfPipe(&pipes[i]))
 	}
 	slices.SortFunc(jobs, func(a, b Status) int { return strings.Compare(a.Job, b.Job) })
 	return jobs, nil
 }
 
-// controlPipe tells a pipe what control tells a job. done is false where there is no pipe of this name.
+// controlPipe is the counterpart of control for pipes. done is false if there is no pipe of this name.
 func (svc *Service) controlPipe(ctx context.Context, name, state, reason string) (st Status, done bool, err error) {
 	if _, err := svc.pipe(ctx, name); errors.Is(err, tidemill.ErrNotFound) {
 		return st, false, nil
@@ -152,17 +156,17 @@ func (svc *Service) controlPipe(ctx context.Context, name, state, reason string)
 		return st, true, err
 	}
 	now, err := svc.pipe(ctx, name)
-	return ofPipe(&now), true, err
+	return statusOfPipe(&now), true, err
 }
 
-// deletePipe forgets a pipe with what happened to it. The topic that it has filled stays.
+// deletePipe removes a pipe's record and its event history. The pipe's output topic is kept.
 func (svc *Service) deletePipe(ctx context.Context, name string, dry bool) (Deletion, error) {
 	d := Deletion{Kind: deletesPipe, Name: name}
 	if err := svc.cfg.Pipes.Delete(ctx, name, dry); err != nil || dry {
 		return d, err
 	}
 	var names []string
-	if err := sizes(ctx, svc.cfg.Bucket, "jobs/"+name+"/event/", func(name string, _ int64) { names = append(names, name) }); err != nil {
+	if err := walkBlobs(ctx, svc.cfg.Bucket, "jobs/"+name+"/event/", func(name string, _ int64) { names = append(names, name) }); err != nil {
 		return d, err
 	}
 	for _, n := range names {

@@ -8,28 +8,29 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// This file says where a job takes cuts for the gate to judge it by, beside those that its spec asks for.
+// This file chooses the cuts at which a job creates extra versions for the gate to evaluate, in addition to
+// the cuts that its spec requests.
 
-// leastFresh is how many rows have to follow a cut for the gate to judge its version: the cut comes at the end of a batch, and the
-// gate looks after each 50th row or so.
-func leastFresh(s *tidemill.Spec) int64 {
+// minTestRows returns the number of rows that must follow a cut for the gate to judge its version. It adds a margin to
+// gate.min_examples, because cuts fall on batch ends and the gate checks only about every 50 rows.
+func minTestRows(s *tidemill.Spec) int64 {
 	return s.Gate.MinExamples + s.Gate.MinExamples/20 + int64(s.Train.Batch)
 }
 
-// tenthOf returns the rows from one snapshot to the next of a job that ends after so few that no version could be proven on
-// those after it; 0 for any other. There the gate judges the line of all versions.
+// tenthOf returns a snapshot interval of a tenth of rows if the job is too short to prove any single version on the
+// rows after it. The gate then judges the line of all versions. For any other job it returns 0.
 func tenthOf(s *tidemill.Spec, rows int64) int64 {
-	if s.Gate.Lined() || rows >= 2*leastFresh(s) || rows < 10 || s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 {
+	if s.Gate.Lined() || rows >= 2*minTestRows(s) || rows < 10 || s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 {
 		return 0
 	}
 	return (rows + 9) / 10
 }
 
-// tenths returns Assignment.Proofs for a topic that ends at next: the places where a tenth of the rows has been trained, two tenths, and so
-// on. Where versions come at a pace of their own there is only the last.
+// tenths returns Assignment.Proofs for a topic that ends at next: the positions after one tenth of the rows, two
+// tenths, and so on. It returns only the end if gate.every is set or there are too few rows.
 func tenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
 	next = next.Clone()
-	for p, end := range s.Train.End[:min(len(s.Train.End), len(next))] { // which may still be to come
+	for p, end := range s.Train.End[:min(len(s.Train.End), len(next))] { // the job's end may lie beyond the existing rows
 		next[p] = min(next[p], end)
 	}
 	begin, end := tidemill.Cut(s.Stream.Offsets).Rows(), next.Rows()
@@ -43,16 +44,17 @@ func tenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
 	return []int64{end}
 }
 
-// With a label delay, the last closeTenths of the existing rows get cuts that are half a delay apart, but at most closePerTenth in a
-// tenth, and at least minCloseRows apart.
+// With a label delay, the last closeTenths tenths of the existing rows get extra cuts, half a delay apart. There are at
+// most closePerTenth cuts in a tenth, and they are at least minCloseRows rows apart.
 const (
 	closeTenths   = 5
 	closePerTenth = 10
 	minCloseRows  = 50
 )
 
-// cutsForDelay adds cuts to the result of tenths if the label delay is not much longer than a tenth of the rows. The gate scores a row at the delay
-// only if some version is about that much older, and its headline figure is of the last third of the rows.
+// cutsForDelay adds cuts to the result of tenths if the label delay is not much longer than a tenth of the rows. The
+// gate can score a row at the delay only if a version is about one delay older than the row. The gate's headline loss
+// covers the last third of the rows.
 func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, error) {
 	s := j.doc.Spec
 	if len(tenths) <= closeTenths || s.Label.Delay.IsZero() || s.Label.Delay.Forever {
@@ -82,10 +84,10 @@ func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, err
 	return out, nil
 }
 
-// closeSpan estimates the event time that the last closeTenths of the existing rows span, in milliseconds, from the largest partition.
-// It is 0 if these rows have no times.
+// closeSpan estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
+// samples the largest partition, and returns 0 if these rows have no times.
 func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
-	const probeRows = 15 // their median is not moved by a few wrong times
+	const probeRows = 15 // enough rows that a few wrong times do not move their median
 	s := j.doc.Spec
 	var largest tidemill.Range
 	var partition int
@@ -126,16 +128,16 @@ func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
 	return medians[1] - medians[0], nil
 }
 
-// proofAt returns Assignment.Proof for a topic that ends at next. A fifth of the rows is left to judge the version, or as
-// many as the gate wants to see at least; where that is more than half, there are too few to train from and to judge by.
-// It is 0 too where a cut that comes by itself leaves as many.
+// proofAt returns Assignment.Proof for a topic that ends at next. It leaves a fifth of the rows to evaluate the
+// version, or the gate's minimum if that is more. It returns 0 if that would be more than half of the rows, or if a
+// regular snapshot already leaves as many.
 func proofAt(s *tidemill.Spec, next tidemill.Cut) int64 {
 	if s.Train.End != nil {
 		next = s.Train.End
 	}
 	begin := tidemill.Cut(s.Stream.Offsets).Rows()
 	rows := next.Rows() - begin
-	fresh := max(rows/5, leastFresh(s))
+	fresh := max(rows/5, minTestRows(s))
 	every := s.Train.Snapshot.Rows
 	if s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 || fresh > rows/2 || every > 0 && every <= rows-fresh {
 		return 0

@@ -18,24 +18,26 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// ReplayStatus answers VerbReplayDead: what was found in the dead-letter topic, and what the
-// job reads again from now on.
+// ReplayStatus is the response to VerbReplayDead. It counts the dead letters that were found and replayed.
 type ReplayStatus struct {
 	Status
-	Letters   int `json:"letters"`   // of this job that match
-	Replayed  int `json:"replayed"`  // given to training by this command
-	Before    int `json:"before"`    // given to training before; once is all that a letter gets
-	Undecoded int `json:"undecoded"` // still cannot be decoded, or are no longer where they were
-	Left      int `json:"left"`      // not looked at since the limit was reached
-	// Topic is where the job reads them, as its partition Partition; "" and -1: there is nothing.
+	Letters   int `json:"letters"`   // number of this job's dead letters that match the filter
+	Replayed  int `json:"replayed"`  // letters queued for training by this command
+	Before    int `json:"before"`    // letters skipped because they were replayed earlier; each is replayed only once
+	Undecoded int `json:"undecoded"` // letters whose rows still cannot be decoded, or are no longer in their source topic
+	Left      int `json:"left"`      // letters not examined because the limit was reached
+	// Topic is the replay topic, and Partition is the job partition that reads it. They are "" and -1 if there is
+	// nothing to replay.
 	Topic     string `json:"replay_topic,omitempty"`
 	Partition int    `json:"replay_partition"`
 }
 
-// ReplayDead gives rows of a job's dead-letter topic to training again: those whose cause is
-// reason or whose reason contains it ("": all), at most limit ("": all). They are copied to the
-// replay topic under a key per letter, which keeps a letter from being trained twice whoever
-// repeats the command, and the job reads that topic as a partition of its own.
+// ReplayDead sends rows from a job's dead-letter topic to training again. It selects the letters whose cause equals
+// reason or whose reason contains it, up to limit letters. An empty reason matches all letters, and an empty limit
+// means no limit.
+//
+// The rows are copied to the replay topic, which the job reads as an additional partition. Each letter has a
+// deduplication key, so repeating the command never trains a row twice.
 func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (out ReplayStatus, err error) {
 	out.Partition = -1
 	most := 0
@@ -47,7 +49,8 @@ func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (
 	return svc.replayLetters(ctx, job, most, func(l *deadletter.Letter) bool { return l.Cause == reason || strings.Contains(l.Reason, reason) })
 }
 
-// replayLetters is ReplayDead for the letters that match, up to most unless that is 0.
+// replayLetters is like ReplayDead, but selects the letters with matches. It replays up to most letters; 0 means no
+// limit.
 func (svc *Service) replayLetters(ctx context.Context, job string, most int, matches func(*deadletter.Letter) bool) (out ReplayStatus, err error) {
 	out.Partition = -1
 	defer svc.replays.lock(job)()
@@ -58,7 +61,7 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 	if tidemill.JobOver(a.State) {
 		return out, tidemill.Invalid("job %q is %s", "start it from its last snapshot with `tidemill submit --from`, then replay", job, a.State)
 	}
-	r := &replay{svc: svc, a: &a, matches: matches, most: most, out: &out}
+	r := &replay{svc: svc, a: &a, matches: matches, limit: most, out: &out}
 	if r.lines, err = svc.ancestors(ctx, &a); err != nil {
 		return out, err
 	}
@@ -70,7 +73,7 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 		f(job, out.Replayed)
 	}
 	if end > 0 {
-		if out.Partition, err = r.join(ctx, end); err != nil {
+		if out.Partition, err = r.awaitPartition(ctx, end); err != nil {
 			return out, err
 		}
 	}
@@ -78,9 +81,9 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 	return out, err
 }
 
-// ancestors returns the lineages that a job's goes back to, with where each was left.
+// ancestors returns the lineages from which the job's lineage descends, each with the cut at which it was left.
 func (svc *Service) ancestors(ctx context.Context, a *tidemill.Assignment) ([]snapshot.Line, error) {
-	if a.Snapshot == 0 { // it began from nothing
+	if a.Snapshot == 0 { // a job without a snapshot was not warm-started
 		return nil, nil
 	}
 	m, err := svc.manifestOf(ctx, a.Job, a.Snapshot)
@@ -90,17 +93,17 @@ func (svc *Service) ancestors(ctx context.Context, a *tidemill.Assignment) ([]sn
 	return m.Ancestor.Lines, nil
 }
 
-// replay copies letters of a job to the topic from which it reads them again.
+// replay copies a job's dead letters to its replay topic.
 type replay struct {
 	svc     *Service
-	a       *tidemill.Assignment // the job's record when this began
-	lines   []snapshot.Line      // that its lineage goes back to
+	a       *tidemill.Assignment // the job's record at the start of the replay
+	lines   []snapshot.Line      // lineages from which the job's lineage descends
 	matches func(*deadletter.Letter) bool
-	most    int // letters; 0: all
+	limit   int // maximum number of letters to replay; 0 means no limit
 	out     *ReplayStatus
 }
 
-// copy copies them and returns where the topic ends; 0: there is nothing.
+// copy copies the matching letters. It returns the end offset of the replay topic, or 0 if there is nothing to replay.
 func (r *replay) copy(ctx context.Context) (end int64, err error) {
 	stream := r.svc.cfg.Source
 	dead, err := source.OpenPicker(ctx, stream, &r.a.Spec.Stream, tidemill.Origin{Topic: deadletter.Topic(r.a.Job)})
@@ -134,12 +137,12 @@ func (r *replay) copy(ctx context.Context) (end int64, err error) {
 		if row == nil {
 			continue
 		}
-		if r.most > 0 && r.out.Replayed == r.most {
+		if r.limit > 0 && r.out.Replayed == r.limit {
 			row.Release()
 			r.out.Left = int(dead.Info.Next[0] - at)
 			break
 		}
-		err = r.one(ctx, to, row, &end)
+		err = r.copyLetter(ctx, to, row, &end)
 		row.Release()
 		if err != nil {
 			return end, err
@@ -148,19 +151,20 @@ func (r *replay) copy(ctx context.Context) (end int64, err error) {
 	return end, nil
 }
 
-// one copies one letter if it is this job's and matches. end is the replay topic's.
-func (r *replay) one(ctx context.Context, to *deadletter.Box, row arrow.RecordBatch, end *int64) error {
+// copyLetter copies one dead letter if it belongs to this job and matches the filter. It updates *end, the end offset
+// of the replay topic.
+func (r *replay) copyLetter(ctx context.Context, to *deadletter.Box, row arrow.RecordBatch, end *int64) error {
 	all, err := deadletter.Read(row)
 	if err != nil || len(all) != 1 {
 		return err
 	}
 	l := all[0]
-	if !r.ours(l) || !r.matches(&l) {
+	if !r.skippedByLineage(l) || !r.matches(&l) {
 		return nil
 	}
 	r.out.Letters++
 	if l.Raw != nil || l.Cause == tidemill.BadDecode {
-		// Its columns are to be had where it was read, if it can be decoded by now.
+		// The letter has no decoded columns. Read the row from its source topic again, in case it can be decoded now.
 		log, err := source.OpenPicker(ctx, r.svc.cfg.Source, &r.a.Spec.Stream, tidemill.Origin{Topic: l.Topic, Partition: l.Partition})
 		if err != nil {
 			return err
@@ -190,9 +194,9 @@ func (r *replay) one(ctx context.Context, to *deadletter.Box, row arrow.RecordBa
 	return nil
 }
 
-// ours reports whether a letter's row is neither trained by this lineage nor will be: it was put
-// aside by it, or by one that it comes from, before they parted.
-func (r *replay) ours(l deadletter.Letter) bool {
+// skippedByLineage reports whether the job's lineage has skipped the letter's row. That is the case if this lineage
+// wrote the letter, or an ancestor wrote it before the two diverged.
+func (r *replay) skippedByLineage(l deadletter.Letter) bool {
 	if l.Lineage == r.a.Lineage {
 		return true
 	}
@@ -204,8 +208,8 @@ func (r *replay) ours(l deadletter.Letter) bool {
 	return false
 }
 
-// topic names the topic that the job reads replayed rows from: the one that it reads
-// already, also if it was an earlier lineage's, since what is in it is not to be replayed again.
+// topic returns the name of the job's replay topic. If the job already reads one, even from an earlier lineage, that
+// topic is reused so that its rows are not replayed twice.
 func (r *replay) topic() string {
 	own := deadletter.ReplayTopic(r.a.Job, "")
 	for _, o := range r.a.Origins {
@@ -216,8 +220,9 @@ func (r *replay) topic() string {
 	return deadletter.ReplayTopic(r.a.Job, r.a.Lineage)
 }
 
-// join waits until the job reads the replay topic up to end, and returns as which partition.
-func (r *replay) join(ctx context.Context, end int64) (partition int, err error) {
+// awaitPartition waits until the job is set to read the replay topic up to end. It returns the job's partition number
+// for that topic.
+func (r *replay) awaitPartition(ctx context.Context, end int64) (partition int, err error) {
 	t, err := r.svc.cfg.Source.Open(ctx, r.out.Topic)
 	if err != nil {
 		return -1, err
@@ -233,7 +238,7 @@ func (r *replay) join(ctx context.Context, end int64) (partition int, err error)
 	}
 	asked := time.Time{}
 	partition = -1
-	err = r.svc.until(ctx, func() (bool, error) {
+	err = r.svc.waitUntil(ctx, func() (bool, error) {
 		now, err := r.svc.record(ctx, r.a.Job)
 		if err != nil {
 			return false, err
@@ -245,9 +250,9 @@ func (r *replay) join(ctx context.Context, end int64) (partition int, err error)
 			}
 		}
 		if tidemill.JobOver(now.State) {
-			return false, fmt.Errorf("job %q has just ended, and trains the replayed rows no more: %w", r.a.Job, tidemill.ErrNotReady)
+			return false, fmt.Errorf("job %q has just ended, and will not train on the replayed rows: %w", r.a.Job, tidemill.ErrNotReady)
 		}
-		if time.Since(asked) > lookAnyway/2 { // a trainer that has just taken over, or a rewind, may forget it
+		if time.Since(asked) > pollInterval/2 { // repeat the order, because a change of leader or a rewind may lose it
 			asked = time.Now()
 			if err := r.svc.cfg.Leader.Tell(ctx, r.a.Job, wire.JobOrder{Read: []tidemill.Origin{o}}); !errors.Is(err, tidemill.ErrNotFound) {
 				return false, err

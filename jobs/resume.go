@@ -19,7 +19,7 @@ func (svc *Service) resumeFailed(ctx context.Context, job string, budget tidemil
 	if err := svc.reopen(ctx, job, budget); err != nil {
 		return Status{}, err
 	}
-	err := svc.until(ctx, func() (bool, error) {
+	err := svc.waitUntil(ctx, func() (bool, error) {
 		now, err := svc.record(ctx, job)
 		return now.State != tidemill.JobSubmitted, err
 	})
@@ -42,14 +42,14 @@ func (svc *Service) reopen(ctx context.Context, job string, budget tidemill.BadB
 		return err
 	}
 	if err := jobrecord.Unknown(e.Value); err != nil {
-		return tidemill.Invalid("the program of the leading trainer does not know job %q: %v", "upgrade all nodes with role trainer", job, err)
+		return tidemill.Invalid("the leading trainer's release does not support job %q: %v", "upgrade all nodes with role trainer", job, err)
 	}
 	var a tidemill.Assignment
 	if err := json.Unmarshal(e.Value, &a); err != nil {
 		return fmt.Errorf("the record of job %q: %w: %w", job, tidemill.ErrCorrupt, err)
 	}
 	if a.State != tidemill.JobFailed {
-		return nil // another command has resumed it
+		return nil // a concurrent command has already resumed the job
 	}
 	if !svc.cfg.Leader.Idle(ctx, job, 0) {
 		return fmt.Errorf("the last versions or bad rows of job %q are still being processed; resume it later: %w", job, tidemill.ErrNotReady)
@@ -73,12 +73,12 @@ func (svc *Service) reopen(ctx context.Context, job string, budget tidemill.BadB
 	if err != nil {
 		return err
 	}
-	svc.happened(ctx, job, tidemill.JobSubmitted, "resumed after it failed: "+reason)
+	svc.logEvent(ctx, job, tidemill.JobSubmitted, "resumed after it failed: "+reason)
 	svc.cfg.Leader.TakeUp(ctx, job, revision)
 	return nil
 }
 
-// mayCompeteAgain refuses to resume a rival if the jobs that were submitted after its failure have taken its place.
+// mayCompeteAgain refuses to resume a rival if jobs submitted after its failure have taken its place.
 func (svc *Service) mayCompeteAgain(ctx context.Context, a *tidemill.Assignment) error {
 	if a.RivalOf == "" {
 		return nil
@@ -97,13 +97,14 @@ func (svc *Service) mayCompeteAgain(ctx context.Context, a *tidemill.Assignment)
 			rivals++
 		}
 	}
-	if rivals >= mostRivals {
+	if rivals >= maxRivals {
 		return tidemill.Invalid("model %q has %d other rivals by now", "cancel or delete one of them: tidemill rivals "+a.RivalOf, a.RivalOf, rivals)
 	}
 	return nil
 }
 
-// holdAgain keeps the stream from dropping the rows after a failed job's last snapshot. It refuses if they are gone.
+// holdAgain keeps the stream from dropping the rows after a failed job's last snapshot. It returns an error if they are
+// already gone.
 func (svc *Service) holdAgain(ctx context.Context, a *tidemill.Assignment) error {
 	chain, err := snapshot.Snapshots(svc.cfg.Bucket, a.Job)
 	if err != nil {

@@ -18,13 +18,15 @@ import (
 )
 
 const (
-	// mostRivals is how many rivals a model may have: its judge scores each on every row.
-	mostRivals = 4
-	// rivalSuffix makes the name of a rival whose file names the model itself.
+	// maxRivals is the maximum number of rivals of a model. It is small because the judge scores every rival on every
+	// row.
+	maxRivals = 4
+	// rivalSuffix is appended to a rival's name if its job file has the same name as the model it competes with.
 	rivalSuffix = "-rival"
 )
 
-// findHost finds the model that a rival competes with. What the rival's file leaves open of the label, it takes from that model.
+// findHost finds the model that a rival competes with. Label settings that the rival's file omits are copied from that
+// model.
 func (j *newJob) findHost(ctx context.Context) error {
 	name, s := j.rivalOf, j.doc.Spec
 	if name == "" {
@@ -59,31 +61,31 @@ func (j *newJob) findHost(ctx context.Context) error {
 		return fmt.Errorf("--rival-of: there is no model %q: %w", name, tidemill.ErrNotFound)
 	case !host.Gate.Lined():
 		return tidemill.Invalid("model %q cannot have rivals with its gate", "submit it with gate: {mode: on, prove: line}, the default", name)
-	case len(rivals) >= mostRivals:
+	case len(rivals) >= maxRivals:
 		return tidemill.Invalid("model %q has %d rivals: %s", "cancel or delete one of these jobs", name, len(rivals), strings.Join(rivals, ", "))
 	}
 	j.host = host
-	if j.hostLabel = saysPartOf(j.doc, &host.Label); j.hostLabel {
+	if j.hostLabel = labelAgrees(j.doc, &host.Label); j.hostLabel {
 		j.doc.Label(host.Label)
 	}
 	return nil
 }
 
-// saysPartOf reports whether all that a file says of its label is true of l.
-func saysPartOf(doc *spec.Document, l *tidemill.LabelSpec) bool {
+// labelAgrees reports whether every label setting in the job file agrees with l.
+func labelAgrees(doc *spec.Document, l *tidemill.LabelSpec) bool {
 	own := &doc.Spec.Label
 	fits := func(said, of []string) bool { return len(said) == 0 || slices.Equal(said, of) }
 	return own.Column == l.Column && (own.Type == l.Type || !doc.Says("label.type")) && (own.AtLeast == nil || reflect.DeepEqual(own.AtLeast, l.AtLeast)) &&
 		fits(own.Positive, l.Positive) && fits(own.Negative, l.Negative) && fits(own.Classes, l.Classes) && (own.Missing == "" || own.Missing == l.Missing)
 }
 
-// checkRival refuses a rival whose losses cannot be compared with those of its model.
+// checkRival refuses a rival whose losses cannot be compared with its model's losses.
 func (j *newJob) checkRival(ctx context.Context) error {
 	name, s, host := j.rivalOf, j.doc.Spec, j.host
 	if host == nil {
 		return nil
 	}
-	if j.hostLabel && s.Label.Type == host.Label.Type { // choosing features has completed it in its own way
+	if j.hostLabel && s.Label.Type == host.Label.Type { // feature inference may have completed the label differently
 		own := s.Label
 		s.Label = host.Label
 		s.Label.Delay, s.Label.MaxClasses = own.Delay, own.MaxClasses
@@ -121,7 +123,8 @@ func (j *newJob) requestColumns(ctx context.Context, s *tidemill.Spec) ([]string
 	return requestColumns(s, j.info.Schema)
 }
 
-// requestColumns returns the columns of a schema that a prediction by s needs, sorted. The process must hold the model files of s.
+// requestColumns returns the sorted columns of schema that a prediction by s needs. The model files of s must be loaded
+// in this process.
 func requestColumns(s *tidemill.Spec, schema *arrow.Schema) ([]string, error) {
 	plan, memory, err := model.Plans(s, schema)
 	if err != nil {

@@ -11,14 +11,14 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// SavepointStatus answers VerbSavepoint: how the job stands, and what is kept.
+// SavepointStatus is the response to VerbSavepoint: the job's status and the savepoint.
 type SavepointStatus struct {
 	Status
 	Savepoint snapshot.Savepoint `json:"savepoint"`
 }
 
-// Savepoint takes a cut that holds all that is trained by now and keeps it under label ("":
-// "snapshot-N"). A job that is over has its last snapshot kept.
+// Savepoint takes a snapshot of everything trained so far and keeps it under label. If label is "", the name is
+// "snapshot-N". For an ended job, it keeps the last snapshot.
 func (svc *Service) Savepoint(ctx context.Context, job, label, by, why string) (SavepointStatus, error) {
 	var out SavepointStatus
 	a, err := svc.record(ctx, job)
@@ -37,26 +37,26 @@ func (svc *Service) Savepoint(ctx context.Context, job, label, by, why string) (
 		return out, err
 	}
 	if out.Trouble != "" {
-		return out, fmt.Errorf("the newest snapshot of job %q is %w, and nothing to keep: %s", job, tidemill.ErrCorrupt, out.Trouble)
+		return out, fmt.Errorf("the newest snapshot of job %q is %w, and cannot be kept: %s", job, tidemill.ErrCorrupt, out.Trouble)
 	}
 	if out.Status.Snapshot == 0 {
 		return out, tidemill.Invalid("job %q has trained nothing that could be kept", "wait until it has examples", job)
 	}
-	if out.Savepoint, err = svc.keep(ctx, a, label, by, why); err == nil {
-		svc.happened(ctx, job, "savepoint", fmt.Sprintf("%s keeps snapshot %d, by %s: %s", out.Savepoint.Name, out.Savepoint.Snapshot, by, why))
+	if out.Savepoint, err = svc.createSavepoint(ctx, a, label, by, why); err == nil {
+		svc.logEvent(ctx, job, "savepoint", fmt.Sprintf("%s keeps snapshot %d, by %s: %s", out.Savepoint.Name, out.Savepoint.Snapshot, by, why))
 	}
 	return out, err
 }
 
-// cutNow waits until everything that is trained now is in a committed snapshot, and asks for
-// one as long as that is not so, or the newest one is found damaged.
+// cutNow requests a snapshot and waits until a committed snapshot covers everything trained so far. It returns early if
+// the job ends or its newest snapshot is damaged.
 func (svc *Service) cutNow(ctx context.Context, job string) (Status, error) {
 	before, err := svc.Status(ctx, job)
 	if err != nil {
 		return before, err
 	}
 	st, asked := before, time.Time{}
-	err = svc.until(ctx, func() (bool, error) {
+	err = svc.waitUntil(ctx, func() (bool, error) {
 		if !asked.IsZero() {
 			var err error
 			if st, err = svc.Status(ctx, job); err != nil {
@@ -66,10 +66,10 @@ func (svc *Service) cutNow(ctx context.Context, job string) (Status, error) {
 		if st.SnapshotExamples >= before.Examples || tidemill.JobOver(st.State) || st.Trouble != "" {
 			return true, nil
 		}
-		if time.Since(asked) < lookAnyway/2 {
+		if time.Since(asked) < pollInterval/2 {
 			return false, nil
 		}
-		asked = time.Now() // again each second: a rewind forgets that a cut was asked for
+		asked = time.Now() // repeat the request every second, because a rewind discards it
 		return false, svc.cfg.Leader.Tell(ctx, job, wire.JobOrder{Cut: true})
 	})
 	if err != nil && ctx.Err() != nil {
@@ -78,20 +78,21 @@ func (svc *Service) cutNow(ctx context.Context, job string) (Status, error) {
 	return st, err
 }
 
-// keep names the newest snapshot of a job, which stays the newest until its savepoint exists.
-func (svc *Service) keep(ctx context.Context, a tidemill.Assignment, label, by, why string) (s snapshot.Savepoint, err error) {
+// createSavepoint creates a savepoint of the job's newest snapshot. The job commits no further snapshot until the
+// savepoint exists.
+func (svc *Service) createSavepoint(ctx context.Context, a tidemill.Assignment, label, by, why string) (s snapshot.Savepoint, err error) {
 	err = svc.cfg.Leader.Between(ctx, a.Job, func(ctx context.Context) error {
 		var err error
-		s, err = svc.keepNewest(ctx, a, label, by, why)
+		s, err = svc.savepointOfNewest(ctx, a, label, by, why)
 		return err
 	})
 	if errors.Is(err, tidemill.ErrUnavailable) {
-		return snapshot.Savepoint{}, fmt.Errorf("savepoint of job %q: it may exist or not, list them: %w", a.Job, err)
+		return snapshot.Savepoint{}, fmt.Errorf("the savepoint of job %q may or may not have been created; list the savepoints to check: %w", a.Job, err)
 	}
 	return s, err
 }
 
-func (svc *Service) keepNewest(ctx context.Context, a tidemill.Assignment, label, by, why string) (snapshot.Savepoint, error) {
+func (svc *Service) savepointOfNewest(ctx context.Context, a tidemill.Assignment, label, by, why string) (snapshot.Savepoint, error) {
 	chain, err := snapshot.Snapshots(svc.cfg.Bucket, a.Job)
 	if err != nil {
 		return snapshot.Savepoint{}, err
@@ -110,7 +111,7 @@ func (svc *Service) keepNewest(ctx context.Context, a tidemill.Assignment, label
 		}
 		s, err := snapshot.NewSavepoint(ctx, svc.cfg.Bucket, m, name, by, why, time.Now())
 		if errors.Is(err, tidemill.ErrNotFound) && tries < 10 {
-			continue // newer ones were committed meanwhile, and this one collected
+			continue // newer snapshots were committed in the meantime, and this one was garbage-collected
 		}
 		if errors.Is(err, tidemill.ErrExists) && label == "" {
 			s, err = snapshot.ReadSavepoint(ctx, svc.cfg.Bucket, a.Job, name)
@@ -124,7 +125,7 @@ func (svc *Service) keepNewest(ctx context.Context, a tidemill.Assignment, label
 		}
 		_, now, err := snapshot.Latest(ctx, chain)
 		if err == nil && now.Number != m.Number && tries < 10 {
-			// A collector that did not see the savepoint may be removing what it holds.
+			// A garbage collector that has not seen the savepoint may be deleting the snapshot's files.
 			err = snapshot.DeleteSavepoint(ctx, svc.cfg.Bucket, a.Job, name)
 			if err == nil {
 				continue
@@ -134,17 +135,17 @@ func (svc *Service) keepNewest(ctx context.Context, a tidemill.Assignment, label
 	}
 }
 
-// Savepoints lists what is kept of a job by name, oldest snapshot first.
+// Savepoints lists a job's savepoints, oldest snapshot first.
 func (svc *Service) Savepoints(ctx context.Context, job string) ([]snapshot.Savepoint, error) {
 	all, err := snapshot.ListSavepoints(ctx, svc.cfg.Bucket, job)
-	if err == nil && len(all) == 0 { // a name without a job is an error, not an empty list
+	if err == nil && len(all) == 0 { // an unknown job name is an error, not an empty list
 		_, err = svc.record(ctx, job)
 	}
 	return all, err
 }
 
-// DeleteSavepoint lets go what a savepoint held, and returns the savepoint: of a damaged one its
-// name and what is wrong with it.
+// DeleteSavepoint deletes a savepoint, so that its snapshot can be garbage-collected, and returns it. For a damaged
+// savepoint, the result has only its name and the problem.
 func (svc *Service) DeleteSavepoint(ctx context.Context, job, label string) (snapshot.Savepoint, error) {
 	s, err := snapshot.ReadSavepoint(ctx, svc.cfg.Bucket, job, label)
 	if errors.Is(err, tidemill.ErrCorrupt) {

@@ -10,18 +10,18 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// readFiles reads the model files that the job's columns compute with, so that its spec can be compiled.
+// readFiles loads the model files that the job's SCORE columns use, so that its spec can be compiled.
 func (j *newJob) readFiles(ctx context.Context) error {
 	svc, doc := j.svc, j.doc
 	names := expr.Scored(doc.Spec)
 	place := doc.Place("columns")
 	if len(names) > 0 && doc.Spec.Architecture.Kind == tidemill.Graph {
-		return &tidemill.InputError{Place: place, What: "a job of kind graph has no columns of SCORE", Remedy: "use architecture auto, or another kind"}
+		return &tidemill.InputError{Place: place, What: "a job of kind graph cannot have SCORE columns", Remedy: "use architecture auto, or another kind"}
 	}
 	for _, name := range names {
 		sum := doc.Spec.Files[name]
 		if sum == "" {
-			return &tidemill.InputError{Place: place, What: "the model file " + name + " was not sent along", Remedy: "submit with a program that knows SCORE"}
+			return &tidemill.InputError{Place: place, What: "the model file " + name + " was not sent along", Remedy: "submit with a client that supports SCORE"}
 		}
 		data, err := svc.modelFile(ctx, sum, place)
 		if err != nil {
@@ -32,12 +32,13 @@ func (j *newJob) readFiles(ctx context.Context) error {
 	return nil
 }
 
-// modelFile reads a file of another library's model, which was sent before, and has this process compute with it. place is where it is named.
+// modelFile reads a previously uploaded model file of another library, and loads it into this process. place is the
+// location that errors refer to.
 func (svc *Service) modelFile(ctx context.Context, sum string, place tidemill.Place) ([]byte, error) {
 	svc.uploads.Note(sum)
 	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, sum)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again, which sends it again"}
+		return nil, &tidemill.InputError{Place: place, What: err.Error(), Remedy: "submit again to upload the file again"}
 	}
 	if err == nil {
 		_, err = foreign.Hold(sum, func() ([]byte, error) { return data, nil })
@@ -45,8 +46,8 @@ func (svc *Service) modelFile(ctx context.Context, sum string, place tidemill.Pl
 	return data, err
 }
 
-// namedFiles sets the model files that a submission names, as far as its columns compute with them.
-func namedFiles(s *tidemill.Spec, files map[string]string) {
+// setModelFiles stores in s the checksums of the submitted model files that its columns use.
+func setModelFiles(s *tidemill.Spec, files map[string]string) {
 	s.Files = nil
 	for _, name := range expr.Scored(s) {
 		if sum := files[name]; sum != "" {

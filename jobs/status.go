@@ -21,78 +21,90 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// Status is a job as the trainer sees it.
+// Status describes the current state of a job.
 type Status struct {
 	Job   string `json:"job"`
 	Model string `json:"model"`
 	Topic string `json:"topic"`
 	State string `json:"state"`
-	// Judging says of a job that is over that versions of it are still under test, dead letters on their way, or old snapshots being deleted.
+	// Judging is set for an ended job whose versions are still being evaluated, whose dead letters are still being
+	// written, or whose old snapshots are being deleted.
 	Judging    bool         `json:"judging,omitempty"`
 	Reason     string       `json:"reason,omitempty"`
 	Generation uint64       `json:"generation"`
-	Snapshot   int64        `json:"snapshot"` // newest committed
-	Cut        tidemill.Cut `json:"cut"`      // of it
-	// Examples trained: so far while the job runs, else up to the last snapshot.
+	Snapshot   int64        `json:"snapshot"` // number of the newest committed snapshot
+	Cut        tidemill.Cut `json:"cut"`      // cut of the newest committed snapshot
+	// Examples is the number of examples trained so far. If the job is not running, it is the number in the last
+	// snapshot.
 	Examples int64 `json:"examples"`
-	// Digest of the newest committed snapshot, which holds SnapshotExamples.
+	// Digest is the digest of the newest committed snapshot, and SnapshotExamples is the number of examples in that
+	// snapshot.
 	Digest           string `json:"digest"`
 	SnapshotExamples int64  `json:"snapshot_examples"`
-	Champion         int64  `json:"champion"` // the version that serves; 0: none
-	// Constant answers, by output, where no version does better than it any more.
+	Champion         int64  `json:"champion"` // number of the serving version; 0 if none serves
+	// Constant is the constant baseline's prediction for each output. It is set while the baseline serves because no
+	// version beats it any more.
 	Constant []float32 `json:"constant,omitempty"`
-	// Provisional: Champion is not proven yet.
+	// Provisional is set if the champion serves but is not yet proven.
 	Provisional bool `json:"provisional,omitempty"`
 	// Served is the model's headline figure: the loss of the served predictions on unseen rows, at the job's label delay. It is nil until
 	// the gate has scored rows, and with gate.mode off.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
-	// Live is how that does on the newest rows, beside a constant prediction, while the job's gate watches it.
+	// Live compares the serving version with the constant baseline on the newest rows. It is set while the gate
+	// monitors that version.
 	Live *gate.Reign `json:"live,omitempty"`
-	// Gate says what serves unproven, and what the newest version under test waits for.
+	// Gate holds sentences about the gate's state, such as whether the champion is unproven and why the newest
+	// candidate is undecided.
 	Gate     []string        `json:"gate,omitempty"`
 	Bad      BadStatus       `json:"bad"`
-	BadRows  int64           `json:"bad_rows"` // put aside so far
+	BadRows  int64           `json:"bad_rows"` // number of bad rows skipped so far
 	Progress progress.Report `json:"progress"`
-	Recent   progress.Report `json:"recent"`           // of the last 5000 examples or so
-	Behind   []int64         `json:"behind,omitempty"` // rows of each partition that are not trained yet, while the job runs
-	// Lag is Behind with how long it has been so, as measured within the last seconds.
-	Lag        []wire.Lag `json:"lag"`
-	Partitions []string   `json:"partitions,omitempty"` // their workers; with lanes, entry p names the worker of lane p modulo their number
-	// Lanes are the workers of the job's lanes, which share the rows of all partitions; none if each partition is trained by itself.
+	Recent   progress.Report `json:"recent"`           // metrics over roughly the last 5000 examples
+	Behind   []int64         `json:"behind,omitempty"` // untrained rows per partition; set only while the job runs
+	// Lag is each partition's lag in rows and seconds, measured within the last few seconds.
+	Lag []wire.Lag `json:"lag"`
+	// Partitions names the worker of each partition. With lanes, entry p names the worker of lane p modulo the number
+	// of lanes.
+	Partitions []string `json:"partitions,omitempty"`
+	// Lanes names the worker of each lane. Lanes share the rows of all partitions. It is empty if each partition is
+	// trained separately.
 	Lanes []string `json:"lanes,omitempty"`
 	// SnapshotAt and ChampionAt are when the newest snapshot was taken, and when the champion began to serve.
 	SnapshotAt time.Time `json:"snapshot_at,omitzero"`
 	ChampionAt time.Time `json:"champion_at,omitzero"`
-	// Origins says what the job's partitions read, where that is not the topic's of the same number.
+	// Origins gives the topic and partition that each of the job's partitions reads. It is empty if these are simply
+	// the partitions of the job's topic.
 	Origins []tidemill.Origin `json:"origins,omitempty"`
-	Shards  map[string]int    `json:"shards,omitempty"` // number by ps
-	// Of a job that is trained, as measured last, by ps and by shard; none until it was.
+	Shards  map[string]int    `json:"shards,omitempty"` // number of shards on each parameter server
+	// PSLoads and ShardLoads are the latest load measurements of an active job, per parameter server and per shard.
+	// They are empty until the first measurement.
 	PSLoads    []PSLoad         `json:"ps_loads,omitempty"`
 	ShardLoads []wire.ShardRate `json:"shard_loads,omitempty"`
-	// Trouble says what of the job is damaged or cannot be read, and what is missing here for that.
+	// Trouble describes job data that is damaged or unreadable. The fields that depend on that data are then unset.
 	Trouble string `json:"trouble,omitempty"`
-	// Choice says what the columns were taken for, where the job named no features.
+	// Choice describes how each column is used, if the job's features were inferred.
 	Choice *tidemill.Choice `json:"choice,omitempty"`
-	// Gradients says where they are computed, where the job names a device.
+	// Gradients describes whether gradients are computed on CPUs or GPUs. It is set if the job names a device.
 	Gradients string `json:"gradients,omitempty"`
-	// Notices say how the newest rows differ from what the job expects, and that a model does not learn.
+	// Notices are warnings that the newest rows differ from the job's expectations, or that the model is not learning.
 	Notices []wire.Notice `json:"notices,omitempty"`
-	// Blocked are nodes that cannot call each other, and so do not share the job's work.
+	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
 	Blocked []wire.Blocked `json:"blocked,omitempty"`
-	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
+	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
 	Waits string `json:"waits,omitempty"`
-	// Pipe: the job has no model, and fills a topic. Examples are then the rows that it has read.
+	// Pipe is set if the job is a pipe, which has no model and fills a topic. Examples is then the number of rows read.
 	Pipe *PipeStatus `json:"pipe,omitempty"`
-	// State of progressive validation, for callers in this process.
+	// Validation is the state of progressive validation, for callers in this process.
 	Validation *progress.State `json:"-"`
 }
 
-// statusesAtOnce bounds how many jobs are looked at in parallel.
+// statusesAtOnce limits the number of job statuses that are fetched in parallel.
 const statusesAtOnce = 64
 
-// damaged notes err as the job's trouble if it is of damaged files, and returns any other: what the
-// job's own record says, the way on above all, is to be seen whatever became of its snapshots.
-func (st *Status) damaged(err error) error {
+// recordDamage stores err in st.Trouble and returns nil if err reports damaged files. It returns any other error
+// unchanged. Users must be able to see the job record, especially its advice on recovery, even if the snapshots are
+// damaged.
+func (st *Status) recordDamage(err error) error {
 	if !errors.Is(err, tidemill.ErrCorrupt) {
 		return err
 	}
@@ -100,14 +112,15 @@ func (st *Status) damaged(err error) error {
 	return nil
 }
 
-// Statuses returns how all jobs stand. One that cannot be asked about is listed with that.
+// Statuses returns the status of all jobs. If a job's status cannot be read, its entry has the error in Trouble.
 func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	records, err := jobrecord.List(ctx, svc.cfg.Records)
 	if err != nil {
 		return nil, err
 	}
-	judges, _ := jobrecord.Judges(ctx, svc.cfg.Sessions) // the rest is said without them
-	// Each takes some questions to the store and to parameter servers, which are mostly waited for.
+	judges, _ := jobrecord.Judges(ctx, svc.cfg.Sessions) // on error, report the statuses without the judges' data
+	// Each status needs several calls to the store and to parameter servers. Most of that time is waiting, so run them
+	// in parallel.
 	list := make([]Status, len(records))
 	var all errgroup.Group
 	all.SetLimit(statusesAtOnce)
@@ -121,7 +134,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 			if err != nil {
 				st.Job, st.Trouble = records[i].Job(), err.Error()
 			}
-			st.ShardLoads, st.Choice = nil, nil // a list of jobs is read as a whole
+			st.ShardLoads, st.Choice = nil, nil // omit large fields, because the list is sent as one response
 			list[i] = st
 			return ctx.Err()
 		})
@@ -140,23 +153,24 @@ func (svc *Service) decode(s *jobrecord.Stored) (tidemill.Assignment, error) {
 	return s.Decode()
 }
 
-// Status returns how a job stands. Damage to its newest snapshot is told in Trouble and is no error.
+// Status returns a job's status. Damage to its newest snapshot is reported in Trouble, not as an error.
 func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	a, err := svc.record(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		if p, perr := svc.pipe(ctx, job); !errors.Is(perr, tidemill.ErrNotFound) {
-			return ofPipe(&p), perr
+			return statusOfPipe(&p), perr
 		}
 	}
 	if err != nil {
 		return Status{}, err
 	}
-	judging, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model) // the rest is said without it
+	judging, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model) // on error, report the status without the judge's data
 	return svc.statusOf(ctx, &a, judging, false)
 }
 
-// statusOf returns how the job of a record stands. judging is what its model's judge says, or nil. quick takes the leader's and the judge's
-// word for which records are the newest, and so does not search the store for gaps.
+// statusOf builds the status of the job with record a. judging is the state that the model's judge reports, or nil.
+// With quick, it trusts the leader and the judge about which records are the newest, and does not search the store for
+// gaps.
 func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.Judging, quick bool) (Status, error) {
 	job := a.Job
 	st := Status{
@@ -181,7 +195,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		known = live.Snapshot
 	}
 	newest, m, err := newestSnapshot(ctx, chain, a.Lineage, known)
-	if err := st.damaged(err); err != nil {
+	if err := st.recordDamage(err); err != nil {
 		return st, err
 	}
 	if s := newest; s != nil {
@@ -202,7 +216,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			st.Champion, st.Provisional = c.Version, c.Provisional
 		}
 	}
-	st.Gate = svc.verdicts(ctx, a.Spec.Model, c, judging, !tidemill.JobOver(a.State))
+	st.Gate = svc.gateSummary(ctx, a.Spec.Model, c, judging, !tidemill.JobOver(a.State))
 	var drift []wire.Notice
 	if judging != nil {
 		st.Served, st.Live, drift = judging.Served, judging.Live, judging.Drift
@@ -217,7 +231,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			if ps, err := svc.cfg.PS(ctx, home); err == nil {
 				if s, err := ps.Status(ctx, job); err == nil && s.Ready && s.Generation == a.Generation {
 					st.Examples, asked = s.Examples, true
-					now, _ := svc.cfg.Leader.Live(a.Job) // after the server's answer, so that it knows the ranks in it
+					// read after the server's response, so that the leader has already sequenced the ranks in that
+					// response
+					now, _ := svc.cfg.Leader.Live(a.Job)
 					if cut := now.Trained(a, &s); cut != nil {
 						st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (source.Info, error) {
 							return source.InfoOf(ctx, svc.cfg.Source, a, topic)
@@ -237,7 +253,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		}
 		if !asked {
 			if now, err := svc.record(ctx, job); err == nil && now.State != a.State {
-				return svc.Status(ctx, job) // it has ended meanwhile, and the snapshot above was not its last one
+				return svc.Status(ctx, job) // the job has ended in the meantime, so the snapshot read above may not be its last
 			}
 		}
 	}
@@ -260,7 +276,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		if err == nil {
 			st.Validation, err = validation(ctx, svc.cfg.Bucket, m)
 		}
-		if err := st.damaged(err); err != nil {
+		if err := st.recordDamage(err); err != nil {
 			return st, err
 		}
 	}
@@ -294,16 +310,17 @@ func owners(a *tidemill.Assignment) (partitions, lanes []string) {
 	return partitions, byPart[:parts.Lanes]
 }
 
-// newestSnapshot returns the newest snapshot of a lineage, or nil. If the leader has named it (known) and its manifest is intact, the
-// manifest is not decoded, and m is nil.
+// newestSnapshot returns the newest snapshot of a lineage, or nil. known is the newest snapshot according to the
+// leader. If its manifest is intact, the manifest is not decoded, and m is nil.
 func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, known *wire.SnapshotSummary) (s *wire.SnapshotSummary, m *snapshot.Manifest, err error) {
 	if known != nil && known.Lineage == lineage {
 		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.CheckSeal(record) == nil {
 			return known, nil, nil
 		}
-		chain.Saw(known.Number) // so that Latest reports a manifest that is missing
+		chain.Saw(known.Number) // makes Latest report a missing manifest
 	}
-	if _, m, err = snapshot.Latest(ctx, chain); m == nil || m.Lineage != lineage { // else of an earlier job of this name
+	// a different lineage belongs to an earlier job of this name
+	if _, m, err = snapshot.Latest(ctx, chain); m == nil || m.Lineage != lineage {
 		return nil, nil, err
 	}
 	return wire.Summarize(m), m, nil
@@ -332,12 +349,12 @@ func (s *auxSink) Aux(_ int, name string, data []byte) (err error) {
 	return err
 }
 
-// PSLoad sums up the shards of one ps.
+// PSLoad sums the load of all shards on one parameter server.
 type PSLoad struct {
 	PS            string   `json:"ps"`
 	Shards        int      `json:"shards"`
 	Rows          int64    `json:"rows"`
-	RowsPerSecond *float64 `json:"rows_per_second"` // nil: of some shard it is not known yet
+	RowsPerSecond *float64 `json:"rows_per_second"` // nil if the rate of some shard is not yet known
 }
 
 func psLoads(shards []wire.ShardRate) []PSLoad {

@@ -10,24 +10,25 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// BadStatus is what became of the rows that a job put aside.
+// BadStatus describes a job's bad rows and dead letters.
 type BadStatus struct {
-	Counts map[string]int64   `json:"counts,omitempty"` // by cause
-	Max    tidemill.BadBudget `json:"max"`              // the budget: the spec's, or an operator's
-	// Accepted rows do not count against the budget: an operator resumed the job knowing them.
+	Counts map[string]int64   `json:"counts,omitempty"` // number of bad rows, by cause
+	Max    tidemill.BadBudget `json:"max"`              // bad-row budget, from the spec or set by an operator on resume
+	// Accepted is the number of bad rows that do not count against the budget, because an operator resumed the job
+	// after they occurred.
 	Accepted int64 `json:"accepted,omitempty"`
-	// Topic is the dead-letter topic, which holds Letters of all lineages of the job; "" as long as
-	// there is none.
+	// Topic is the dead-letter topic, or "" if it does not exist yet. Letters is the number of its rows, from all
+	// lineages of the job.
 	Topic   string `json:"topic,omitempty"`
 	Letters int64  `json:"letters"`
-	// Waiting rows are listed in a manifest and not in the topic yet; Trouble says what is in
-	// the way, if anything is.
+	// Waiting is the number of bad rows that are listed in a manifest but not yet written to the topic. Trouble
+	// describes the error that prevents writing them, if any.
 	Waiting int    `json:"waiting,omitempty"`
 	Trouble string `json:"trouble,omitempty"`
 }
 
-// badStatus fills in st.Bad but for the counts. A stream that cannot be asked is a trouble to
-// show, not a reason to show nothing.
+// badStatus fills in st.Bad, except for the counts. If the stream is unreachable, it reports that in Trouble instead of
+// failing.
 func (svc *Service) badStatus(ctx context.Context, st *Status, a *tidemill.Assignment, live *wire.JobLive) {
 	b := &st.Bad
 	b.Max, b.Accepted = a.Spec.Train.MaxBadRows, a.Pardon.Bad
@@ -49,7 +50,7 @@ func (svc *Service) badStatus(ctx context.Context, st *Status, a *tidemill.Assig
 	}
 }
 
-// lettersInfo describes a job's dead-letter topic; tidemill.ErrNotFound: there is none yet.
+// lettersInfo describes a job's dead-letter topic. It returns tidemill.ErrNotFound if the topic does not exist yet.
 func (svc *Service) lettersInfo(ctx context.Context, job string) (source.Info, error) {
 	topic, err := svc.cfg.Source.Open(ctx, deadletter.Topic(job))
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// verdicts says in sentences how judging a job's model stands: what serves unproven, what the newest version waits for, and what
-// to do about it. s is what its judge says, or nil. trains: the job is not over.
-func (svc *Service) verdicts(ctx context.Context, model string, serves *tidemill.Champion, s *wire.Judging, trains bool) []string {
+// gateSummary returns sentences for Status.Gate: whether the champion is unproven, why the newest version is undecided,
+// and the action that the user can take. s is the judge's reported state, or nil. trains is true if the job has not
+// ended.
+func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidemill.Champion, s *wire.Judging, trains bool) []string {
 	var out []string
 	switch {
 	case serves == nil:
@@ -21,7 +22,7 @@ func (svc *Service) verdicts(ctx context.Context, model string, serves *tidemill
 		if !trains {
 			remedy = "; no job trains it any more: submit it again to learn from newer rows"
 		}
-		out = append(out, fmt.Sprintf("a constant prediction answers in the place of version %d: %s%s", serves.Version, serves.Why, remedy))
+		out = append(out, fmt.Sprintf("the constant baseline serves instead of version %d: %s%s", serves.Version, serves.Why, remedy))
 	case serves.Provisional:
 		out = append(out, fmt.Sprintf("version %d serves provisionally: proof needs more rows", serves.Version))
 	}
@@ -31,10 +32,10 @@ func (svc *Service) verdicts(ctx context.Context, model string, serves *tidemill
 	if s != nil && s.Last != 0 {
 		return append(out, fmt.Sprintf("version %d is under test: %s", s.Last, s.Waits[s.Last]))
 	}
-	return append(out, svc.held(ctx, model, serves)...)
+	return append(out, svc.whyNotServing(ctx, model, serves)...)
 }
 
-// withDrift adds to notices what the judge says of columns of which they say nothing.
+// withDrift adds the judge's drift notices to notices, except for columns that already have a notice.
 func withDrift(notices, drift []wire.Notice) []wire.Notice {
 	out := slices.Clone(notices)
 	for _, d := range drift {
@@ -45,12 +46,12 @@ func withDrift(notices, drift []wire.Notice) []wire.Notice {
 	return out
 }
 
-// held says why the newest version does not serve, as the last decision on it has it; nothing where it does, where something that was
-// preferred to it does, or where that cannot be read.
-func (svc *Service) held(ctx context.Context, model string, serves *tidemill.Champion) []string {
+// whyNotServing explains why the newest version does not serve, based on the last decision about it. It returns nil if
+// that version serves, if a version that was preferred to it serves, or if the decision cannot be read.
+func (svc *Service) whyNotServing(ctx context.Context, model string, serves *tidemill.Champion) []string {
 	if serves != nil && serves.Kind == registry.ChampionGate {
 		if newer, err := registry.VersionsAfter(ctx, svc.cfg.Bucket, model, serves.Version); err != nil || len(newer) == 0 {
-			return nil // a look-up, where a list takes one for each file of each version
+			return nil // this shortcut costs one lookup, while listing versions costs one per file of each version
 		}
 	}
 	numbers, err := registry.ListVersions(ctx, svc.cfg.Bucket, model)

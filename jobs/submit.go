@@ -23,23 +23,23 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// SubmitSpec checks a spec against its topic and creates the job, named as its model. The
-// error names every problem with its place.
+// SubmitSpec checks a spec against its topic and creates the job, which has the same name as its model. The error lists
+// every problem with its location.
 func (svc *Service) SubmitSpec(ctx context.Context, doc *spec.Document) (Status, error) {
 	st, err := svc.SubmitFrom(ctx, doc, From{})
 	return st.Status, err
 }
 
-// SubmitFrom is SubmitSpec for a job that starts from what another one trained. What cannot be
-// carried over, or would be lost without an agreement, is listed in an error that wraps
-// tidemill.ErrInvalid; then nothing is changed.
+// SubmitFrom is like SubmitSpec, but warm-starts the job from a snapshot. If state cannot be carried over, or would be
+// dropped without from.Yes, it changes nothing and lists that state in an error that wraps tidemill.ErrInvalid.
 func (svc *Service) SubmitFrom(ctx context.Context, doc *spec.Document, from From) (SubmitStatus, error) {
 	return svc.submit(ctx, doc, from, "")
 }
 
-// submit is SubmitFrom for a job that competes with the model rivalOf, unless that is "". After an error nothing is changed.
+// submit implements SubmitFrom. If rivalOf is not "", the job competes with that model. After an error nothing is
+// changed.
 func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, rivalOf string) (SubmitStatus, error) {
-	if rivalOf != "" && doc.Spec.Model == rivalOf { // the model's own file, changed
+	if rivalOf != "" && doc.Spec.Model == rivalOf { // the user submitted an edited copy of the model's own job file
 		doc.Change(func(s *tidemill.Spec) { s.Model = rivalOf + rivalSuffix })
 	}
 	svc.awaitCleanup(ctx, doc.Spec.Model)
@@ -67,7 +67,7 @@ func runSteps(ctx context.Context, steps ...func(context.Context) error) error {
 	return nil
 }
 
-// completeWithin bounds the writes that complete or undo a command.
+// completeWithin is the time limit for the writes that complete or undo a command.
 const completeWithin = 30 * time.Second
 
 // completing returns a context for the writes that complete or undo a command. Cancelling the command does not interrupt them.
@@ -75,7 +75,7 @@ func completing(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), completeWithin)
 }
 
-// validate makes every check and fills in the job's record. It writes nothing.
+// validate runs every check and fills in the job's record. It writes nothing.
 func (j *newJob) validate(ctx context.Context) error {
 	j.writtenLabel = j.doc.Spec.Label
 	return runSteps(ctx,
@@ -97,10 +97,10 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.fitClasses,
 		j.setLanes,
 		j.findBegin,
-		j.checkCopies,
+		j.checkDuplicates,
 		j.findEvents,
-		j.readOrigin, // again: features may have taken long to choose, and only savepoints stay as long
-		j.planCarrying,
+		j.readOrigin, // Read the origin again: feature inference can take long, and only a savepoint is sure to outlast it.
+		j.planWarmStart,
 		j.readBack,
 		j.setPace,
 		j.chooseDevice,
@@ -109,7 +109,7 @@ func (j *newJob) validate(ctx context.Context) error {
 	)
 }
 
-// start creates a job that passed validate. If that fails, it releases the rows that it has held for the job.
+// start creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
 func (j *newJob) start(ctx context.Context) error {
 	err := runSteps(ctx, j.holdRows, j.seedSnapshot)
 	if err == nil && j.plan == nil { // a committed first snapshot needs its job, even if the command was cancelled since
@@ -120,7 +120,7 @@ func (j *newJob) start(ctx context.Context) error {
 	if err == nil {
 		err = runSteps(ctx, j.create, j.keepFiles)
 	}
-	if err != nil && j.svc.free(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
+	if err != nil && j.svc.checkNameFree(ctx, j.a.Job) == nil { // a write that reported an error may still have created the job
 		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
 			j.svc.log.Warn("the rows of a refused job are still held", "job", j.a.Job, "err", err)
 		}
@@ -134,34 +134,35 @@ func (j *newJob) close() {
 	}
 }
 
-// newJob is a job on its way from its file to its record. SubmitFrom's steps fill it in, in their order.
+// newJob holds the state of a submit, from the job file to the job record. The steps of validate and start fill it in,
+// in order.
 type newJob struct {
 	svc  *Service
 	doc  *spec.Document
 	from From
 	out  SubmitStatus
 
-	writtenLabel tidemill.LabelSpec // as the file has it
+	writtenLabel tidemill.LabelSpec // label settings as written in the job file
 
-	rivalOf   string         // the model that it competes with; "": none
-	host      *tidemill.Spec // of that model
-	hostLabel bool           // the job takes that model's label
+	rivalOf   string         // model that the job competes with; "" if the job is not a rival
+	host      *tidemill.Spec // spec of the model rivalOf
+	hostLabel bool           // whether the job copies its label settings from host
 
-	oldest jobrecord.Oldest // the members that know the fewest rules
-	join   labelDelay       // of the job's own pipe, before that exists
+	oldest jobrecord.Oldest // the members that support the oldest edition of the rules
+	join   labelDelay       // label delay of the job's own pipe, which has not been created yet
 
-	topic source.Topic // openTopic opens it unless it is set
+	topic source.Topic // the job's topic; openTopic opens it unless it is already set
 	info  source.Info
-	graph []byte       // its graph file, if it has one
+	graph []byte       // content of the job's graph file, if it has one
 	shape engine.Shape // the shape of the job's features
-	files [][]byte     // the models that its columns compute with
+	files [][]byte     // contents of the model files that the job's columns use
 
-	origin  *snapshot.Manifest // of the snapshot that it starts from; nil: it starts from nothing
-	label   string             // the savepoint that keeps that; "": none does
-	plan    *warmstart.Plan    // what becomes of that; nil: it starts from nothing
-	offsets bool               // the file itself says by offsets where to begin
+	origin  *snapshot.Manifest // snapshot for the warm start; nil if the job starts from scratch
+	label   string             // label of the savepoint that keeps origin; "" if there is none
+	plan    *warmstart.Plan    // warm start plan; nil if the job starts from scratch
+	offsets bool               // whether the job file gives explicit start offsets
 
-	a tidemill.Assignment // the record
+	a tidemill.Assignment // the job record being built
 }
 
 func (j *newJob) note(s string) {
@@ -173,7 +174,7 @@ func (j *newJob) note(s string) {
 func (j *newJob) openTopic(ctx context.Context) (err error) {
 	if j.topic == nil {
 		if j.topic, err = source.OpenSpec(ctx, j.svc.cfg.Source, &j.doc.Spec.Stream); err != nil {
-			return notOpened(j.doc, err)
+			return openTopicError(j.doc, err)
 		}
 	}
 	j.info, err = j.topic.Info(ctx)
@@ -187,18 +188,18 @@ func (j *newJob) readOrigin(ctx context.Context) (err error) {
 	return err
 }
 
-// followEvents has columns that remember read the topic in which their rows happen, and applies the rules by which the origin's spec was
-// written.
+// followEvents applies the edition of the rules under which the origin's spec was written. It then makes windowed
+// aggregates follow the original event topic, if a label join fills the job's topic.
 func (j *newJob) followEvents(ctx context.Context) error {
 	if j.origin != nil {
 		j.doc.By(j.origin.Spec.Rules)
 	}
-	note, err := j.svc.events(ctx, j.doc)
+	note, err := j.svc.followEventTopic(ctx, j.doc)
 	j.note(note)
 	return err
 }
 
-// check compiles the spec against its topic, with its files.
+// check compiles the spec, including its graph and model files, against the topic's schema.
 func (j *newJob) check(ctx context.Context) (err error) {
 	doc, schema := j.doc, j.info.Schema
 	j.out.Notes = append(j.out.Notes, doc.Moments(schema)...)
@@ -209,7 +210,7 @@ func (j *newJob) check(ctx context.Context) (err error) {
 		return err
 	}
 	if _, err := model.Driver(doc.Spec); err != nil {
-		return noEngine(doc, err)
+		return engineError(doc, err)
 	}
 	if err := j.svc.tryGraph(ctx, doc, schema, j.graph); err != nil {
 		return err
@@ -229,8 +230,8 @@ func (j *newJob) check(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkCopies warns of duplicates in the topic, unless the job drops them.
-func (j *newJob) checkCopies(ctx context.Context) error {
+// checkDuplicates warns of duplicate rows in the topic, unless the job drops them.
+func (j *newJob) checkDuplicates(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Dedup.Column != "" {
 		return nil
@@ -244,16 +245,17 @@ func (j *newJob) checkCopies(ctx context.Context) error {
 	return err
 }
 
-// findEvents records the topic that has the rows of an endless job before their labels are joined.
+// findEvents sets stream.events for a job without an end: the topic that holds its rows before their labels are joined.
 func (j *newJob) findEvents(ctx context.Context) (err error) {
 	if s := j.doc.Spec; s.Rules >= tidemill.RulesLanes && s.Stream.Kafka == nil && !s.Train.UntilEnd {
-		s.Stream.Events, err = j.svc.happen(ctx, s.Stream.Topic)
+		s.Stream.Events, err = j.svc.eventTopic(ctx, s.Stream.Topic)
 	}
 	return err
 }
 
-// planCarrying decides what becomes of the snapshot that the job starts from, and begins where that ends.
-func (j *newJob) planCarrying(ctx context.Context) (err error) {
+// planWarmStart decides which state of the origin snapshot is carried over, and sets the job's start offsets
+// accordingly.
+func (j *newJob) planWarmStart(ctx context.Context) (err error) {
 	if j.origin == nil {
 		return nil
 	}
@@ -261,23 +263,23 @@ func (j *newJob) planCarrying(ctx context.Context) (err error) {
 		return err
 	}
 	j.out.Carried = j.plan.Items
-	if err := agree(j.plan, j.from.Yes); err != nil {
+	if err := checkLossAccepted(j.plan, j.from.Yes); err != nil {
 		return err
 	}
 	j.doc.Spec.Stream.Offsets = j.plan.Begin()
 	return nil
 }
 
-// goesOn reports whether the job goes on in the stream where its origin ended.
-func (j *newJob) goesOn() bool { return j.plan != nil && j.plan.SameStream() }
+// continuesStream reports whether the job continues the same stream from the position where its origin ended.
+func (j *newJob) continuesStream() bool { return j.plan != nil && j.plan.SameStream() }
 
 func (j *newJob) readBack(ctx context.Context) error {
-	notes, err := remembers(ctx, j.svc.cfg.Source, j.doc, j.topic, j.info, j.goesOn())
+	notes, err := prepareWindows(ctx, j.svc.cfg.Source, j.doc, j.topic, j.info, j.continuesStream())
 	j.out.Notes = append(j.out.Notes, notes...)
 	return err
 }
 
-// setPace sets the job's end, its batches and its snapshots, as far as the file leaves them open.
+// setPace sets the job's end, batch sizes and snapshot interval, unless the job file sets them.
 func (j *newJob) setPace(context.Context) error {
 	s := j.doc.Spec
 	if s.Train.UntilEnd && s.Train.End == nil {
@@ -285,10 +287,10 @@ func (j *newJob) setPace(context.Context) error {
 	}
 	switch {
 	case j.plan == nil:
-	case j.goesOn() && j.origin.Spec.Train.FirstBatch > 0:
-		s.Train.Begun = begun(j.origin)
+	case j.continuesStream() && j.origin.Spec.Train.FirstBatch > 0:
+		s.Train.Begun = startOffsets(j.origin)
 	case !j.doc.Says("train.first_batch"):
-		s.Train.FirstBatch = 0 // what is carried over has learned from small ones
+		s.Train.FirstBatch = 0 // the carried-over model has already had its small first batches
 	}
 	if s.Architecture.Kind == tidemill.Auto && !j.doc.Says("train.batch") && !merged.InTimeOrder(s) {
 		spec.ShareBatch(&s.Train, len(j.info.Next))
@@ -323,20 +325,20 @@ func (j *newJob) writeRecord(ctx context.Context) error {
 	return err
 }
 
-// checkName makes sure that the job's name is free, since rows are held under it.
-func (j *newJob) checkName(ctx context.Context) error { return j.svc.free(ctx, j.a.Job) }
+// checkName checks that the job's name is free, because rows are retained under that name.
+func (j *newJob) checkName(ctx context.Context) error { return j.svc.checkNameFree(ctx, j.a.Job) }
 
-// seedSnapshot writes the job's first snapshot from that of its origin.
+// seedSnapshot writes the first snapshot of a warm-started job, derived from its origin's snapshot.
 func (j *newJob) seedSnapshot(ctx context.Context) error {
 	if j.plan == nil {
 		return nil
 	}
-	if j.goesOn() {
+	if j.continuesStream() {
 		if err := j.svc.inherit(ctx, &j.a, j.origin, j.info.Next); err != nil {
 			return err
 		}
 	}
-	notes, err := j.svc.recollect(ctx, &j.a, j.topic, j.info, j.plan)
+	notes, err := j.svc.backfillWindows(ctx, &j.a, j.topic, j.info, j.plan)
 	if err != nil {
 		return err
 	}
@@ -350,7 +352,8 @@ func (j *newJob) seedSnapshot(ctx context.Context) error {
 
 func (j *newJob) create(ctx context.Context) error { return j.svc.create(ctx, j.a) }
 
-// keepFiles stores the job's files once more, now that its record says that they are needed (snapshot.CollectGraphs).
+// keepFiles writes the job's graph and model files again. They may have been garbage-collected before the job record
+// referred to them (see snapshot.CollectGraphs).
 func (j *newJob) keepFiles(ctx context.Context) error {
 	files := j.files
 	if j.graph != nil {
@@ -362,7 +365,7 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 		}
 	}
 	a := &j.a
-	j.svc.happened(ctx, a.Job, "submitted", fmt.Sprintf("reads topic %s from %v", a.Spec.Stream.Topic, a.Cut))
+	j.svc.logEvent(ctx, a.Job, "submitted", fmt.Sprintf("reads topic %s from %v", a.Spec.Stream.Topic, a.Cut))
 	j.out.Status = Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: tidemill.JobSubmitted,
 		Snapshot: a.Snapshot, Cut: a.Cut, Examples: a.Examples, SnapshotExamples: a.Examples, Choice: a.Spec.Choice,
@@ -370,8 +373,8 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 	return nil
 }
 
-// create stores the record of a new job. A job of that name that is over is replaced: the new one is another lineage of the same model.
-// tidemill.ErrExists: one that is not over is there.
+// create stores the record of a new job. An ended job of the same name is replaced, and the new job becomes another
+// lineage of the same model. It returns tidemill.ErrExists if a job of that name has not ended.
 func (svc *Service) create(ctx context.Context, a tidemill.Assignment) error {
 	a.State = tidemill.JobSubmitted
 	value, err := json.Marshal(&a)
@@ -390,9 +393,10 @@ func (svc *Service) create(ctx context.Context, a tidemill.Assignment) error {
 			return fmt.Errorf("the record of job %q: %w: %w", a.Job, tidemill.ErrCorrupt, err)
 		}
 		if !tidemill.JobOver(was.State) || !svc.cfg.Leader.Idle(ctx, a.Job, 0) {
-			return taken(a.Job, was.State)
+			return errNameTaken(a.Job, was.State)
 		}
-		// Numbers go on, so that whoever still has the old record in hand sees a newer one.
+		// Continue the sequence and generation numbers, so that a process that holds the old record recognizes this one
+		// as newer.
 		a.Seq, a.Generation = was.Seq, was.Generation
 		if value, err = json.Marshal(&a); err != nil {
 			return err
@@ -407,19 +411,19 @@ func (svc *Service) create(ctx context.Context, a tidemill.Assignment) error {
 	return nil
 }
 
-// lastRites is how long a submit waits for a job of the same name that is over, but whose last version is still being judged
-// or whose last dead letters are being written.
-const lastRites = 30 * time.Second
+// cleanupTimeout is how long a submit waits for an ended job of the same name to have its last version judged and its
+// last dead letters written.
+const cleanupTimeout = 30 * time.Second
 
-// awaitCleanup waits until nothing is left to do of a job that is over.
+// awaitCleanup waits up to cleanupTimeout for the cleanup of an ended job to finish.
 func (svc *Service) awaitCleanup(ctx context.Context, job string) {
 	if a, err := jobrecord.Read(ctx, svc.cfg.Records, job); err == nil && tidemill.JobOver(a.State) {
-		svc.cfg.Leader.Idle(ctx, job, lastRites)
+		svc.cfg.Leader.Idle(ctx, job, cleanupTimeout)
 	}
 }
 
-// free reports whether a job of this name can be created: there is none, or it is over.
-func (svc *Service) free(ctx context.Context, job string) error {
+// checkNameFree returns nil if a job of this name can be created, that is, if the name is unused or its job has ended.
+func (svc *Service) checkNameFree(ctx context.Context, job string) error {
 	if p, err := svc.pipe(ctx, job); err == nil {
 		return fmt.Errorf("there is a pipe %s, which is %s; choose another model name: %w", job, p.State, tidemill.ErrExists)
 	}
@@ -428,17 +432,17 @@ func (svc *Service) free(ctx context.Context, job string) error {
 		return nil
 	}
 	if err == nil && (!tidemill.JobOver(a.State) || !svc.cfg.Leader.Idle(ctx, job, 0)) {
-		err = taken(job, a.State)
+		err = errNameTaken(job, a.State)
 	}
 	return err
 }
 
-func taken(job, state string) error {
+func errNameTaken(job, state string) error {
 	return fmt.Errorf("job %q is %s; cancel it or choose another model name: %w", job, state, tidemill.ErrExists)
 }
 
-// notOpened says where in the spec it stands that a topic cannot be opened.
-func notOpened(doc *spec.Document, err error) error {
+// openTopicError adds the location in the spec, and a remedy, to an error from opening the job's topic.
+func openTopicError(doc *spec.Document, err error) error {
 	place, remedy := doc.Place("stream.topic"), ""
 	if errors.Is(err, tidemill.ErrNotFound) {
 		remedy = "produce rows into the topic first"
@@ -448,8 +452,8 @@ func notOpened(doc *spec.Document, err error) error {
 	return &tidemill.InputError{Place: place, What: err.Error(), Remedy: remedy}
 }
 
-// noEngine places the error that the spec's engine cannot be used here.
-func noEngine(doc *spec.Document, err error) error {
+// engineError points an input error about an unavailable engine to the spec's engine key.
+func engineError(doc *spec.Document, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) {
 		return &tidemill.InputError{Place: doc.Place("engine"), What: in.What, Remedy: in.Remedy}

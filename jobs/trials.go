@@ -15,33 +15,37 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A job of architecture auto whose features were chosen also gets the columns that lower its loss in a trial on rows of its topic. Trials
-// are bounded by rows and bytes, never by time, so their outcome does not depend on the machine or its load.
+// If a job has architecture auto and inferred features, it also gets derived columns that lower its loss in a trial on
+// rows of its topic. Trials are limited by rows and bytes, never by time, so their outcome does not depend on the
+// machine or its load.
 
 const (
-	// A trial learns up to trialRows rows of up to trialBytes, and up to trialWork rows times features times classes.
+	// A trial trains on at most trialRows rows and trialBytes bytes. trialWork limits the product of rows, features and
+	// classes.
 	trialRows, trialBytes, trialWork = 50_000, 64 << 20, 4_000_000
-	// Windows over the label are tried on so many rows, or on fewer if the trial can only lead to a note.
+	// Windowed aggregates over the label are tried on earlierRows rows, or on earlierNoteRows rows if the trial can
+	// only produce a note.
 	earlierRows, earlierNoteRows = 15_000, 4000
 )
 
-// rowsForTrial returns how many rows a trial of s may learn.
+// rowsForTrial returns the maximum number of rows that a trial of s may train on.
 func rowsForTrial(s *tidemill.Spec) int64 {
 	return min(trialRows, trialWork/int64(max(1, len(s.Features))*max(1, len(s.Label.Classes))))
 }
 
 // tryColumns runs the trials, and adds their columns to s.
 func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
-	if s.Architecture.Kind != tidemill.Auto || s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.Problems(s, j.info.Schema)) > 0) { // check reports these
+	// newJob.check reports invalid dedup settings later
+	if s.Architecture.Kind != tidemill.Auto || s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.Problems(s, j.info.Schema)) > 0) {
 		return nil
 	}
-	from := s.Stream.FromEventTime // trials use the topic's first rows, wherever the job starts
+	from := s.Stream.FromEventTime // trials use the topic's first rows, regardless of where the job starts
 	s.Stream.FromEventTime = ""
 	defer func() { s.Stream.FromEventTime = from }()
 	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || j.rules() < tidemill.RulesLanes {
 		return err
 	}
-	if j.info.Partitions > 1 && !merged.InTimeOrder(s) { // no order of all rows is known
+	if j.info.Partitions > 1 && !merged.InTimeOrder(s) { // these trials need a single order over all rows
 		return nil
 	}
 	if err := j.addTrend(ctx, s); err != nil {
@@ -54,7 +58,7 @@ func hasTime(s *tidemill.Spec) bool {
 	return slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.As == tidemill.AsTime })
 }
 
-// addTrend gives a job the event time as a number, if the newest rows of a sample are predicted better with it.
+// addTrend adds the event time as a numeric feature, if that lowers the loss on the newest rows of a sample.
 func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 	if !hasTime(s) {
 		return nil
@@ -87,18 +91,19 @@ func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 	return nil
 }
 
-// readsLabel reports whether s has a window over the label.
+// readsLabel reports whether s has a windowed aggregate over the label.
 func readsLabel(s *tidemill.Spec) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
 }
 
-// knowsDelay reports whether the job's label delay is stated, even as 0, or implied.
+// knowsDelay reports whether the job has an explicit label delay (even 0) or an implied one.
 func (j *newJob) knowsDelay() bool {
 	return j.doc.Says("label.delay") || !j.doc.Spec.Label.Delay.IsZero()
 }
 
-// addEarlier gives a job windows over its label, if they help and the job has a stated label delay. Without one it adds only a note: a
-// model that relies on labels which have not arrived yet is worse than one without them.
+// addEarlier adds windowed aggregates over the label if they lower the loss and the job's label delay is known. Without
+// a known delay it adds only a note, because a model that relies on labels that have not arrived yet is worse than one
+// without them.
 func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 	if readsLabel(s) || s.Label.Delay.Forever || s.Train.Lanes > 1 {
 		return nil
@@ -107,7 +112,7 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 	if !stated {
 		most = earlierNoteRows
 	}
-	log, err := begin(ctx, s, j.topic, j.info, min(most, rowsForTrial(s)))
+	log, err := firstRows(ctx, s, j.topic, j.info, min(most, rowsForTrial(s)))
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
@@ -118,7 +123,7 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 	}
 	if !stated {
 		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("with the labels of earlier rows as inputs the loss was %.0f %% smaller. To use them, "+
-			"state in label.delay how late labels arrive: 0 if each is in the topic before the next request, or such as 1h or 50 rows", 100*earlier.Gain))
+			"state in label.delay how late labels arrive: 0 if each is in the topic before the next request, or a delay such as 1h or 50 rows", 100*earlier.Gain))
 		return nil
 	}
 	with := earlier.With(s)

@@ -11,14 +11,15 @@ import (
 
 // Uses lists the names that a submission touches, so that its sender's rights can be checked.
 type Uses struct {
-	Jobs   []string // jobs, pipes and models that it creates, starts from or competes with
-	Reads  []string // topics
-	Fills  []string // topics
-	Scores []string // models whose predictions it stores
-	Kafka  bool     // it has nodes read files and dial brokers that it names
+	Jobs   []string // jobs, pipes and models that the submission creates, starts from or competes with
+	Reads  []string // topics that the submission reads
+	Fills  []string // topics that the submission writes to
+	Scores []string // models whose predictions the submission stores
+	Kafka  bool     // whether the submission makes nodes read files and dial Kafka brokers of its choice
 }
 
-// UsesOf reads a submission as Accept does, and returns the same errors for a malformed one. It does no I/O.
+// UsesOf returns the names that a submission touches. It parses the submission as Accept does, and returns the same
+// errors for a malformed one. It does no I/O.
 func UsesOf(s *Submission) (Uses, error) {
 	var u Uses
 	if err := upload.CheckJobFile(s.YAML); err != nil {
@@ -28,7 +29,7 @@ func UsesOf(s *Submission) (Uses, error) {
 		err := u.pipe(s.YAML, s.File)
 		return u, err
 	}
-	doc, rows, _, err := written(s.YAML, s.File)
+	doc, rows, _, err := parseJobFile(s.YAML, s.File)
 	if err != nil {
 		return u, err
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// measureVectors sets the length of each feature that reads a list of floats and states none. It takes the length that the job's origin
-// had, or else the most frequent one in the topic.
+// measureVectors sets the length of each float-list feature that does not state one. It uses the length from the job's
+// origin, or else the most frequent length in the topic.
 func (j *newJob) measureVectors(ctx context.Context) error {
-	s, open := j.doc.Spec, map[string][]arrow.Array{} // lists by column
+	s, open := j.doc.Spec, map[string][]arrow.Array{} // open holds sampled lists for each column of unknown length
 	for i := range s.Features {
 		f := &s.Features[i]
 		at := j.info.Schema.FieldIndices(f.Column)

@@ -9,36 +9,36 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 )
 
-// Verbs of Command, with the arguments they take. A node accepts a verb only if it has an entry in internal/node/calls.go.
+// The verbs of Command. A node accepts a verb only if it has an entry in internal/node/calls.go.
 const (
-	VerbSubmit    = "submit"    // yaml, file, until_end, from, yes, graph, rival_of
-	VerbNeeds     = "needs"     // yaml, file: which files a spec needs beside itself
-	VerbUpload    = "upload"    // graph, then part, parts, data, file: a graph file, in parts
-	VerbJobs      = "jobs"      //
-	VerbJob       = "job"       //
-	VerbSpec      = "spec"      // of a job: its YAML, with every choice and default written out
-	VerbMembers   = "members"   //
-	VerbPause     = "pause"     //
-	VerbResume    = "resume"    // max_bad_rows ("": as it is)
-	VerbCancel    = "cancel"    //
-	VerbFinish    = "finish"    // a last snapshot, then finished
-	VerbSavepoint = "savepoint" // label, why: a snapshot now, kept by name
-	VerbVersions  = "versions"  // model, evidence
-	VerbExplain   = "explain"   // model, version ("" or "champion": what serves)
-	VerbRivals    = "rivals"    // model
-	VerbPromote   = "promote"   // model, version, why
-	VerbRollback  = "rollback"  // model, version ("": the one before), why
+	VerbSubmit    = "submit"    // submits a job; arguments: yaml, file, until_end, from, yes, graph, rival_of
+	VerbNeeds     = "needs"     // lists the files that a spec refers to; arguments: yaml, file
+	VerbUpload    = "upload"    // uploads a graph file in parts; arguments: graph, then part, parts, data, file
+	VerbJobs      = "jobs"      // returns the status of all jobs
+	VerbJob       = "job"       // returns the status of one job
+	VerbSpec      = "spec"      // returns a job's YAML, with every choice and default written out
+	VerbMembers   = "members"   // lists the cluster's members
+	VerbPause     = "pause"     // pauses a job
+	VerbResume    = "resume"    // resumes a job; argument: max_bad_rows ("" keeps the budget)
+	VerbCancel    = "cancel"    // ends a job without a last snapshot
+	VerbFinish    = "finish"    // ends a job after a last snapshot
+	VerbSavepoint = "savepoint" // takes a snapshot and keeps it by name; arguments: label, why
+	VerbVersions  = "versions"  // lists a model's versions; arguments: model, evidence
+	VerbExplain   = "explain"   // explains a decision; arguments: model, version ("" for the champion)
+	VerbRivals    = "rivals"    // lists a model's rivals; argument: model
+	VerbPromote   = "promote"   // makes a version the champion; arguments: model, version, why
+	VerbRollback  = "rollback"  // rolls back; arguments: model, version ("" for the previous one), why
 
-	VerbImport = "import" // by a typed call alone
+	VerbImport = "import" // imports a model file; available only as a typed RPC
 
-	VerbEvents          = "events"           // of a job: what happened to it
-	VerbDelete          = "delete"           // kind: job or model, dry: only say what would go
-	VerbReplayDead      = "replay-dead"      // reason, limit ("": all)
-	VerbSavepoints      = "savepoints"       // those of a job
-	VerbDeleteSavepoint = "delete-savepoint" // label
+	VerbEvents          = "events"           // returns a job's event history
+	VerbDelete          = "delete"           // deletes a job or model; arguments: kind (job or model), dry
+	VerbReplayDead      = "replay-dead"      // replays dead letters; arguments: reason, limit ("" for all)
+	VerbSavepoints      = "savepoints"       // lists a job's savepoints
+	VerbDeleteSavepoint = "delete-savepoint" // deletes a savepoint; argument: label
 )
 
-// Reads reports whether a verb changes nothing.
+// Reads reports whether a verb is read-only.
 //
 // Deprecated: Nodes no longer use it, and it returns false for verbs that are added later.
 func Reads(verb string) bool {
@@ -49,8 +49,8 @@ func Reads(verb string) bool {
 	return false
 }
 
-// Command carries out a verb on a job (or on args["model"]) in the name of args["by"], and
-// returns its answer as JSON.
+// Command executes a verb on a job (or on args["model"]) on behalf of the user args["by"], and returns the result as
+// JSON.
 func (svc *Service) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
 	v, err := svc.command(ctx, job, verb, args)
 	if err != nil {
@@ -97,7 +97,7 @@ func (svc *Service) command(ctx context.Context, job, verb string, args map[stri
 	case VerbDeleteSavepoint:
 		return svc.DeleteSavepoint(ctx, job, args["label"])
 	case history.VerbLearned:
-		return svc.learned(ctx, job)
+		return svc.learningCurve(ctx, job)
 	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, history.VerbJudged, history.VerbMatters:
 		return svc.judge(ctx, verb, args)
 	}
@@ -106,7 +106,7 @@ func (svc *Service) command(ctx context.Context, job, verb string, args map[stri
 
 func (svc *Service) judge(ctx context.Context, verb string, args map[string]string) (any, error) {
 	if svc.cfg.Judge == nil {
-		return nil, fmt.Errorf("%s: this node knows no judge: %w", verb, tidemill.ErrNotReady)
+		return nil, fmt.Errorf("%s: this node has no judge: %w", verb, tidemill.ErrNotReady)
 	}
 	return svc.cfg.Judge.Answer(ctx, verb, args)
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// How often a job that is watched is looked at for what nobody is told of, such as examples. Looking takes one part in watchShare of
-// the time at most.
+// A watched job is polled every watchEvery, because some changes, such as the example count, send no notification.
+// Polling takes at most 1/watchShare of the time.
 const (
 	watchEvery = 250 * time.Millisecond
-	watchOver  = time.Second // once the job is over, for the versions that are still judged
+	watchOver  = time.Second // poll interval after the job has ended, when versions may still be judged
 	watchShare = 10
 )
 
-// Watch calls f with how a job stands, now and whenever that has changed, until ctx ends or f fails. A trainer that leads no more says
-// so with tidemill.ErrNotReady.
+// Watch calls f with the job's current status and again after each change, until ctx ends or f fails. It returns
+// tidemill.ErrNotReady if this trainer stops being the leader.
 func (svc *Service) Watch(ctx context.Context, job string, f func(*Status) error) error {
-	var told []byte
+	var sent []byte
 	for {
 		changed, began := svc.cfg.Leader.Changed(), time.Now()
 		if !svc.Leads() {
-			return fmt.Errorf("trainer: another one leads: %w", tidemill.ErrNotReady)
+			return fmt.Errorf("trainer: another trainer is the leader: %w", tidemill.ErrNotReady)
 		}
 		st, err := svc.Status(ctx, job)
 		if err != nil {
@@ -35,11 +35,11 @@ func (svc *Service) Watch(ctx context.Context, job string, f func(*Status) error
 		if err != nil {
 			return err
 		}
-		if !bytes.Equal(now, told) {
+		if !bytes.Equal(now, sent) {
 			if err := f(&st); err != nil {
 				return err
 			}
-			told = now
+			sent = now
 		}
 		wait := watchEvery
 		if tidemill.JobOver(st.State) && !st.Judging {

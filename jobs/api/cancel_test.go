@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/pipe"
 )
 
-// waitingLeader runs no job. It calls waits when a command begins to wait for a change.
+// waitingLeader is a Leader that runs no job. It calls waits when a command begins to wait for a change.
 type waitingLeader struct {
 	jobs.Leader
 	waits func()
@@ -44,7 +44,7 @@ type interrupting struct {
 	cancel func()
 
 	mu    sync.Mutex
-	left  int // calls until the command is cancelled; negative after that
+	left  int // number of calls until the command is cancelled; negative afterwards
 	holds map[string]bool
 }
 
@@ -98,7 +98,7 @@ func TestCancelledSubmissionLeavesNothing(t *testing.T) {
 		"inferred features": {YAML: []byte("model: m\nstream: {topic: events}\nlabel: {column: y}\n")},
 		"pipe":              {YAML: []byte("INSERT INTO copy SELECT * FROM events")},
 		"late labels":       {YAML: []byte(late)},
-		"waits for a pipe":  {YAML: []byte(late), UntilEnd: true}, // no process runs the pipe, so only cancelling ends this one
+		"waits for a pipe":  {YAML: []byte(late), UntilEnd: true}, // no process runs the pipe, so only cancellation ends this submit
 	} {
 		t.Run(name, func(t *testing.T) {
 			for n := 1; ; n++ {

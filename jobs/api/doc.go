@@ -1,7 +1,7 @@
 // Package api is the gRPC API for jobs: submit, watch, pause, finish, delete.
 //
-// Every node serves it (Register, in grpc.go); a node whose trainer is not the leader forwards
-// calls to the leader. A Client (client.go) makes the calls. Nodes of the first release lack this
-// API, so the Client falls back to Trainer.Command for them. Messages mirror the Go types of the
-// answers, and their fields are named as in those types' JSON (plain.go).
+// Every node serves it (Register, in grpc.go); a node whose trainer is not the leader forwards calls to the leader. A
+// Client (client.go) makes the calls. Nodes of the first release lack this API, so the Client falls back to
+// Trainer.Command for them. The protobuf messages mirror the Go types of the responses, and their fields have the JSON
+// names of those types (plain.go).
 package api

@@ -23,46 +23,48 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// maxWord bounds the name and the reason that come with an order, in bytes.
-const maxWord = 1 << 14
+// maxTextBytes limits the length of the user name and of the reason in an order.
+const maxTextBytes = 1 << 14
 
-// Server says who answers.
+// Server holds the callbacks that the gRPC service needs from its node.
 type Server struct {
-	// Lead returns this process's trainer if it leads, and else a connection to the one that does.
+	// Lead returns this process's job service if its trainer leads, and otherwise a connection to the leader.
 	Lead func(ctx context.Context) (*jobs.Service, grpc.ClientConnInterface, error)
-	// Own returns this process's trainer, whether it leads or not; nil: there is none. It answers what the leader's release does not
-	// know, and stands in records and store. Nil: nobody does.
+	// Own returns this process's job service, whether or not its trainer leads, or nil if there is none. It handles
+	// calls that an older leader lacks and that need only the records and the store. Own itself may be nil.
 	Own func() *jobs.Service
-	// Done is told of every call that may have changed something: what was asked for, and what became of it.
+	// Done is called after every call that may have changed something, with the order and its outcome.
 	Done func(ctx context.Context, o Order, took time.Duration, err error)
 }
 
-// Order is what somebody wants changed.
+// Order describes a user's request to change something.
 type Order struct {
-	Verb    string // as jobs.VerbPause
-	Name    string // of the job, or of the model that is deleted
+	Verb    string // a verb of package jobs, such as jobs.VerbPause
+	Name    string // name of the job or model that the order applies to
 	By, Why string
 }
 
-// Register offers the API over gRPC. r is a server of internal/rpc, which gives errors their codes and decides who may call.
+// Register registers the API with r. r must be a server from internal/rpc, which maps errors to status codes and
+// authorizes callers.
 func Register(r grpc.ServiceRegistrar, s Server) {
 	trainerpb.RegisterJobsServer(r, &grpcService{Server: s})
 }
 
-// grpcService has trainers do what messages say.
+// grpcService implements trainerpb.JobsServer by passing each call to the leading trainer.
 type grpcService struct {
 	trainerpb.UnimplementedJobsServer
 	Server
 }
 
-// relayed marks a call that a node passes on, which is then answered here or not at all.
+// relayed is the metadata key that marks a forwarded call. Such a call is never forwarded a second time.
 const relayed = "tidemill-relayed"
 
 func isRelayed(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, relayed)) > 0
 }
 
-// leader returns who answers. A call that was passed on is not passed on again: the leader has just changed.
+// leader returns either the local service, if this trainer leads, or a client of the leader. If a forwarded call
+// reaches a non-leader, the leader has just changed, and the call fails instead of being forwarded again.
 func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Service, trainerpb.JobsClient, error) {
 	t, conn, err := s.Lead(ctx)
 	switch {
@@ -76,8 +78,9 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 	return metadata.AppendToOutgoingContext(ctx, relayed, "1"), nil, trainerpb.NewJobsClient(conn), nil
 }
 
-// ask has the leader's trainer answer: here by f, elsewhere by the same call. Where that cannot be reached the caller may ask again.
-func ask[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
+// query runs a read-only call on the leader: locally through here, or remotely through there. If the leader is
+// unreachable, it returns tidemill.ErrNotReady so that the caller can retry.
+func query[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
 	out, t, to, err := s.leader(ctx)
 	if err != nil {
 		return nil, err
@@ -86,27 +89,30 @@ func ask[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainer
 		return here(t)
 	}
 	a, err := there(to, out, m)
-	if missing(err) {
+	if unimplemented(err) {
 		return nil, errOlder
 	}
 	if errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil {
-		err = gone(err)
+		err = errLeaderUnreachable(err)
 	}
 	return a, err
 }
 
-// errOlder tells a client to ask as the first release did: the node that it asked knows the call, and the leader does not yet.
-var errOlder = status.Error(codes.Unimplemented, "the trainer that leads is of an older release, which has no such call")
+// errOlder makes a client fall back to Trainer.Command. It is returned if this node supports the call but the leader
+// does not yet.
+var errOlder = status.Error(codes.Unimplemented, "the leading trainer is of an older release, which has no such call")
 
-// gone is the error of a question that the leader did not answer: another one leads soon.
-func gone(err error) error {
-	return fmt.Errorf("the trainer that leads has not answered (%v): %w", err, tidemill.ErrNotReady)
+// errLeaderUnreachable returns the retryable error for a query that the leader did not answer. Another trainer will
+// lead soon.
+func errLeaderUnreachable(err error) error {
+	return fmt.Errorf("the leading trainer has not answered (%v): %w", err, tidemill.ErrNotReady)
 }
 
-// order is ask for what changes something: it is not repeated without being asked for again, and it is noted where it was given.
+// order is like query, for calls that change something. Its errors are not marked as retryable, and the node that first
+// received the call reports it to Server.Done.
 func order[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
-	if len(o.By) > maxWord || len(o.Why) > maxWord {
-		return nil, tidemill.Invalid("an order by a name of %d bytes, with a reason of %d", "use at most 16384 for each", len(o.By), len(o.Why))
+	if len(o.By) > maxTextBytes || len(o.Why) > maxTextBytes {
+		return nil, tidemill.Invalid("the user name has %d bytes, and the reason has %d", "use at most 16384 for each", len(o.By), len(o.Why))
 	}
 	began := time.Now()
 	defer func() {
@@ -121,14 +127,14 @@ func order[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there f
 	if t != nil {
 		return here(t)
 	}
-	if a, err = there(to, out, m); missing(err) {
+	if a, err = there(to, out, m); unimplemented(err) {
 		err = errOlder
 	}
 	return a, err
 }
 
-// answer returns what a trainer says as a message.
-func answer[A any, M interface {
+// toMessage converts the result of a service method to a protobuf message.
+func toMessage[A any, M interface {
 	*A
 	proto.Message
 }](v any, err error) (*A, error) {
@@ -139,11 +145,11 @@ func answer[A any, M interface {
 	return out, fill(M(out), v)
 }
 
-func named(name string) error { return snapshot.CheckName("job", name) }
+func checkJobName(name string) error { return snapshot.CheckName("job", name) }
 
 // Submit implements trainerpb.JobsServer.
 func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*trainerpb.Submitted, error) {
-	if err := upload.CheckJobFile(m.GetYaml()); err != nil { // before it is passed on to the leader
+	if err := upload.CheckJobFile(m.GetYaml()); err != nil { // check before forwarding the request to the leader
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbSubmit, By: m.GetBy()}, m, trainerpb.JobsClient.Submit, func(t *jobs.Service) (*trainerpb.Submitted, error) {
@@ -154,12 +160,13 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 		if err != nil {
 			return nil, err
 		}
-		return beside(&trainerpb.Submitted{Job: new(trainerpb.Job)}, st, st.Status)
+		return fillWithStatus(&trainerpb.Submitted{Job: new(trainerpb.Job)}, st, st.Status)
 	})
 }
 
-// beside fills an answer that has a job's status beside other things; all says both.
-func beside[M interface {
+// fillWithStatus fills a response that embeds a job's status. st goes into the job field, and the other fields come
+// from all.
+func fillWithStatus[M interface {
 	proto.Message
 	GetJob() *trainerpb.Job
 }](m M, all any, st jobs.Status) (M, error) {
@@ -172,15 +179,15 @@ func beside[M interface {
 // Import implements trainerpb.JobsServer.
 func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.Imported, error) {
 	return order(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
-		return answer[trainerpb.Imported](svc.Import(ctx, importOf(m)))
+		return toMessage[trainerpb.Imported](svc.Import(ctx, importOf(m)))
 	})
 }
 
 // PreviewImport implements trainerpb.JobsServer.
 func (s *grpcService) PreviewImport(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.ImportPreview, error) {
-	return ask(ctx, s, m, trainerpb.JobsClient.PreviewImport, func(svc *jobs.Service) (*trainerpb.ImportPreview, error) {
+	return query(ctx, s, m, trainerpb.JobsClient.PreviewImport, func(svc *jobs.Service) (*trainerpb.ImportPreview, error) {
 		p, err := svc.PreviewImport(ctx, importOf(m), m.GetRowsOf())
-		out, err := answer[trainerpb.ImportPreview](jobs.ImportPreview{Topic: p.Topic, Joins: p.Joins}, err)
+		out, err := toMessage[trainerpb.ImportPreview](jobs.ImportPreview{Topic: p.Topic, Joins: p.Joins}, err)
 		if err == nil {
 			out.Rows = p.Rows
 		}
@@ -199,7 +206,7 @@ func importOf(m *trainerpb.ImportRequest) *jobs.Import {
 
 // Needs implements trainerpb.JobsServer. It needs no leader.
 func (s *grpcService) Needs(_ context.Context, m *trainerpb.NeedsRequest) (*trainerpb.Needed, error) {
-	return answer[trainerpb.Needed](jobs.NeedsOf(m.GetYaml(), m.GetFile()))
+	return toMessage[trainerpb.Needed](jobs.NeedsOf(m.GetYaml(), m.GetFile()))
 }
 
 // Upload implements trainerpb.JobsServer.
@@ -220,7 +227,7 @@ func (s *grpcService) Upload(stream grpc.ClientStreamingServer[trainerpb.GraphPi
 		return p.GetData(), err
 	}
 	if t == nil {
-		return pass(ctx, to, first, next, stream)
+		return forwardUpload(ctx, to, first, next, stream)
 	}
 	if err := t.Uploads().Take(ctx, first.GetGraph(), first.GetFile(), first.GetSize(), next); err != nil {
 		return err
@@ -228,15 +235,15 @@ func (s *grpcService) Upload(stream grpc.ClientStreamingServer[trainerpb.GraphPi
 	return stream.SendAndClose(&trainerpb.Uploaded{Graph: first.GetGraph()})
 }
 
-// pass sends a graph file on to the leader.
-func pass(ctx context.Context, to trainerpb.JobsClient, first *trainerpb.GraphPiece, next func() ([]byte, error), back grpc.ClientStreamingServer[trainerpb.GraphPiece, trainerpb.Uploaded]) error {
+// forwardUpload forwards an uploaded file to the leader.
+func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerpb.GraphPiece, next func() ([]byte, error), back grpc.ClientStreamingServer[trainerpb.GraphPiece, trainerpb.Uploaded]) error {
 	up, err := to.Upload(ctx)
 	if err != nil {
 		return err
 	}
 	for m := first; ; {
 		if err := up.Send(m); err != nil {
-			break // CloseAndRecv says why
+			break // CloseAndRecv returns the reason
 		}
 		data, err := next()
 		if errors.Is(err, io.EOF) {
@@ -248,7 +255,7 @@ func pass(ctx context.Context, to trainerpb.JobsClient, first *trainerpb.GraphPi
 		m = &trainerpb.GraphPiece{Data: data}
 	}
 	done, err := up.CloseAndRecv()
-	if missing(err) {
+	if unimplemented(err) {
 		return errOlder
 	}
 	if err != nil {
@@ -259,13 +266,13 @@ func pass(ctx context.Context, to trainerpb.JobsClient, first *trainerpb.GraphPi
 
 // List implements trainerpb.JobsServer.
 func (s *grpcService) List(ctx context.Context, m *trainerpb.ListRequest) (*trainerpb.JobList, error) {
-	return ask(ctx, s, m, trainerpb.JobsClient.List, func(t *jobs.Service) (*trainerpb.JobList, error) {
+	return query(ctx, s, m, trainerpb.JobsClient.List, func(t *jobs.Service) (*trainerpb.JobList, error) {
 		all, err := t.Statuses(ctx)
-		return answer[trainerpb.JobList](list{Jobs: all}, err)
+		return toMessage[trainerpb.JobList](list{Jobs: all}, err)
 	})
 }
 
-// list is what answers with several things have.
+// list is the Go counterpart of the response messages that contain a list.
 type list struct {
 	Jobs       []jobs.Status        `json:"jobs,omitempty"`
 	Events     []jobrecord.Event    `json:"events,omitempty"`
@@ -275,17 +282,17 @@ type list struct {
 
 // Get implements trainerpb.JobsServer.
 func (s *grpcService) Get(ctx context.Context, m *trainerpb.JobRequest) (*trainerpb.Job, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return ask(ctx, s, m, trainerpb.JobsClient.Get, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return answer[trainerpb.Job](t.Status(ctx, m.GetJob()))
+	return query(ctx, s, m, trainerpb.JobsClient.Get, func(t *jobs.Service) (*trainerpb.Job, error) {
+		return toMessage[trainerpb.Job](t.Status(ctx, m.GetJob()))
 	})
 }
 
 // Watch implements trainerpb.JobsServer.
 func (s *grpcService) Watch(m *trainerpb.JobRequest, stream grpc.ServerStreamingServer[trainerpb.Job]) error {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return err
 	}
 	ctx, t, to, err := s.leader(stream.Context())
@@ -309,20 +316,20 @@ func (s *grpcService) Watch(m *trainerpb.JobRequest, stream grpc.ServerStreaming
 		}
 	}
 	switch {
-	case missing(err):
+	case unimplemented(err):
 		err = errOlder
 	case (errors.Is(err, io.EOF) || errors.Is(err, tidemill.ErrUnavailable)) && ctx.Err() == nil:
-		err = gone(err)
+		err = errLeaderUnreachable(err)
 	}
 	return err
 }
 
 // Spec implements trainerpb.JobsServer.
 func (s *grpcService) Spec(ctx context.Context, m *trainerpb.JobRequest) (*trainerpb.JobSpec, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return ask(ctx, s, m, trainerpb.JobsClient.Spec, func(t *jobs.Service) (*trainerpb.JobSpec, error) {
+	return query(ctx, s, m, trainerpb.JobsClient.Spec, func(t *jobs.Service) (*trainerpb.JobSpec, error) {
 		yaml, err := t.Spec(ctx, m.GetJob())
 		return &trainerpb.JobSpec{Yaml: yaml}, err
 	})
@@ -330,14 +337,14 @@ func (s *grpcService) Spec(ctx context.Context, m *trainerpb.JobRequest) (*train
 
 // Events implements trainerpb.JobsServer.
 func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*trainerpb.EventList, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	events := func(t *jobs.Service) (*trainerpb.EventList, error) {
 		all, err := t.Events(ctx, m.GetJob())
-		return answer[trainerpb.EventList](list{Events: all}, err)
+		return toMessage[trainerpb.EventList](list{Events: all}, err)
 	}
-	a, err := ask(ctx, s, m, trainerpb.JobsClient.Events, events)
+	a, err := query(ctx, s, m, trainerpb.JobsClient.Events, events)
 	if errors.Is(err, errOlder) && s.Own != nil {
 		if t := s.Own(); t != nil {
 			return events(t)
@@ -348,27 +355,27 @@ func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*tra
 
 // Pause implements trainerpb.JobsServer.
 func (s *grpcService) Pause(ctx context.Context, m *trainerpb.Order) (*trainerpb.Job, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return answer[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
+		return toMessage[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
 	})
 }
 
 // Resume implements trainerpb.JobsServer.
 func (s *grpcService) Resume(ctx context.Context, m *trainerpb.ResumeOrder) (*trainerpb.Job, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return answer[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
+		return toMessage[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
 	})
 }
 
 // Stop implements trainerpb.JobsServer.
 func (s *grpcService) Stop(ctx context.Context, m *trainerpb.StopOrder) (*trainerpb.Job, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	verb := jobs.VerbFinish
@@ -376,23 +383,23 @@ func (s *grpcService) Stop(ctx context.Context, m *trainerpb.StopOrder) (*traine
 		verb = jobs.VerbCancel
 	}
 	return order(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return answer[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
+		return toMessage[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
 	})
 }
 
 // Delete implements trainerpb.JobsServer.
 func (s *grpcService) Delete(ctx context.Context, m *trainerpb.DeleteOrder) (*trainerpb.Deletion, error) {
-	if err := named(m.GetName()); err != nil {
+	if err := checkJobName(m.GetName()); err != nil {
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
-		return answer[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
+		return toMessage[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
 	})
 }
 
 // Replay implements trainerpb.JobsServer.
 func (s *grpcService) Replay(ctx context.Context, m *trainerpb.ReplayOrder) (*trainerpb.Replayed, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbReplayDead, Name: m.GetJob(), By: m.GetBy(), Why: m.GetReason()}, m, trainerpb.JobsClient.Replay, func(t *jobs.Service) (*trainerpb.Replayed, error) {
@@ -404,13 +411,13 @@ func (s *grpcService) Replay(ctx context.Context, m *trainerpb.ReplayOrder) (*tr
 		if err != nil {
 			return nil, err
 		}
-		return beside(&trainerpb.Replayed{Job: new(trainerpb.Job)}, st, st.Status)
+		return fillWithStatus(&trainerpb.Replayed{Job: new(trainerpb.Job)}, st, st.Status)
 	})
 }
 
 // Savepoint implements trainerpb.JobsServer.
 func (s *grpcService) Savepoint(ctx context.Context, m *trainerpb.SavepointOrder) (*trainerpb.Savepointed, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.Savepoint, func(t *jobs.Service) (*trainerpb.Savepointed, error) {
@@ -418,35 +425,35 @@ func (s *grpcService) Savepoint(ctx context.Context, m *trainerpb.SavepointOrder
 		if err != nil {
 			return nil, err
 		}
-		return beside(&trainerpb.Savepointed{Job: new(trainerpb.Job)}, st, st.Status)
+		return fillWithStatus(&trainerpb.Savepointed{Job: new(trainerpb.Job)}, st, st.Status)
 	})
 }
 
 // Savepoints implements trainerpb.JobsServer.
 func (s *grpcService) Savepoints(ctx context.Context, m *trainerpb.JobRequest) (*trainerpb.SavepointList, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
-	return ask(ctx, s, m, trainerpb.JobsClient.Savepoints, func(t *jobs.Service) (*trainerpb.SavepointList, error) {
+	return query(ctx, s, m, trainerpb.JobsClient.Savepoints, func(t *jobs.Service) (*trainerpb.SavepointList, error) {
 		all, err := t.Savepoints(ctx, m.GetJob())
-		return answer[trainerpb.SavepointList](list{Savepoints: all}, err)
+		return toMessage[trainerpb.SavepointList](list{Savepoints: all}, err)
 	})
 }
 
 // DeleteSavepoint implements trainerpb.JobsServer.
 func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.SavepointOrder) (*trainerpb.SavepointRecord, error) {
-	if err := named(m.GetJob()); err != nil {
+	if err := checkJobName(m.GetJob()); err != nil {
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
-		return answer[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
+		return toMessage[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
 	})
 }
 
 // Members implements trainerpb.JobsServer.
 func (s *grpcService) Members(ctx context.Context, m *trainerpb.MembersRequest) (*trainerpb.MemberList, error) {
-	return ask(ctx, s, m, trainerpb.JobsClient.Members, func(t *jobs.Service) (*trainerpb.MemberList, error) {
+	return query(ctx, s, m, trainerpb.JobsClient.Members, func(t *jobs.Service) (*trainerpb.MemberList, error) {
 		all, err := t.Members(ctx)
-		return answer[trainerpb.MemberList](list{Members: all}, err)
+		return toMessage[trainerpb.MemberList](list{Members: all}, err)
 	})
 }

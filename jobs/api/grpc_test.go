@@ -33,7 +33,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// serve offers what register registers until the test ends.
+// serve runs a gRPC server with the services that register adds, until the test ends.
 func serve(t testing.TB, register func(grpc.ServiceRegistrar)) grpc.ClientConnInterface {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
@@ -54,7 +54,7 @@ func serve(t testing.TB, register func(grpc.ServiceRegistrar)) grpc.ClientConnIn
 	return conn
 }
 
-// records is a trainer with the record of a finished job, and nothing else.
+// records returns a job service whose only data is the record of one finished job.
 func records(t testing.TB) (*jobs.Service, jobs.Config) {
 	b := memblob.OpenBucket(nil)
 	t.Cleanup(func() { b.Close() })
@@ -74,8 +74,8 @@ func records(t testing.TB) (*jobs.Service, jobs.Config) {
 	return jobs.New(cfg), cfg
 }
 
-// The same questions and orders have the same answers from the leader, through a node that does not lead, and of a node of the first
-// release, which only knows commands.
+// Queries and commands give the same results when sent to the leader, through a node that does not lead, or to a node
+// of the first release, which supports only Trainer.Command.
 func TestClientOfAnyNode(t *testing.T) {
 	graph, err := os.ReadFile("../../internal/graphfile/testdata/ratings.graph")
 	must(t, err)
@@ -102,7 +102,7 @@ func TestClientOfAnyNode(t *testing.T) {
 			})
 			if leader := conn; strings.HasPrefix(where, "relay") {
 				conn = serve(t, func(r grpc.ServiceRegistrar) {
-					link.Register(r, nil, tr) // a node passes commands on as well
+					link.Register(r, nil, tr) // a node also forwards Trainer.Command
 					Register(r, Server{Lead: func(context.Context) (*jobs.Service, grpc.ClientConnInterface, error) { return nil, leader, nil }, Own: func() *jobs.Service { return tr }, Done: note("relay")})
 				})
 			}
@@ -150,7 +150,7 @@ func TestClientOfAnyNode(t *testing.T) {
 	}
 }
 
-// A call that was passed on to a trainer that has just stopped leading is not passed on for ever.
+// A call that was forwarded to a trainer that has just stopped leading is not forwarded again.
 func TestNobodyPassesOnTwice(t *testing.T) {
 	var conn grpc.ClientConnInterface
 	asked := 0

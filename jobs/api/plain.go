@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// fill sets the fields of m to what v has under the same names in JSON, but for those named in without. What m has no field for is
-// left out: a test finds that.
+// fill sets each field of m to the JSON field of v with the same name, except for the fields named in without. JSON
+// fields that m lacks are dropped; a test checks that there are none.
 func fill(m proto.Message, v any, without ...string) error {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -34,7 +34,7 @@ func fill(m proto.Message, v any, without ...string) error {
 func fillFrom(m protoreflect.Message, o any) error {
 	fields, ok := o.(map[string]any)
 	if !ok {
-		return fmt.Errorf("%v as a %s: %w", o, m.Descriptor().Name(), tidemill.ErrCorrupt)
+		return fmt.Errorf("cannot convert %v to a %s: %w", o, m.Descriptor().Name(), tidemill.ErrCorrupt)
 	}
 	for name, v := range fields {
 		f := m.Descriptor().Fields().ByName(protoreflect.Name(name))
@@ -78,7 +78,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 			to.Append(value)
 		}
 	case f.IsMap() || f.IsList():
-		return fmt.Errorf("%v as several values: %w", v, tidemill.ErrCorrupt)
+		return fmt.Errorf("cannot convert %v to a list or map: %w", v, tidemill.ErrCorrupt)
 	case f.Message() != nil:
 		return fillFrom(m.Mutable(f).Message(), v)
 	default:
@@ -91,7 +91,7 @@ func fillField(m protoreflect.Message, f protoreflect.FieldDescriptor, v any) er
 	return nil
 }
 
-// scalar returns a value of JSON as a field has it. A number may stand in a text: 0 is then none.
+// scalar converts a JSON value to the type of field f. A number may be stored in a string field, where 0 becomes "".
 func scalar(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, error) {
 	number, isNumber := v.(json.Number)
 	switch f.Kind() {
@@ -122,10 +122,11 @@ func scalar(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, error) {
 		x, err := number.Float64()
 		return protoreflect.ValueOfFloat64(x), err
 	}
-	return protoreflect.Value{}, fmt.Errorf("%v in a field of kind %v: %w", v, f.Kind(), tidemill.ErrCorrupt)
+	return protoreflect.Value{}, fmt.Errorf("cannot store %v in a field of kind %v: %w", v, f.Kind(), tidemill.ErrCorrupt)
 }
 
-// read sets v to what m says, but for the fields named in without. v is new: what m leaves out stays as it is.
+// read copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
+// that m omits are left unchanged.
 func read(m proto.Message, v any, without ...string) error {
 	o := plain(m.ProtoReflect())
 	for _, name := range without {
@@ -136,12 +137,12 @@ func read(m proto.Message, v any, without ...string) error {
 		err = json.Unmarshal(data, v)
 	}
 	if err != nil {
-		return fmt.Errorf("the answer cannot be read; the node may be of another version: %w: %w", tidemill.ErrCorrupt, err)
+		return fmt.Errorf("the response cannot be read; the node may run another release: %w: %w", tidemill.ErrCorrupt, err)
 	}
 	return nil
 }
 
-// plain returns a message as JSON has it, without fields that are zero.
+// plain converts a message to its JSON representation, omitting zero fields.
 func plain(m protoreflect.Message) map[string]any {
 	o := map[string]any{}
 	one := func(f protoreflect.FieldDescriptor, v protoreflect.Value) any {

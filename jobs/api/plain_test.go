@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// some fills v with values that are not zero.
-func some(v reflect.Value) {
+// fillNonZero fills v with non-zero values.
+func fillNonZero(v reflect.Value) {
 	switch x := v.Addr().Interface().(type) {
 	case *time.Time:
 		*x = time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
@@ -41,35 +41,35 @@ func some(v reflect.Value) {
 		v.SetFloat(0.1)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
-		some(v.Index(0))
-		some(v.Index(1))
+		fillNonZero(v.Index(0))
+		fillNonZero(v.Index(1))
 	case reflect.Array:
 		for i := range v.Len() {
-			some(v.Index(i))
+			fillNonZero(v.Index(i))
 		}
 	case reflect.Map:
 		x := reflect.New(v.Type().Elem()).Elem()
-		some(x)
+		fillNonZero(x)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(reflect.ValueOf("key"), x)
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		some(v.Elem())
+		fillNonZero(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() && f.Tag.Get("json") != "-" {
-				some(v.Field(i))
+				fillNonZero(v.Field(i))
 			}
 		}
 	}
 }
 
-// lacks returns the names in o that m has no field for.
-func lacks(m protoreflect.MessageDescriptor, o any) (names []string) {
+// missingFields returns the JSON field names in o for which m has no field.
+func missingFields(m protoreflect.MessageDescriptor, o any) (names []string) {
 	switch o := o.(type) {
 	case []any:
 		for _, x := range o {
-			names = append(names, lacks(m, x)...)
+			names = append(names, missingFields(m, x)...)
 		}
 	case map[string]any:
 		for name, v := range o {
@@ -77,15 +77,15 @@ func lacks(m protoreflect.MessageDescriptor, o any) (names []string) {
 			if f == nil {
 				names = append(names, string(m.Name())+"."+name)
 			} else if f.Message() != nil && !f.IsMap() {
-				names = append(names, lacks(f.Message(), v)...)
+				names = append(names, missingFields(f.Message(), v)...)
 			}
 		}
 	}
 	return names
 }
 
-// Messages have a field for all that answers say, and nothing is another thing on the other side. Who adds something to an answer
-// adds it to trainer.proto.
+// Every field of the Go response types has a protobuf field, and its value survives a round trip. A field that is added
+// to a response must also be added to trainer.proto.
 func TestMessagesSayAll(t *testing.T) {
 	for _, c := range []struct {
 		v any
@@ -113,7 +113,7 @@ func TestMessagesSayAll(t *testing.T) {
 		}{}, &trainerpb.Replayed{}},
 	} {
 		v := reflect.ValueOf(c.v).Elem()
-		some(v)
+		fillNonZero(v)
 		data, err := json.Marshal(c.v)
 		if err != nil {
 			t.Fatal(err)
@@ -122,7 +122,7 @@ func TestMessagesSayAll(t *testing.T) {
 		if err := json.Unmarshal(data, &o); err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range lacks(c.m.ProtoReflect().Descriptor(), o) {
+		for _, name := range missingFields(c.m.ProtoReflect().Descriptor(), o) {
 			t.Errorf("%s has no field in trainer.proto", name)
 		}
 		if err := fill(c.m, c.v); err != nil {
@@ -147,7 +147,7 @@ func TestMessagesSayAll(t *testing.T) {
 	}
 }
 
-// A new job has said nothing yet, which comes back as nothing.
+// The empty status of a new job is still empty after a round trip.
 func TestEmptyAnswers(t *testing.T) {
 	var st jobs.Status
 	m := new(trainerpb.Job)

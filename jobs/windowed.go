@@ -19,12 +19,13 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// dealtRows is how many rows are looked at to see how a topic is dealt.
-const dealtRows = 1 << 16
+// partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
+const partitionSampleRows = 1 << 16
 
-// remembers refuses a topic whose partitions are dealt otherwise than columns that remember need it, or whose texts are too long for them. It has a job that begins inside
-// the log read one window back first: those rows are remembered and not trained. It returns what there is to say.
-func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
+// prepareWindows checks that the topic suits the job's windowed aggregates: the rows of each key must be in one
+// partition, and texts must not be too long. If the job starts in the middle of the log, prepareWindows moves its start
+// offsets back by one window. The extra rows fill the aggregates but are not trained on. It returns notes for the user.
+func prepareWindows(ctx context.Context, stream source.Stream, doc *spec.Document, topic source.Topic, info source.Info, carried bool) ([]string, error) {
 	s := doc.Spec
 	if !windowed.Needed(s) {
 		return nil, nil
@@ -37,7 +38,7 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 		seen := plan.Spread(info.Name)
 		seen.Grown = len(info.Former) > 0
 		var bad error
-		if err := source.Sample(ctx, topic, info, dealtRows, func(p int, rows arrow.RecordBatch) {
+		if err := source.Sample(ctx, topic, info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 			if bad == nil && spread {
 				bad = seen.See(p, rows)
 			}
@@ -48,15 +49,15 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 			return nil, err
 		}
 		if bad != nil {
-			return nil, at(doc, "columns", bad)
+			return nil, withPlace(doc, "columns", bad)
 		}
 	}
 	if s.Stream.Follow != "" {
-		if err := follows(ctx, stream, doc, plan); err != nil {
+		if err := checkFollowedTopic(ctx, stream, doc, plan); err != nil {
 			return nil, err
 		}
 	}
-	if carried { // so is what was remembered
+	if carried { // the warm start also carries over the windowed aggregates
 		return nil, nil
 	}
 	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
@@ -72,14 +73,15 @@ func remembers(ctx context.Context, stream source.Stream, doc *spec.Document, to
 		s.Train.Begun = begin
 	}
 	if cut {
-		return []string{lostFirst(plan)}, nil
+		return []string{incompleteWindowsNote(plan)}, nil
 	}
 	return nil, nil
 }
 
-// follows refuses a topic that does not have what the job's columns remember.
-func follows(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
-	_, plan, err := plan.Split() // labels come from the job's own topic
+// checkFollowedTopic returns an error if the stream.follow topic lacks a column that the job's windowed aggregates
+// read.
+func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Document, plan *windowed.Plan) error {
+	_, plan, err := plan.Split() // aggregates over labels read the job's own topic, so they are excluded
 	if plan == nil {
 		return err
 	}
@@ -103,14 +105,15 @@ func follows(ctx context.Context, stream source.Stream, doc *spec.Document, plan
 	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
 		at := info.Schema.FieldIndices(f.Name)
 		if len(at) == 0 || !arrow.TypeEqual(info.Schema.Field(at[0]).Type, f.Type) {
-			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, of which columns remember", events.Follow, f.Name, f.Type)
+			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", events.Follow, f.Name, f.Type)
 		}
 	}
 	return nil
 }
 
-// recollect reads the rows before a's cut for the columns whose pages the snapshot lacks that the job goes on from.
-func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic source.Topic, info source.Info, p *warmstart.Plan) ([]string, error) {
+// backfillWindows computes the windowed aggregates that the warm start's snapshot lacks, by reading the rows before a's
+// cut.
+func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment, topic source.Topic, info source.Info, p *warmstart.Plan) ([]string, error) {
 	memory := p.Backfill()
 	if memory == nil {
 		return nil, nil
@@ -119,9 +122,9 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 	if err != nil {
 		return nil, err
 	}
-	most := mostPages
+	most := maxPages
 	if n := a.Spec.Train.MaxRows; n > 0 {
-		most = int(min(n, mostPages))
+		most = int(min(n, maxPages))
 	}
 	var notes []string
 	merges, back := order.FirstLanes(a) != nil, order.OfTopic(a, a.Cut)
@@ -135,13 +138,13 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 			return nil, err
 		}
 		if from > 0 && from == info.First[o.Partition] {
-			notes = []string{lostFirst(memory)}
+			notes = []string{incompleteWindowsNote(memory)}
 		}
 		if back[o.Partition] = from; merges {
 			continue
 		}
 		pages := memory.Pages(most)
-		if err := note(ctx, topic, o.Partition, from, to, features, memory, pages); err != nil {
+		if err := addToWindows(ctx, topic, o.Partition, from, to, features, memory, pages); err != nil {
 			return nil, err
 		}
 		p.AddPages(k, pages)
@@ -156,11 +159,11 @@ func (svc *Service) recollect(ctx context.Context, a *tidemill.Assignment, topic
 	return notes, err
 }
 
-// mostPages is how many pages of a length are kept of a partition where the job has no bound.
-const mostPages = 1 << 26
+// maxPages limits the pages kept per partition and window length if the job sets no train.max_rows.
+const maxPages = 1 << 26
 
-// note remembers the rows of a partition in [from, to).
-func note(ctx context.Context, topic source.Topic, partition int, from, to int64, features *feature.Plan, memory *windowed.Plan, pages *windowed.Pages) error {
+// addToWindows adds a partition's rows in [from, to) to the windowed aggregates in pages.
+func addToWindows(ctx context.Context, topic source.Topic, partition int, from, to int64, features *feature.Plan, memory *windowed.Plan, pages *windowed.Pages) error {
 	if from >= to {
 		return nil
 	}
@@ -174,7 +177,7 @@ func note(ctx context.Context, topic source.Topic, partition int, from, to int64
 		if err != nil {
 			return err
 		}
-		if b.Range.Next > to { // it may pass offsets that have no row
+		if b.Range.Next > to { // the reader may skip offsets that have no row, and so overshoot
 			part := b.Slice(tidemill.Range{First: b.Range.First, Next: to})
 			b.Rows.Release()
 			b = part
@@ -186,12 +189,12 @@ func note(ctx context.Context, topic source.Topic, partition int, from, to int64
 	return nil
 }
 
-func lostFirst(plan *windowed.Plan) string {
-	return fmt.Sprintf("the topic no longer holds its first rows: columns that remember are whole %s after the first that it has", plan.Reach())
+func incompleteWindowsNote(plan *windowed.Plan) string {
+	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())
 }
 
-// at gives an input error the place of a part of the spec.
-func at(doc *spec.Document, path string, err error) error {
+// withPlace sets the location of an input error that has none to the spec key at path.
+func withPlace(doc *spec.Document, path string, err error) error {
 	var in *tidemill.InputError
 	if errors.As(err, &in) && in.Place == (tidemill.Place{}) {
 		e := *in
