@@ -1,23 +1,22 @@
-// Package pipe runs jobs without a model: each reads a topic, applies a SELECT, and appends the
-// result to another topic.
+// Package pipe runs jobs without a model: each reads a topic, applies a SELECT, and appends the result to another
+// topic.
 //
-// Invariant: each row reaches the target exactly once, and rows with the same source and target
-// partition keep their order. This holds through any crash and however many processes run a pipe at
-// once; it does not depend on a lease. The key of each append records how far the source was read
-// and which key it follows, so the target topic itself is the checkpoint. Package core has the
-// protocol.
+// Invariant: each row reaches the target exactly once, and rows with the same source and target partition keep their
+// order. This holds through any crash and however many processes run a pipe at once; it does not depend on a lease. The
+// key of each append records how far the source was read and which key it follows, so the target topic itself is the
+// checkpoint. Package core has the protocol.
 //
 // A lease per pipe only avoids duplicate work. Its holder runs one lane per source partition:
 //
-//	pipes.go   the pipes that run in this process, and commands to them
-//	submit.go  checks a statement against its topics and creates a Record
-//	record.go  the cluster's record of a pipe
-//	run.go     runs one pipe
-//	lane.go    one partition: read, transform, append
-//	query.go   the transformation of rows
-//	past.go    windowed aggregates as of the lane's position in the log
-//	score.go   predictions by the serving version
-//	repeats.go drops rows whose id has come before
-//	labels.go  delayed labels from another topic
-//	stay.go    the disk space used while waiting for labels
+//	pipes.go    the pipes that run in this process, and commands to them
+//	submit.go   checks a statement against its topics and creates a Record
+//	record.go   the cluster's record of a pipe
+//	run.go      runs one pipe
+//	lane.go     one partition: read, transform, append
+//	query.go    the transformation of rows
+//	windowed.go windowed aggregates as of the lane's position in the log
+//	score.go    predictions by the serving version
+//	repeats.go  drops rows whose id has come before
+//	labels.go   delayed labels from another topic
+//	waiting.go  the disk space used while waiting for labels
 package pipe

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// march is a time in the past at which tiles begin.
+// march is a past time that is aligned to a tile boundary.
 var march = time.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC).UnixMilli()
 
 const inWindow = "l.id = e.id AND l.ts BETWEEN e.ts AND e.ts + INTERVAL '30' MINUTE"
@@ -54,16 +54,17 @@ func TestConditionsAndValuesOfLabels(t *testing.T) {
 		"INSERT INTO a WITH (dedup.column = 'id', time.column = 'tss') SELECT * FROM events":                             "tss",
 		"INSERT INTO a WITH (dedup.within = '1h') SELECT * FROM events":                                                  "add dedup.column",
 	} {
-		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "a.sql"}, nobody); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := New(w.cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "a.sql"}, nameIsFree); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", statement, err, want)
 		}
 	}
 }
 
-// A pipe with an end counts the rows that it leaves out. It stops before those at the end, and labels them when it is submitted again.
+// A pipe with an end counts the rows that it leaves out. It stops before the unlabelled rows at the end, and labels
+// them when it is submitted again.
 func TestRowsThatAreLeftOutAreCounted(t *testing.T) {
 	w := newWorld(t)
-	add := func(from, to int64) { // minutes; the labels of minutes 200 to 399 are lost
+	add := func(from, to int64) { // from and to are minutes; the labels of minutes 200 to 399 are lost
 		for i := from; i < to; i++ {
 			if w.put("events", 1, 0, stamped{i, march + i*minute, 0}); i < 200 || i >= 400 {
 				w.put("labels", 1, 0, stamped{i, march + i*minute, 0})
@@ -84,7 +85,7 @@ func TestRowsThatAreLeftOutAreCounted(t *testing.T) {
 	}
 }
 
-// A new process reads labels again whose rows were written. It does not count them as labels without a row.
+// A restarted process rereads labels whose rows were already written. It must not count them as labels without a row.
 func TestRestartCountsNoOddLabels(t *testing.T) {
 	w := newWorld(t)
 	add := func(from, to int64) {
@@ -106,7 +107,7 @@ func TestRestartCountsNoOddLabels(t *testing.T) {
 	for range 6 {
 		x.run()
 	}
-	if odd := x.later.odd(); !maps.Equal(odd, map[string]int64{"lone": 1}) {
+	if odd := x.later.unusedLabels(); !maps.Equal(odd, map[string]int64{"lone": 1}) {
 		t.Errorf("odd labels %v, want only the one without a row", odd)
 	}
 }
@@ -158,11 +159,11 @@ func TestRepeatsAndWrongTimesInWindows(t *testing.T) {
 	var ids, counts []string
 	for i := range int64(6000) {
 		rows = append(rows, stamped{i, march + i*minute, 0})
-		ids, counts = append(ids, fmt.Sprint(i)), append(counts, fmt.Sprint(min(i+1, 61+i%5))) // tiles have 5 minutes
+		ids, counts = append(ids, fmt.Sprint(i)), append(counts, fmt.Sprint(min(i+1, 61+i%5))) // tiles are 5 minutes long
 		switch r.IntN(30) {
 		case 0:
 			rows = append(rows, stamped{max(0, i-r.Int64N(30)), march + i*minute, 0})
-		case 1: // without an id, so it is no repeat; it is alone in its window
+		case 1: // a row without an id is never a repeat; its wrong time leaves it alone in its window
 			rows = append(rows, stamped{-1, march + (1-2*r.Int64N(2))*(365+i)*day, 0})
 			ids, counts = append(ids, "(null)"), append(counts, "1")
 		}

@@ -18,41 +18,42 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A settler reads the label topic into a join.Join, which all lanes of a pipe share. Rows wait in the log until their labels are final.
-type settler struct {
+// A labelJoiner reads the label topic into a join.Join, which all lanes of a pipe share. Rows wait in the log until
+// their labels are final.
+type labelJoiner struct {
 	l       *Labels
 	query   join.Query
-	name    string // of the pipe
+	name    string // name of the pipe
 	log     *slog.Logger
 	slack   int64
-	from    source.Topic // has the rows
-	topic   source.Topic // has the labels
-	offsets []int64      // where the pipe began in from
+	from    source.Topic // source topic, which holds the rows
+	topic   source.Topic // topic that holds the labels
+	offsets []int64      // the pipe's start offsets in the source topic
 	bounded bool
 
-	// These fields belong to the goroutine of run.
+	// These fields belong to the goroutine that calls run.
 	next   tidemill.Cut // the offsets of the next labels to read
-	begun  map[int]bool // partitions of from whose first rows the join knows
+	begun  map[int]bool // source partitions whose first rows' times were passed to the join
 	reader *join.Reader
-	schema *arrow.Schema // that reader was made for
+	schema *arrow.Schema // label schema for which reader was built
 
 	mu      sync.Mutex
 	join    *join.Join
-	seen    tidemill.Cut  // the end of from before the labels were last read; later rows wait for the next look
-	blocked map[int]bool  // partitions whose lane waits
-	changed chan struct{} // closed and replaced after each look
+	seen    tidemill.Cut  // end of the source topic just before the labels were last read; later rows wait for the next poll
+	blocked map[int]bool  // partitions whose lane is waiting for labels
+	changed chan struct{} // closed and replaced after each poll
 }
 
 const (
 	settleEvery = time.Second
-	// historyRows is how many earlier labels a new process reads to learn the rate of the label topic. The topic has to retain
-	// only retainedRows of them in each partition.
+	// historyRows is the number of earlier labels that a new process reads to estimate the rate of the label topic. The
+	// topic has to retain only retainedRows of them in each partition.
 	historyRows, retainedRows = 1 << 18, 256
 )
 
-func newSettler(rec *Record, from, topic source.Topic, log *slog.Logger) *settler {
+func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *labelJoiner {
 	l := rec.Reads.Labels
-	s := &settler{
+	s := &labelJoiner{
 		l: l, query: l.query(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
 		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, begun: map[int]bool{}, blocked: map[int]bool{}, changed: make(chan struct{}),
 	}
@@ -63,7 +64,7 @@ func newSettler(rec *Record, from, topic source.Topic, log *slog.Logger) *settle
 	return s
 }
 
-// keysAndTimes returns a column of keys, and the values of a column of times.
+// keysAndTimes returns the named key column of rows, and the values of the named time column.
 func keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int64, error) {
 	var columns [2]arrow.Array
 	for i, name := range []string{key, time} {
@@ -76,7 +77,7 @@ func keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int6
 	return columns[0], feature.ColumnTimes(nil, columns[1]), nil
 }
 
-// scan calls f with the rows of a partition from one offset to another.
+// scan calls f with the batches of partition p in the offset range [from, end).
 func scan(ctx context.Context, topic source.Topic, p int, from, end int64, f func(tidemill.Batch) error) error {
 	if from >= end {
 		return nil
@@ -91,7 +92,7 @@ func scan(ctx context.Context, topic source.Topic, p int, from, end int64, f fun
 		if err != nil {
 			return err
 		}
-		if b.Range.Next > end { // where offsets have gaps
+		if b.Range.Next > end { // the reader can overshoot where offsets have gaps
 			part := b.Slice(tidemill.Range{First: b.Range.First, Next: end})
 			b.Rows.Release()
 			b = part
@@ -105,8 +106,8 @@ func scan(ctx context.Context, topic source.Topic, p int, from, end int64, f fun
 	return nil
 }
 
-// times returns the times of the rows of a partition from one offset to another.
-func (s *settler) times(ctx context.Context, p int, from, end int64) (all []int64, err error) {
+// times returns the event times of the source rows of partition p in [from, end).
+func (s *labelJoiner) times(ctx context.Context, p int, from, end int64) (all []int64, err error) {
 	err = scan(ctx, s.from, p, from, end, func(b tidemill.Batch) error {
 		_, times, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
 		all = append(all, times...)
@@ -115,9 +116,10 @@ func (s *settler) times(ctx context.Context, p int, from, end int64) (all []int6
 	return all, err
 }
 
-// begin returns the offsets of the labels that the rows from cut on may have, less so many earlier labels in each partition.
-func (s *settler) begin(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
-	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows to come may be late
+// labelStart returns the label offsets from which to read so that the rows from cut on find all their labels. It then
+// moves each offset back by the number of labels that earlier returns.
+func (s *labelJoiner) labelStart(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
+	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows that have not arrived yet may have times in the past
 	info, err := s.from.Info(ctx)
 	if err != nil {
 		return nil, err
@@ -140,7 +142,7 @@ func (s *settler) begin(ctx context.Context, cut tidemill.Cut, earlier func(part
 	if err != nil {
 		return nil, err
 	}
-	// A label was appended after its time, unless its producer's clock is ahead.
+	// A label is appended after its event time, unless its producer's clock is ahead.
 	at := time.UnixMilli(max(0, oldest-2*s.slack-time.Hour.Milliseconds()))
 	from := make(tidemill.Cut, labels.Partitions)
 	for p := range from {
@@ -152,17 +154,17 @@ func (s *settler) begin(ctx context.Context, cut tidemill.Cut, earlier func(part
 	return from.Max(labels.First), nil
 }
 
-// run reads the labels until ctx ends or something fails. A pipe with an end reads them once.
-func (s *settler) run(ctx context.Context, cut tidemill.Cut) error {
+// run polls the label topic until ctx ends or a permanent error occurs. A pipe with an end reads the labels only once.
+func (s *labelJoiner) run(ctx context.Context, cut tidemill.Cut) error {
 	tick := time.NewTicker(settleEvery)
 	defer tick.Stop()
 	for {
-		err := s.look(ctx, cut)
+		err := s.poll(ctx, cut)
 		switch {
 		case err == nil && s.bounded:
 			tick.Stop()
 		case err == nil || ctx.Err() != nil:
-		case lost(err) != "":
+		case stateAfterError(err) != "":
 			return fmt.Errorf("the labels in topic %s: %w", s.l.Topic, err)
 		default:
 			s.log.Warn("the labels cannot be read", "topic", s.l.Topic, "err", err)
@@ -175,11 +177,11 @@ func (s *settler) run(ctx context.Context, cut tidemill.Cut) error {
 	}
 }
 
-// look reads the event time and then the labels to their end. In this order, it sees every label that was appended before the rows.
-// cut is where this process began.
-func (s *settler) look(ctx context.Context, cut tidemill.Cut) (err error) {
+// poll reads the source's event time first, and then the labels to their end. This order guarantees that it sees every
+// label that was appended before those rows. cut is the position at which this process started.
+func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
 	if s.next == nil {
-		if s.next, err = s.begin(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
+		if s.next, err = s.labelStart(ctx, cut, func(partitions int) int64 { return max(retainedRows, int64(historyRows/partitions)) }); err != nil {
 			return err
 		}
 	}
@@ -215,11 +217,11 @@ func (s *settler) look(ctx context.Context, cut tidemill.Cut) (err error) {
 	return nil
 }
 
-// readEnds gives the join the times of the first and the last rows of a partition.
-func (s *settler) readEnds(ctx context.Context, p int, first, end int64) error {
+// readEnds passes the times of a partition's first and last rows to the join.
+func (s *labelJoiner) readEnds(ctx context.Context, p int, first, end int64) error {
 	n := int64(join.ClockRows)
 	if s.bounded {
-		n = chunkRows // the newest row need not be among the very last
+		n = chunkRows // the row with the latest time need not be among the very last rows
 	}
 	tail, err := s.times(ctx, p, max(first, end-n), end)
 	if err != nil {
@@ -244,13 +246,13 @@ func (s *settler) readEnds(ctx context.Context, p int, first, end int64) error {
 	return nil
 }
 
-// add gives the join a batch of partition p of the labels.
-func (s *settler) add(p int, b tidemill.Batch) error {
+// add passes a batch from partition p of the label topic to the join.
+func (s *labelJoiner) add(p int, b tidemill.Batch) error {
 	key, times, err := keysAndTimes(b.Rows, s.l.Key, s.l.Time)
 	if err != nil {
 		return err
 	}
-	if schema := b.Rows.Schema(); s.schema == nil || !rows.Same(schema, s.schema) { // a column may have been widened
+	if schema := b.Rows.Schema(); s.schema == nil || !rows.Same(schema, s.schema) { // a column's type may have been widened
 		if s.reader, err = join.NewReader(&s.query, schema); err != nil {
 			return err
 		}
@@ -269,12 +271,12 @@ func (s *settler) add(p int, b tidemill.Batch) error {
 
 // settled is the outcome of the join for the first rows of a batch.
 type settled struct {
-	verdicts []join.Verdict // none is Wait
+	verdicts []join.Verdict // one verdict per row; never join.Wait
 	labels   []float64
 }
 
 // settle waits until the join has decided the first rows of a batch of partition p.
-func (s *settler) settle(ctx context.Context, p int, b tidemill.Batch) (out settled, err error) {
+func (s *labelJoiner) settle(ctx context.Context, p int, b tidemill.Batch) (out settled, err error) {
 	key, own, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
 	if err != nil {
 		return out, err
@@ -297,7 +299,8 @@ func (s *settler) settle(ctx context.Context, p int, b tidemill.Batch) (out sett
 		if len(out.verdicts) > 0 {
 			return out, err
 		}
-		if to := min(seen, next+join.Lookahead); len(times) <= join.Lookahead && next < to { // later rows may show that the first has a wrong time
+		// read ahead, because later rows may show that the first row's time is wrong
+		if to := min(seen, next+join.Lookahead); len(times) <= join.Lookahead && next < to {
 			more, err := s.times(ctx, p, next, to)
 			if err != nil {
 				return out, err
@@ -313,18 +316,19 @@ func (s *settler) settle(ctx context.Context, p int, b tidemill.Batch) (out sett
 	}
 }
 
-// errSettled ends the lane of a pipe with an end, if none of its remaining rows can be written.
+// errSettled ends a lane of a pipe with an end when none of its remaining rows can be written.
 var errSettled = errors.New("no further row has a final label")
 
-// A remainder is the end of a partition, after the last row that a pipe with an end can write. The pipe stops before these rows, so
-// that it can label them if it is submitted again.
+// A remainder is the tail of a partition, after the last row that a pipe with an end can write. The pipe stops before
+// these rows, so that it can label them if it is submitted again.
 type remainder struct {
-	from   int64            // the offset of the first row
-	counts map[string]int64 // the rows, by verdict
+	from   int64            // offset of the remainder's first row
+	counts map[string]int64 // number of rows in the remainder, by verdict
 }
 
-// remainder finds that of partition p between two offsets. excluded returns the rows that the pipe's WHERE drops anyway.
-func (s *settler) remainder(ctx context.Context, p int, from, end int64, excluded func(arrow.RecordBatch) ([]int, error)) (*remainder, error) {
+// remainder finds the remainder of partition p within [from, end). excluded returns the rows that the pipe's WHERE
+// clause drops anyway.
+func (s *labelJoiner) remainder(ctx context.Context, p int, from, end int64, excluded func(arrow.RecordBatch) ([]int, error)) (*remainder, error) {
 	r := &remainder{from: from, counts: map[string]int64{}}
 	return r, scan(ctx, s.from, p, from, end, func(b tidemill.Batch) error {
 		_, times, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
@@ -346,15 +350,15 @@ func (s *settler) remainder(ctx context.Context, p int, from, end int64, exclude
 	})
 }
 
-// resume tells the join that earlier rows were handled by another process.
-func (s *settler) resume() {
+// resume informs the join that another process has handled earlier rows.
+func (s *labelJoiner) resume() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.join.Resume()
 }
 
 // firstTime returns the time of the pipe's first rows, or nil if that is unknown.
-func (s *settler) firstTime() *int64 {
+func (s *labelJoiner) firstTime() *int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if t, ok := s.join.Origin(); ok {
@@ -363,24 +367,24 @@ func (s *settler) firstTime() *int64 {
 	return nil
 }
 
-// waiting reports whether the rows of a partition wait for their labels.
-func (s *settler) waiting(p int) bool {
+// waiting reports whether the rows of partition p are waiting for their labels.
+func (s *labelJoiner) waiting(p int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.blocked[p]
 }
 
-// retain tells the label topic which labels a process needs that resumes at cut.
-func (s *settler) retain(ctx context.Context, cut tidemill.Cut) error {
-	from, err := s.begin(ctx, cut, func(int) int64 { return retainedRows })
+// retain makes the label topic keep the labels that a process would need to resume at cut.
+func (s *labelJoiner) retain(ctx context.Context, cut tidemill.Cut) error {
+	from, err := s.labelStart(ctx, cut, func(int) int64 { return retainedRows })
 	if err != nil {
 		return err
 	}
 	return s.topic.Retain(ctx, s.name, from)
 }
 
-// odd counts the labels that no row has used, by reason.
-func (s *settler) odd() map[string]int64 {
+// unusedLabels counts the labels that no row has used, by reason.
+func (s *labelJoiner) unusedLabels() map[string]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out, odd := map[string]int64{}, s.join.Labels.Odd()
@@ -393,7 +397,7 @@ func (s *settler) odd() map[string]int64 {
 }
 
 // warning returns a message if rows are waiting because the label topic is silent.
-func (s *settler) warning() string {
+func (s *labelJoiner) warning() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	since, out := s.join.Silence()

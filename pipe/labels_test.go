@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// Rows and labels come in the order of time, while several owners are killed at any step, and appends fail: each row is there once and in
-// order, with the label that it has when everything is known.
+// Rows and labels arrive in time order, while several owners are killed at random steps and appends fail. Each row must
+// be written once and in order, with the label that complete data would give it.
 func TestLabelsOnceInOrder(t *testing.T) {
 	seed := testrun.Seed(t)
 	for i := range testrun.Size[uint64](10, 30) {
@@ -61,12 +61,12 @@ func labelled(t *testing.T, r *rand.Rand) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	none, cancel := context.WithCancel(t.Context()) // a step that would wait returns
+	none, cancel := context.WithCancel(t.Context()) // with a cancelled context, a step returns instead of blocking
 	cancel()
 	calm, noted := false, make(tidemill.Cut, parts)
 	type owned struct {
 		*lane
-		later *settler
+		later *labelJoiner
 		cut   tidemill.Cut
 	}
 	take := func(p int) owned {
@@ -74,8 +74,8 @@ func labelled(t *testing.T, r *rand.Rand) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := newSettler(rec, events, labels, w.cfg.Logger)
-		l := &lane{q: q, p: p, from: events, into: &faulty{Topic: into, r: r, calm: &calm}, hand: newHand(q, p, parts, events, nil, nil), later: s, chunk: 1 + r.IntN(20)}
+		s := newLabelJoiner(rec, events, labels, w.cfg.Logger)
+		l := &lane{q: q, p: p, from: events, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, events, nil, nil), joiner: s, chunk: 1 + r.IntN(20)}
 		if _, err := l.begin(t.Context(), 0, noted[p], -1); err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 	var said []event
 	now := begin
 	for step := 0; step < 1500; step++ {
-		if calm = step > 1200; !calm && r.IntN(3) > 0 { // time goes on
+		if calm = step > 1200; !calm && r.IntN(3) > 0 { // advance event time
 			now += r.Int64N(4 * minute)
 			id := r.Int64N(40)
 			if r.IntN(3) == 0 {
@@ -105,7 +105,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 		o := &owners[r.IntN(len(owners))]
 		switch fate := r.IntN(25); {
 		case fate < 3 || calm:
-			if err := o.later.look(t.Context(), o.cut); err != nil {
+			if err := o.later.poll(t.Context(), o.cut); err != nil {
 				t.Fatal(err)
 			}
 		case fate == 3:
@@ -115,7 +115,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 		case fate == 4:
 			noted[o.p] = max(noted[o.p], o.core.Position())
 		}
-		if _, err := o.step(none); err != nil && !errors.Is(err, context.Canceled) && lost(err) != "" {
+		if _, err := o.step(none); err != nil && !errors.Is(err, context.Canceled) && stateAfterError(err) != "" {
 			t.Fatal(err)
 		}
 	}
@@ -151,7 +151,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 			b.Rows.Release()
 		}
 		reader.Close()
-		// The clock is that of the middle of the last rows, and some always wait.
+		// Event time is the median time of the last rows, so some rows are always still waiting.
 		if n < len(rows[p])/2 {
 			t.Errorf("partition %d: %d of %d rows are settled", p, n, len(rows[p]))
 		}

@@ -17,39 +17,41 @@ import (
 	"github.com/tidemill/tidemill/pipe/core"
 )
 
-// Sizes of what a lane does at a time.
+// Limits on the rows that a lane reads, and the bytes that it appends, at a time.
 const (
 	chunkRows   = 4096
-	appendBytes = 512 << 10 // which every driver takes
+	appendBytes = 512 << 10 // small enough for every stream driver
 )
 
-// lane takes the rows of one partition of the source to where they belong. It belongs to one goroutine, which calls step until it is
-// told of the end; each step carries out one effect of the core.
+// lane transforms the rows of one source partition and appends them to the target. It belongs to one goroutine, which
+// calls step until step reports the end. Each step carries out one effect of the core.
 type lane struct {
-	q          *query
-	p          int
-	from, into source.Topic
-	hand       *hand
-	chunk      int // most rows that are read at a time; 0: chunkRows
-	core       *core.Core
-	todo       core.Effect
-	reader     source.Reader
-	held       *tidemill.Batch     // read, and not made yet
-	labels     settled             // of held, once the join has decided them
-	rest       *tidemill.Batch     // read after it: rows whose labels are not settled
-	later      *settler            // nil: no label comes later
-	parts      []arrow.RecordBatch // of the chunk that is being appended
-	versions   map[string]int64    // that scored it
-	none       map[string]int64    // values of it that are no numbers, by column; nil: they were told
-	leftOut    map[string]int64    // rows of it that are not written, by reason; likewise
-	remainder  *remainder          // where a pipe with an end and with labels stops; nil until a row cannot be written
-	appended   time.Time           // to the source: its newest row
+	q           *query
+	p           int
+	from, into  source.Topic
+	transformer *transformer
+	chunk       int // maximum number of rows per read; 0 means chunkRows
+	core        *core.Core
+	todo        core.Effect
+	reader      source.Reader
+	held        *tidemill.Batch     // batch that was read but not yet transformed
+	labels      settled             // labels of the rows in held, once the join has decided them
+	rest        *tidemill.Batch     // rows that were read after held and whose labels are not final yet
+	joiner      *labelJoiner        // label join; nil if the pipe has no delayed labels
+	parts       []arrow.RecordBatch // parts of the chunk that is being appended
+	versions    map[string]int64    // version that scored the current chunk, by model
+	notNumbers  map[string]int64    // non-numeric results in the current chunk, by column; nil once reported
+	leftOut     map[string]int64    // unwritten rows of the current chunk, by reason; nil once reported
+	remainder   *remainder          // The rows before which a pipe with an end and a label join stops. It is nil until a row cannot be written.
+	appended    time.Time           // time at which the newest row read was appended to the source
 
-	moved func(l *lane, read, written int64) // is told how many rows are where they belong, and were written; may be nil
+	// moved is called with the numbers of source rows processed and target rows written. It may be nil.
+	moved func(l *lane, read, written int64)
 }
 
-// begin finds out where the partition stands, whose first row is at an offset. noted was read from the record before: then no key that
-// it rests on is missing here. It returns how many rows are gone that were not read.
+// begin determines the offset at which the lane resumes. first is the oldest offset that the source still holds. noted
+// is the checkpoint from the record; it must be read before this call, so that the target already has every key that it
+// covers. begin returns the number of rows that the source dropped before they were read.
 func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, err error) {
 	cfg := core.Config{Noted: noted, End: end}
 	if o := l.q.spec.Stream.Offsets; l.p < len(o) {
@@ -57,7 +59,7 @@ func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, 
 	}
 	cfg.Last = slices.Repeat([]int64{core.Never}, l.q.rec.Fills.Partitions)
 	for t := range cfg.Last {
-		if l.q.deal != nil || t == l.target() {
+		if l.q.dealer != nil || t == l.target() {
 			if cfg.Last[t], err = l.last(ctx, t); err != nil {
 				return 0, err
 			}
@@ -68,17 +70,17 @@ func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, 
 		cfg.Begin = first
 		l.core = core.New(cfg)
 	}
-	if l.later != nil && l.core.Position() > 0 {
-		l.later.resume()
+	if l.joiner != nil && l.core.Position() > 0 {
+		l.joiner.resume()
 	}
 	l.todo, err = l.core.Step(core.Event{Kind: core.Begun})
 	return max(0, gone), err
 }
 
-// target is where all rows go that are not dealt by a key.
+// target returns the target partition for this lane's rows if the pipe has no partitioning key.
 func (l *lane) target() int { return l.p % l.q.rec.Fills.Partitions }
 
-// last returns the number of the last key in a partition of the target, 0 where there is none.
+// last returns the number of this lane's last append key in a target partition, or 0 if there is none.
 func (l *lane) last(ctx context.Context, target int) (int64, error) {
 	key, err := l.into.LastKey(ctx, target, l.q.rec.prefix(l.p))
 	if err != nil || key == "" {
@@ -88,8 +90,8 @@ func (l *lane) last(ctx context.Context, target int) (int64, error) {
 	return n, err
 }
 
-// step does what is to be done next, and reports whether that was all. It waits for rows where there are none. After an error it may be
-// called again, whatever has happened meanwhile.
+// step carries out the core's next effect, and reports whether the lane has finished. It blocks while there are no
+// rows. It is always safe to call again after an error.
 func (l *lane) step(ctx context.Context) (over bool, err error) {
 	ev := core.Event{}
 	switch l.todo.Kind {
@@ -111,7 +113,7 @@ func (l *lane) step(ctx context.Context) (over bool, err error) {
 		return false, err
 	}
 	if l.todo.Kind != core.Append {
-		l.drop()
+		l.releaseParts()
 	}
 	if now := l.core.Position(); l.moved != nil && now != was {
 		l.moved(l, now-was, 0)
@@ -119,7 +121,7 @@ func (l *lane) step(ctx context.Context) (over bool, err error) {
 	return l.todo.Kind == core.End, nil
 }
 
-// fetch reads rows, and makes of them what is to be appended.
+// fetch reads a batch and transforms it into the parts to append.
 func (l *lane) fetch(ctx context.Context) (core.Event, error) {
 	if l.held == nil && l.rest != nil {
 		l.held, l.rest = l.rest, nil
@@ -138,53 +140,53 @@ func (l *lane) fetch(ctx context.Context) (core.Event, error) {
 		}
 		b, err := l.reader.Next(ctx, int(most))
 		if err != nil {
-			l.hangUp()
+			l.closeReader()
 			return core.Event{}, err
 		}
-		if end := l.todo.From + l.todo.Most; l.todo.Most > 0 && b.Range.Next > end { // where offsets have gaps
+		if end := l.todo.From + l.todo.Most; l.todo.Most > 0 && b.Range.Next > end { // the reader can overshoot where offsets have gaps
 			part := b.Slice(tidemill.Range{First: b.Range.First, Next: end})
 			b.Rows.Release()
 			b = part
 		}
 		l.held = &b
 	}
-	if l.labels.verdicts == nil { // else the step is being repeated
-		labels, err := l.wait(ctx)
+	if l.labels.verdicts == nil { // the verdicts are already set if this step is a retry
+		labels, err := l.awaitLabels(ctx)
 		if err != nil {
 			return core.Event{}, err
 		}
 		l.labels = labels
 	}
-	m, err := l.hand.make(ctx, *l.held, l.labels)
+	m, err := l.transformer.transform(ctx, *l.held, l.labels)
 	if err != nil {
 		return core.Event{}, err
 	}
 	ev := core.Event{Kind: core.Read, Range: l.held.Range}
 	if m.rows != nil {
 		defer m.rows.Release()
-		if ev.Parts, err = l.deal(m); err != nil {
-			l.drop()
+		if ev.Parts, err = l.splitParts(m); err != nil {
+			l.releaseParts()
 			return core.Event{}, err
 		}
 	}
 	l.held.Rows.Release()
 	l.labels = settled{}
-	l.held, l.versions, l.none, l.leftOut, l.appended = nil, m.versions, m.none, m.leftOut, l.held.Appended
+	l.held, l.versions, l.notNumbers, l.leftOut, l.appended = nil, m.versions, m.notNumbers, m.leftOut, l.held.Appended
 	return ev, nil
 }
 
-// wait returns once the join has decided the first rows that were read, and puts the others aside.
-func (l *lane) wait(ctx context.Context) (out settled, err error) {
+// awaitLabels blocks until the join has decided the first rows of l.held, and moves the undecided rows to l.rest.
+func (l *lane) awaitLabels(ctx context.Context) (out settled, err error) {
 	all := *l.held
-	if l.later == nil || all.Rows.NumRows() == 0 {
+	if l.joiner == nil || all.Rows.NumRows() == 0 {
 		return out, nil
 	}
-	if out, err = l.later.settle(ctx, l.p, all); err != nil {
+	if out, err = l.joiner.settle(ctx, l.p, all); err != nil {
 		return out, err
 	}
 	n := len(out.verdicts)
-	if l.later.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.Verdict) bool { return v != join.Write }) {
-		r, err := l.later.remainder(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.hand.where.Excluded)
+	if l.joiner.bounded && l.remainder == nil && slices.ContainsFunc(out.verdicts, func(v join.Verdict) bool { return v != join.Write }) {
+		r, err := l.joiner.remainder(ctx, l.p, all.Range.First, l.q.rec.Reads.End[l.p], l.transformer.where.Excluded)
 		if err != nil {
 			return out, err
 		}
@@ -206,11 +208,11 @@ func (l *lane) wait(ctx context.Context) (out settled, err error) {
 	return out, nil
 }
 
-// deal cuts rows into what is appended together.
-func (l *lane) deal(m made) (parts []core.Part, err error) {
+// splitParts splits the output rows by target partition, and then into parts that are small enough for one append.
+func (l *lane) splitParts(m output) (parts []core.Part, err error) {
 	targets := make([][]int, l.q.rec.Fills.Partitions)
-	if l.q.deal != nil {
-		targets = l.q.deal.Deal(m.rows)
+	if l.q.dealer != nil {
+		targets = l.q.dealer.Deal(m.rows)
 	} else {
 		for i := range m.offsets {
 			targets[l.target()] = append(targets[l.target()], i)
@@ -238,14 +240,15 @@ func (l *lane) deal(m made) (parts []core.Part, err error) {
 	return parts, nil
 }
 
-// append adds rows to the target. Where another process was quicker it learns how far that one is.
+// append appends the current part to the target. If another process appended first, it returns a Refused event with
+// that process's last key.
 func (l *lane) append(ctx context.Context) (core.Event, error) {
 	part, do := l.parts[l.todo.Part], l.todo
 	rest := part.NewSlice(int64(do.Skip), part.NumRows())
 	defer rest.Release()
 	key := source.Key{Prefix: l.q.rec.prefix(l.p), After: do.After, Number: do.Next}
 	_, err := l.into.Append(ctx, do.Target, rest, key.String())
-	if errors.Is(err, tidemill.ErrInvalid) && !rows.Same(rest.Schema(), l.q.schema) { // a column takes decimals by now
+	if errors.Is(err, tidemill.ErrInvalid) && !rows.Same(rest.Schema(), l.q.schema) { // an integer column may have been widened to decimals
 		if err = l.widen(ctx, rest.Schema()); err == nil {
 			_, err = l.into.Append(ctx, do.Target, rest, key.String())
 		}
@@ -258,7 +261,7 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 		return core.Event{Kind: core.Appended}, nil
 	case errors.Is(err, tidemill.ErrConflict), errors.Is(err, tidemill.ErrExists):
 		n, lerr := l.last(ctx, do.Target)
-		if lerr == nil && n == do.After { // no process was quicker: the target has yet to say what it knows
+		if lerr == nil && n == do.After { // no other process appended: the target's last key is not up to date yet
 			return core.Event{}, fmt.Errorf("%w: %w", tidemill.ErrUnavailable, err)
 		}
 		return core.Event{Kind: core.Refused, Last: n}, lerr
@@ -266,7 +269,7 @@ func (l *lane) append(ctx context.Context) (core.Event, error) {
 	return core.Event{}, err
 }
 
-// widen gives the target's columns the types of a schema where these are wider.
+// widen changes the types of the target's columns to those in schema, where these are wider.
 func (l *lane) widen(ctx context.Context, schema *arrow.Schema) error {
 	info, err := l.into.Info(ctx)
 	if err != nil {
@@ -281,26 +284,26 @@ func (l *lane) widen(ctx context.Context, schema *arrow.Schema) error {
 	return l.into.Evolve(ctx, arrow.NewSchema(fields, nil))
 }
 
-// drop lets go the rows of a chunk that is where it belongs.
-func (l *lane) drop() {
+// releaseParts releases the output rows of the current chunk.
+func (l *lane) releaseParts() {
 	for _, part := range l.parts {
 		part.Release()
 	}
 	l.parts = nil
 }
 
-// hangUp ends reading, which begins again where the core says.
-func (l *lane) hangUp() {
+// closeReader closes the source reader. The next fetch reopens it at the offset that the core requests.
+func (l *lane) closeReader() {
 	if l.reader != nil {
 		l.reader.Close()
 		l.reader = nil
 	}
 }
 
-// close lets go of everything.
+// close releases the lane's reader and all rows that it holds.
 func (l *lane) close() {
-	l.drop()
-	l.hangUp()
+	l.releaseParts()
+	l.closeReader()
 	for _, b := range []*tidemill.Batch{l.held, l.rest} {
 		if b != nil {
 			b.Rows.Release()

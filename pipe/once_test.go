@@ -32,13 +32,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// world is what pipes live in, without processes.
+// world holds the stream and the stores that pipes need in a test. It runs no process.
 type world struct {
 	testing.TB
 	stream source.Stream
 	store  *blob.Bucket
 	cfg    Config
-	seq    int64 // of the model's champion records
+	seq    int64 // sequence number of the model's last champion record
 }
 
 func newWorld(t testing.TB) *world {
@@ -69,13 +69,13 @@ func newWorld(t testing.TB) *world {
 	return w
 }
 
-func nobody(context.Context, string) error { return nil }
+func nameIsFree(context.Context, string) error { return nil }
 
 // submit starts a pipe and returns its record.
 func (w *world) submit(statement string) *Record {
 	w.Helper()
 	p := New(w.cfg)
-	st, _, err := p.Submit(w.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nobody)
+	st, _, err := p.Submit(w.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -86,8 +86,8 @@ func (w *world) submit(statement string) *Record {
 	return rec
 }
 
-// crown has a version serve.
-func (w *world) crown(model string, n int64) {
+// setChampion makes version n the serving version of a model.
+func (w *world) setChampion(model string, n int64) {
 	w.Helper()
 	chain, err := registry.Champions(w.store, model)
 	if err != nil {
@@ -99,15 +99,15 @@ func (w *world) crown(model string, n int64) {
 	}
 }
 
-// topic is that of predicttest's models, with the row's number, its partition and its time.
+// topic returns the schema of predicttest's models, extended by the row's number, partition and time.
 func topic() *arrow.Schema {
 	return arrow.NewSchema(append(predicttest.Schema().Fields(),
 		arrow.Field{Name: "n", Type: arrow.PrimitiveTypes.Int64}, arrow.Field{Name: "part", Type: arrow.PrimitiveTypes.Int64},
 		arrow.Field{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}), nil)
 }
 
-// some returns rows of a partition, which are numbered from first on. A few come late.
-func some(r *rand.Rand, part int, first, rows int) arrow.RecordBatch {
+// randomRows returns rows for a partition, numbered from first. A few of them are out of time order.
+func randomRows(r *rand.Rand, part int, first, rows int) arrow.RecordBatch {
 	of := predicttest.Rows(rows, r.Uint64())
 	defer of.Release()
 	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(topic().Fields()[5:], nil))
@@ -122,18 +122,18 @@ func some(r *rand.Rand, part int, first, rows int) arrow.RecordBatch {
 	return array.NewRecordBatch(topic(), append(slices.Clone(of.Columns()), more.Columns()...), int64(rows))
 }
 
-// faulty is a topic that fails now and then: before an append, after it, or since it is full.
+// faulty is a topic whose appends fail at random: before the write, after it, or because the topic is full.
 type faulty struct {
 	source.Topic
-	r     *rand.Rand
-	calm  *bool
-	fails int
+	r         *rand.Rand
+	faultsOff *bool
+	fails     int
 }
 
 func (f *faulty) Append(ctx context.Context, p int, rows arrow.RecordBatch, key string) (tidemill.Range, error) {
 	fate := f.r.IntN(8)
 	switch {
-	case *f.calm:
+	case *f.faultsOff:
 	case fate == 0:
 		f.fails++
 		return tidemill.Range{}, fmt.Errorf("not sent: %w", tidemill.ErrUnavailable)
@@ -142,7 +142,7 @@ func (f *faulty) Append(ctx context.Context, p int, rows arrow.RecordBatch, key 
 		return tidemill.Range{}, fmt.Errorf("no room: %w", tidemill.ErrFull)
 	}
 	got, err := f.Topic.Append(ctx, p, rows, key)
-	if fate == 2 && !*f.calm {
+	if fate == 2 && !*f.faultsOff {
 		f.fails++
 		return tidemill.Range{}, fmt.Errorf("the answer is lost: %w", tidemill.ErrUnavailable)
 	}
@@ -155,8 +155,9 @@ type owner struct {
 	score *champions
 }
 
-// Several owners at once, killed at any step, answers that are lost, a topic that is full, versions that change, rows that come meanwhile:
-// each row is there once and in order, has what was known when it came, and its version gives its number.
+// Several owners run at once and are killed at random steps, while responses are lost, the topic fills up, the champion
+// changes and new rows arrive. Each row must be written once and in order, with the aggregates as of its position and
+// the prediction of the version that it names.
 func TestOnceInOrder(t *testing.T) {
 	seed, runs := testrun.Seed(t), testrun.Size(15, 2000)
 	var files []*snapshot.VersionFiles
@@ -182,7 +183,7 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 			t.Fatal(err)
 		}
 	}
-	w.crown("m", 1)
+	w.setChampion("m", 1)
 	parts := 1 + r.IntN(3)
 	from, err := w.stream.Create(t.Context(), "m", parts, topic())
 	if err != nil {
@@ -191,7 +192,7 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 	logs := make([][]arrow.RecordBatch, parts)
 	next := make([]int, parts)
 	come := func(p int) {
-		rows := some(r, p, next[p], 1+r.IntN(40))
+		rows := randomRows(r, p, next[p], 1+r.IntN(40))
 		next[p] += int(rows.NumRows())
 		if _, err := from.Append(t.Context(), p, rows, ""); err != nil {
 			t.Fatal(err)
@@ -214,9 +215,9 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 		if err != nil {
 			t.Fatal(err)
 		}
-		o := &owner{score: &champions{store: w.store, log: w.cfg.Logger, seats: map[string]*seat{}}}
+		o := &owner{score: &champions{store: w.store, log: w.cfg.Logger, slots: map[string]*championSlot{}}}
 		o.score.join("m")
-		o.lane = &lane{q: q, p: p, from: from, into: &faulty{Topic: into, r: r, calm: &calm}, hand: newHand(q, p, parts, from, o.score, &pasts{store: w.store}), chunk: 1 + r.IntN(30)}
+		o.lane = &lane{q: q, p: p, from: from, into: &faulty{Topic: into, r: r, faultsOff: &calm}, transformer: newTransformer(q, p, parts, from, o.score, &snapshotWindows{store: w.store}), chunk: 1 + r.IntN(30)}
 		if _, err := o.lane.begin(t.Context(), 0, noted[p], -1); err != nil {
 			t.Fatal(err)
 		}
@@ -254,16 +255,16 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 		case fate == 1:
 			noted[o.lane.p] = max(noted[o.lane.p], o.lane.core.Position())
 		case fate == 2:
-			w.crown("m", 1+r.Int64N(int64(len(files))))
+			w.setChampion("m", 1+r.Int64N(int64(len(files))))
 		case fate == 3:
-			o.score.seats["m"].looked = time.Time{} // a second has gone
+			o.score.slots["m"].checkedAt = time.Time{} // expire the cached champion, as if a second had passed
 		case fate == 4:
 			come(r.IntN(parts))
 		}
 		if idle(o) {
 			continue
 		}
-		if _, err := o.lane.step(t.Context()); err != nil && (calm || lost(err) != "") {
+		if _, err := o.lane.step(t.Context()); err != nil && (calm || stateAfterError(err) != "") {
 			t.Fatal(err)
 		}
 	}
@@ -273,14 +274,14 @@ func once(t *testing.T, r *rand.Rand, files []*snapshot.VersionFiles) (written, 
 	return compare(t, w, rec, logs, files), failures
 }
 
-// compare looks at the target: it has what one goes through the logs alone makes of them.
+// compare checks that the target equals the result of a single sequential pass over the source logs.
 func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, files []*snapshot.VersionFiles) (rows int) {
 	t.Helper()
 	type row struct {
 		double float64
 		seen   int64
 		city   string
-		risk   []float32 // by version
+		risk   []float32 // expected prediction of each version
 	}
 	var models []*predict.Scorer
 	for _, f := range files {
@@ -295,7 +296,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := make([][]int64, len(logs)) // numbers of the rows that pass
+	want := make([][]int64, len(logs)) // numbers of the rows that pass the WHERE clause
 	all := make([]map[int64]row, len(logs))
 	plan, err := windowed.Compile(q.spec, topic(), nil)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 
 const minute, hour, day = 60_000, 60 * 60_000, 24 * 60 * 60_000
 
-// A stamped is a row of the topics in these tests.
+// stamped is a row of the topics in these tests.
 type stamped struct{ id, ts, v int64 }
 
 // put appends rows to a partition. It creates the topic if necessary.
@@ -77,7 +77,7 @@ func (w *world) column(name, column string) (all []string) {
 // A process runs all lanes of a pipe, step by step.
 type process struct {
 	w     *world
-	later *settler
+	later *labelJoiner
 	lanes []*lane
 	began tidemill.Cut
 }
@@ -97,10 +97,10 @@ func (w *world) process(rec *Record, chunk int) *process {
 	}
 	from, x := open(rec.Reads.Stream.Topic), &process{w: w, began: rec.Cut.Clone()}
 	if l := rec.Reads.Labels; l != nil {
-		x.later = newSettler(rec, from, open(l.Topic), w.cfg.Logger)
+		x.later = newLabelJoiner(rec, from, open(l.Topic), w.cfg.Logger)
 	}
 	for p, at := range rec.Cut {
-		l := &lane{q: q, p: p, from: from, into: open(rec.Fills.Topic), hand: newHand(q, p, len(rec.Cut), from, nil, nil), later: x.later, chunk: chunk}
+		l := &lane{q: q, p: p, from: from, into: open(rec.Fills.Topic), transformer: newTransformer(q, p, len(rec.Cut), from, nil, nil), joiner: x.later, chunk: chunk}
 		end := int64(-1)
 		if rec.Reads.End != nil {
 			end = rec.Reads.End[p]
@@ -117,11 +117,11 @@ func (w *world) process(rec *Record, chunk int) *process {
 func (x *process) run() {
 	x.w.Helper()
 	if x.later != nil {
-		if err := x.later.look(x.w.Context(), x.began); err != nil {
+		if err := x.later.poll(x.w.Context(), x.began); err != nil {
 			x.w.Fatal(err)
 		}
 	}
-	none, cancel := context.WithCancel(x.w.Context()) // a step that would wait returns
+	none, cancel := context.WithCancel(x.w.Context()) // with a cancelled context, a step returns instead of blocking
 	cancel()
 	for _, l := range x.lanes {
 		for over, err := false, error(nil); !over && !errors.Is(err, context.Canceled); {
@@ -132,7 +132,7 @@ func (x *process) run() {
 	}
 }
 
-// kill ends the process. With note it saves its position in rec first.
+// kill ends the process. If note is true, it first saves its position in rec.
 func (x *process) kill(rec *Record, note bool) {
 	for p, l := range x.lanes {
 		if l.close(); note {
@@ -144,9 +144,10 @@ func (x *process) kill(rec *Record, note bool) {
 	}
 }
 
-// The label topic starts late and has outages, whose labels are lost or come afterwards. Both topics have wrong times and several
-// partitions, and the process is killed at random. No row is written with a wrong label, and every row is written that no outage
-// touches. Outages have at least the length that the guide promises to detect: 80 mean gaps, since a stray label may fall into them.
+// The label topic starts late and has outages, whose labels are lost or arrive afterwards. Both topics have wrong times
+// and several partitions, and the process is killed at random. No row may get a wrong label, and every row that no
+// outage affects must be written. Outages have at least the length that the guide promises to detect: 80 mean gaps,
+// since a stray label may fall into them.
 func TestOutagesAndWrongTimes(t *testing.T) {
 	seed := testrun.Seed(t)
 	for i := range testrun.Size[uint64](24, 600) {
@@ -155,7 +156,7 @@ func TestOutagesAndWrongTimes(t *testing.T) {
 }
 
 func outages(t *testing.T, r *rand.Rand) {
-	const length, step, within, shortest = 48 * hour, 10 * minute, 30 * minute, 80 * minute // one label a minute
+	const length, step, within, shortest = 48 * hour, 10 * minute, 30 * minute, 80 * minute // there is one label per minute
 	w, begin := newWorld(t), time.Now().UnixMilli()-r.Int64N(2)*30*day-length
 	parts, labelParts, bounded := 1+r.IntN(3), 1+r.IntN(3), r.IntN(3) == 0
 
@@ -164,7 +165,7 @@ func outages(t *testing.T, r *rand.Rand) {
 		lost     bool
 	}
 	var down []outage
-	for i := range int64(4) { // at most one in each 12 hours; the first may be a late start, and the last may not end
+	for i := range int64(4) { // at most one outage per 12 hours; the first may be a late start, and the last may never end
 		o := outage{from: i*12*hour + 2*hour + r.Int64N(4*hour), lost: r.IntN(2) == 0}
 		o.to = o.from + shortest + r.Int64N(3*hour)
 		if i == 0 && r.IntN(2) == 0 {
@@ -185,7 +186,7 @@ func outages(t *testing.T, r *rand.Rand) {
 
 	type arrival struct {
 		stamped
-		at    int64 // since begin
+		at    int64 // arrival time, in milliseconds since begin
 		p     int
 		label bool
 	}
@@ -229,14 +230,14 @@ func outages(t *testing.T, r *rand.Rand) {
 		}
 	}
 
-	now := []int64{0, r.Int64N(length), length}[r.IntN(3)] // the pipe starts with so much history
+	now := []int64{0, r.Int64N(length), length}[r.IntN(3)] // length of the history that exists when the pipe starts
 	if bounded {
 		now = length
 	}
 	catchingUp := func() bool {
 		return slices.ContainsFunc(down, func(o outage) bool { return !o.lost && now > o.to && now <= o.to+int64(labelParts)*step })
 	}
-	for catchingUp() { // a new process cannot tell that a partition is about to catch up
+	for catchingUp() { // do not start during catch-up, which a new process cannot detect
 		now += step
 	}
 	deliver(now)
@@ -249,7 +250,7 @@ func outages(t *testing.T, r *rand.Rand) {
 			x.kill(rec, r.IntN(2) == 0)
 			x = w.process(rec, 1+r.IntN(200))
 		}
-		for i := r.IntN(2) * 4; i > 0 && !catchingUp(); i-- { // seconds pass without new rows
+		for i := r.IntN(2) * 4; i > 0 && !catchingUp(); i-- { // simulate seconds that pass without new rows
 			x.run()
 		}
 	}

@@ -24,65 +24,66 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Config of Pipes.
+// Config configures Pipes.
 type Config struct {
 	Member   tidemill.Member
-	Records  lease.Store // durable
-	Sessions lease.Store // with a TTL
+	Records  lease.Store // durable store for pipe records
+	Sessions lease.Store // store for leases, whose entries have a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
-	// Parts lists what the partitions of Source's own topics take; nil: nobody knows.
+	// Parts lists the disk usage of each partition of Source's own topics. It is nil if that is unknown.
 	Parts  func(ctx context.Context) ([]diskspace.Part, error)
 	Logger *slog.Logger
 	Events Events
-	// Isolator computes for engines that may end their process; nil computes all in this one.
+	// Isolator runs engines that may crash their process. If it is nil, all engines run in this process.
 	Isolator engine.Isolator
 	// Tables shares large tables with the other roles of the process; nil shares them only among the pipes.
 	Tables *snapshot.Cache
-	// Note writes down what happened to a pipe, where people look for it; nil: nowhere.
+	// Note stores an event in a pipe's history, which users can list. If it is nil, events are only logged.
 	Note func(ctx context.Context, pipe, kind, what string) error
 }
 
-// Events are called when something notable happens; nil ones are not. They must not block.
+// Events holds optional callbacks for notable events. They must not block.
 type Events struct {
-	// Moved: so many rows of the source are where they belong, and so many were added to the target.
+	// Moved reports the numbers of source rows processed and target rows written since its last call.
 	Moved func(pipe string, read, written int64)
-	// Behind: how far each partition is behind its log; nil once the pipe runs elsewhere or not at all.
+	// Behind reports the lag of each partition. all is nil once the pipe no longer runs in this process.
 	Behind func(pipe string, all []wire.Lag)
 }
 
-// Pipes runs the pipes whose leases it holds, and answers for all.
+// Pipes runs the pipes whose leases this process holds, and handles commands and queries for all pipes.
 type Pipes struct {
 	cfg   Config
 	log   *slog.Logger
 	score *champions
 
 	notes sync.WaitGroup
-	// Of the goroutine of Run.
-	pipes   map[string]*known
-	members jobrecord.Roster
-	ended   chan string
-	unknown int // watches that have yet to say what there is
+	// These fields belong to the goroutine that calls Run.
+	pipes          map[string]*pipeState
+	members        jobrecord.Roster
+	ended          chan string
+	pendingWatches int // number of watches that have not yet delivered their initial entries
 }
 
-// known is what Run knows of a pipe.
-type known struct {
-	rec    *Record // nil: there is none
-	holder string  // member that runs it; "": nobody
-	at     uint64  // revision of its lease
-	runs   string  // lineage that runs here; "": none
+// pipeState is Run's view of one pipe.
+type pipeState struct {
+	rec    *Record // the pipe's record; nil if it has none
+	holder string  // member that holds the pipe's lease; "" if there is none
+	at     uint64  // revision of the pipe's lease
+	runs   string  // lineage of the pipe that runs in this process; "" if none runs
 	stop   context.CancelFunc
 }
 
-// New returns Pipes that run nothing yet.
+// New returns a Pipes. No pipe runs until Run is called.
 func New(cfg Config) *Pipes {
 	return &Pipes{
-		cfg: cfg, log: cfg.Logger, score: &champions{store: cfg.Bucket, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, seats: map[string]*seat{}},
-		pipes: map[string]*known{}, members: jobrecord.Roster{}, ended: make(chan string),
+		cfg: cfg, log: cfg.Logger, score: &champions{store: cfg.Bucket, tables: cmp.Or(cfg.Tables, new(snapshot.Cache)), isolator: cfg.Isolator, log: cfg.Logger, slots: map[string]*championSlot{}},
+		pipes: map[string]*pipeState{}, members: jobrecord.Roster{}, ended: make(chan string),
 	}
 }
 
-// Run runs pipes until ctx ends. When it returns, this process adds no row any more, and others go on where it ended.
+// Run runs pipes until ctx ends. After it returns, this process appends no more rows, and other processes resume where
+// it stopped.
 func (t *Pipes) Run(ctx context.Context) error {
 	defer t.notes.Wait()
 	var runs sync.WaitGroup
@@ -101,9 +102,9 @@ func (t *Pipes) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.unknown = 3
-	look := time.NewTicker(growEvery)
-	defer look.Stop()
+	t.pendingWatches = 3
+	recheck := time.NewTicker(growEvery)
+	defer recheck.Stop()
 	for {
 		name := ""
 		select {
@@ -113,81 +114,83 @@ func (t *Pipes) Run(ctx context.Context) error {
 			if !ok {
 				return nil
 			}
-			if name = t.named(e); name != "" {
-				t.took(name, e)
+			if name = t.pipeName(e); name != "" {
+				t.applyRecord(name, e)
 			}
 		case e, ok := <-leases:
 			if !ok {
 				return nil
 			}
-			if name = t.named(e); name != "" {
+			if name = t.pipeName(e); name != "" {
 				var s wire.Piping
 				if !e.Deleted && json.Unmarshal(e.Value, &s) != nil {
 					continue
 				}
-				t.of(name).holder, t.of(name).at = s.Member.ID, e.Revision
+				t.stateOf(name).holder, t.stateOf(name).at = s.Member.ID, e.Revision
 			}
 		case e, ok := <-members:
 			if !ok {
 				return nil
 			}
 			if e.Key == "" {
-				t.unknown--
+				t.pendingWatches--
 			} else {
 				t.members.Set(e)
 			}
 		case name = <-t.ended:
-			t.of(name).runs, t.of(name).stop = "", nil
+			t.stateOf(name).runs, t.stateOf(name).stop = "", nil
 			if f := t.cfg.Events.Behind; f != nil {
 				f(name, nil)
 			}
-		case <-look.C:
+		case <-recheck.C:
 		}
-		if t.unknown > 0 {
+		if t.pendingWatches > 0 {
 			continue
 		}
 		if name != "" {
-			t.consider(ctx, &runs, name)
+			t.reconcile(ctx, &runs, name)
 			continue
 		}
-		for name := range t.pipes { // a process has gone, or nothing was heard for long
-			t.consider(ctx, &runs, name)
+		for name := range t.pipes { // membership has changed or the timer has fired, so check every pipe
+			t.reconcile(ctx, &runs, name)
 		}
 	}
 }
 
-// named returns the pipe that an entry is about; "": that all have come which were there.
-func (t *Pipes) named(e lease.Entry) string {
+// pipeName returns the name of the pipe that a watch entry refers to. It returns "" for the marker that ends the
+// initial entries, and counts that marker.
+func (t *Pipes) pipeName(e lease.Entry) string {
 	if e.Key == "" {
-		t.unknown--
+		t.pendingWatches--
 	}
 	return strings.TrimPrefix(e.Key, wire.PipePrefix)
 }
 
-func (t *Pipes) of(name string) *known {
+func (t *Pipes) stateOf(name string) *pipeState {
 	if t.pipes[name] == nil {
-		t.pipes[name] = &known{}
+		t.pipes[name] = &pipeState{}
 	}
 	return t.pipes[name]
 }
 
-// took takes the news of a record.
-func (t *Pipes) took(name string, e lease.Entry) {
-	k := t.of(name)
+// applyRecord updates a pipe's state from a changed or deleted record.
+func (t *Pipes) applyRecord(name string, e lease.Entry) {
+	k := t.stateOf(name)
 	k.rec = nil
 	if e.Deleted {
 		return
 	}
 	rec, err := decode(e.Value)
 	if err != nil {
-		t.log.Error("a pipe is not run here", "key", e.Key, "err", err)
+		t.log.Error("cannot decode a pipe's record; this node will not run the pipe", "key", e.Key, "err", err)
 		return
 	}
 	k.rec = rec
 }
 
-// consider begins to run a pipe that no process does, and ends one that is not to run, or not here.
-func (t *Pipes) consider(ctx context.Context, runs *sync.WaitGroup, name string) {
+// reconcile starts a pipe that should run but has no lease holder. It stops a local pipe that should no longer run, or
+// not in this process.
+func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string) {
 	k := t.pipes[name]
 	want := ""
 	if k.rec != nil && k.rec.State == tidemill.JobRunning && !t.members.Yields(t.cfg.Member.ID) {
@@ -195,14 +198,14 @@ func (t *Pipes) consider(ctx context.Context, runs *sync.WaitGroup, name string)
 	}
 	switch {
 	case k.runs != "" && k.runs != want:
-		k.stop() // it is considered again once it has ended
+		k.stop() // reconcile is called again once the run has ended
 	case k.runs != "" || want == "":
 		if k.rec == nil && k.runs == "" && k.holder == "" {
 			delete(t.pipes, name)
 		}
 	case k.holder != "" && (t.members.Has(k.holder) || !t.members.Has(t.cfg.Member.ID)):
 	case k.holder != "":
-		t.orphaned(ctx, name, k)
+		t.removeOrphanedLease(ctx, name, k)
 	default:
 		rctx, stop := context.WithCancel(ctx)
 		k.runs, k.stop = want, stop
@@ -218,25 +221,26 @@ func (t *Pipes) consider(ctx context.Context, runs *sync.WaitGroup, name string)
 	}
 }
 
-// orphaned ends the lease of a process that has ended. Nobody waits for it to run out.
-func (t *Pipes) orphaned(ctx context.Context, name string, k *known) {
-	// It may have come since members were last heard of.
+// removeOrphanedLease deletes the pipe lease of a process that has ended, so that others need not wait for the lease to
+// expire.
+func (t *Pipes) removeOrphanedLease(ctx context.Context, name string, k *pipeState) {
+	// Check the store, because the holder may have joined since the last membership update.
 	if _, err := t.cfg.Sessions.Get(ctx, wire.MemberPrefix+k.holder); errors.Is(err, tidemill.ErrNotFound) {
-		_ = t.cfg.Sessions.Delete(ctx, key(name), k.at) // the watch tells, or the next look tries again
+		_ = t.cfg.Sessions.Delete(ctx, key(name), k.at) // the watch reports success; after a failure the next periodic check retries
 	}
 }
 
-// happened logs what happened to a pipe, and has it written down beside.
-func (t *Pipes) happened(pipe, kind, what string) {
+// logEvent logs an event of a pipe, and stores it in the pipe's history in the background.
+func (t *Pipes) logEvent(pipe, kind, what string) {
 	t.log.Info("pipe: "+kind, "pipe", pipe, "what", what)
 	if t.cfg.Note == nil {
 		return
 	}
 	t.notes.Go(func() {
-		ctx, stop := context.WithTimeout(context.Background(), lastWords)
+		ctx, stop := context.WithTimeout(context.Background(), finalWriteTimeout)
 		defer stop()
 		if err := t.cfg.Note(ctx, pipe, kind, what); err != nil {
-			t.log.Debug("what happened was not written down", "pipe", pipe, "err", err)
+			t.log.Debug("could not store a pipe's event", "pipe", pipe, "err", err)
 		}
 	})
 }
@@ -251,7 +255,7 @@ func (t *Pipes) read(ctx context.Context, name string) (*Record, uint64, error) 
 	return rec, e.Revision, err
 }
 
-// change changes a record by compare-and-set, and tries again where another process was quicker.
+// change updates a record by compare-and-set, and retries if another process updated it first.
 func (t *Pipes) change(ctx context.Context, name string, f func(*Record) error) error {
 	for {
 		rec, revision, err := t.read(ctx, name)
@@ -271,7 +275,7 @@ func (t *Pipes) change(ctx context.Context, name string, f func(*Record) error) 
 	}
 }
 
-// List returns how all pipes stand, by name.
+// List returns the status of all pipes, sorted by name.
 func (t *Pipes) List(ctx context.Context) ([]wire.PipeStatus, error) {
 	records, err := t.cfg.Records.List(ctx, wire.PipePrefix)
 	if err != nil || len(records) == 0 {
@@ -298,7 +302,7 @@ func (t *Pipes) List(ctx context.Context) ([]wire.PipeStatus, error) {
 	return out, nil
 }
 
-// Get returns how a pipe stands, or tidemill.ErrNotFound.
+// Get returns a pipe's status, or tidemill.ErrNotFound.
 func (t *Pipes) Get(ctx context.Context, name string) (wire.PipeStatus, error) {
 	rec, _, err := t.read(ctx, name)
 	if err != nil {
@@ -311,12 +315,12 @@ func (t *Pipes) Get(ctx context.Context, name string) (wire.PipeStatus, error) {
 	return statusOf(rec, &e), err
 }
 
-// statusOf puts together what the record of a pipe and the lease of the process that runs it say; nil: none does.
+// statusOf combines a pipe's record with the live status in its lease. held is nil if no process runs the pipe.
 func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st := wire.PipeStatus{
 		Name: rec.Name, Topic: rec.Reads.Stream.Topic, Into: rec.Fills.Topic, State: rec.State, Reason: rec.Reason, SQL: rec.SQL,
 		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
-		LeftOut: most(rec.LeftOut, nil),
+		LeftOut: maxCounts(rec.LeftOut, nil),
 	}
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
@@ -328,8 +332,8 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	if held != nil && json.Unmarshal(held.Value, &s) == nil && s.Lineage == rec.Lineage && !tidemill.JobOver(rec.State) {
 		st.Cut, st.Written = st.Cut.Max(s.Cut), max(st.Written, s.Written)
 		st.Member, st.Trouble, st.Versions, st.Lag = s.Member.ID, s.Trouble, s.Versions, s.Lag
-		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, most(st.NotNumbers, s.NotNumbers)
-		st.LeftOut = most(st.LeftOut, s.LeftOut)
+		st.Waiting, st.Odd, st.NotNumbers = s.Waiting, s.Odd, maxCounts(st.NotNumbers, s.NotNumbers)
+		st.LeftOut = maxCounts(st.LeftOut, s.LeftOut)
 	}
 	addCounts(st.LeftOut, rec.Remainder)
 	for p, next := range st.Cut {
@@ -342,8 +346,8 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	return st
 }
 
-// Set puts a pipe that is not over into another state: running, paused, finished or cancelled. A failed pipe can be set running.
-// The process that runs it learns of that by the record.
+// Set changes the state of a pipe that has not ended to running, paused, finished or cancelled. A failed pipe can be
+// set to running. The process that runs the pipe sees the change in the record.
 func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 	was := ""
 	err := t.change(ctx, name, func(rec *Record) error {
@@ -352,19 +356,20 @@ func (t *Pipes) Set(ctx context.Context, name, state, reason string) error {
 				return fmt.Errorf("pipe %s cannot be resumed: %w", name, err)
 			}
 		} else if tidemill.JobOver(rec.State) {
-			return tidemill.Invalid("pipe %q is %s", "submit it again: it goes on where it ended", name, rec.State)
+			return tidemill.Invalid("pipe %q is %s", "submit it again: it continues where it ended", name, rec.State)
 		}
 		was = rec.State
 		rec.State, rec.Reason = state, reason
 		return nil
 	})
 	if err == nil && was != state {
-		t.happened(name, state, reason)
+		t.logEvent(name, state, reason)
 	}
 	return err
 }
 
-// release tells the source how far a pipe that is over has read, and that it needs no rows. The process that ran it last does so, and the one that deletes it.
+// release reports an ended pipe's final position to the source, and stops retaining rows and labels for it. It is
+// called by the process that ran the pipe last, and again when the pipe is deleted.
 func (t *Pipes) release(ctx context.Context, rec *Record) {
 	topic, err := source.OpenSpec(ctx, t.cfg.Source, &rec.Reads.Stream)
 	if err == nil {
@@ -378,11 +383,11 @@ func (t *Pipes) release(ctx context.Context, rec *Record) {
 		}
 	}
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
-		t.log.Warn("the stream was not told that a pipe needs no rows", "pipe", rec.Name, "err", err)
+		t.log.Warn("could not release the rows retained for a pipe", "pipe", rec.Name, "err", err)
 	}
 }
 
-// Delete forgets a pipe that is over. What it has written stays.
+// Delete removes the record of an ended pipe. The rows that the pipe has written are kept.
 func (t *Pipes) Delete(ctx context.Context, name string, dry bool) error {
 	for {
 		rec, revision, err := t.read(ctx, name)
@@ -397,7 +402,7 @@ func (t *Pipes) Delete(ctx context.Context, name string, dry bool) error {
 		}
 		t.release(ctx, rec)
 		err = t.cfg.Records.Delete(ctx, key(name), revision)
-		if !errors.Is(err, tidemill.ErrConflict) { // else the process that ran it has just noted how far it came
+		if !errors.Is(err, tidemill.ErrConflict) { // a conflict means that the pipe's last owner has just written a checkpoint, so retry
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ import (
 
 const patience = 30 * time.Second
 
-// fill appends rows to the topic m, which is made first.
+// fill appends rows to the topic m, creating it if necessary.
 func (w *world) fill(partitions int, numbers ...int) {
 	w.Helper()
 	t, err := w.stream.Create(w.Context(), "m", partitions, topic())
@@ -40,13 +40,13 @@ func (w *world) fill(partitions int, numbers ...int) {
 		w.Fatal(err)
 	}
 	for p, n := range numbers {
-		if _, err := t.Append(w.Context(), p, some(rand.New(rand.NewPCG(uint64(n), 1)), p, int(info.Next[p]), n), ""); err != nil {
+		if _, err := t.Append(w.Context(), p, randomRows(rand.New(rand.NewPCG(uint64(n), 1)), p, int(info.Next[p]), n), ""); err != nil {
 			w.Fatal(err)
 		}
 	}
 }
 
-// numbers returns the column n of a topic, by partition.
+// numbers returns the values of column n in each partition of a topic.
 func (w *world) numbers(name string) (all [][]int64) {
 	w.Helper()
 	t, err := w.stream.Open(w.Context(), name)
@@ -113,7 +113,7 @@ func (w *world) reach(p *Pipes, name, state string) (st wire.PipeStatus) {
 	return st
 }
 
-// A pipe filters to the end of its topic, and goes on from there when it is submitted again.
+// A pipe filters rows up to the end of its topic, and continues from there when it is submitted again.
 func TestUntilEndAndAgain(t *testing.T) {
 	w := newWorld(t)
 	w.fill(2, 5000, 300)
@@ -124,8 +124,8 @@ func TestUntilEndAndAgain(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	w.fill(2, 10, 10)
-	st, notes, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO even SELECT * FROM m WHERE n % 2 = 0"), UntilEnd: true}, nobody)
-	if err != nil || len(notes) != 2 || !strings.Contains(notes[1], "goes on where pipe even ended") {
+	st, notes, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO even SELECT * FROM m WHERE n % 2 = 0"), UntilEnd: true}, nameIsFree)
+	if err != nil || len(notes) != 2 || !strings.Contains(notes[1], "continues where pipe even ended") {
 		t.Fatal(st, notes, err)
 	}
 	if st := w.reach(p, "even", tidemill.JobFinished); st.Read != 5320 || st.Written != 2660 {
@@ -143,7 +143,7 @@ func TestUntilEndAndAgain(t *testing.T) {
 	}
 }
 
-// A pipe is paused, goes on, and moves to another process when its own ends or dies; a partition joins.
+// A pipe can be paused and resumed, moves to another process when its owner ends or dies, and picks up a new partition.
 func TestControlAndMoves(t *testing.T) {
 	w := newWorld(t)
 	w.fill(1, 100)
@@ -193,7 +193,7 @@ func TestControlAndMoves(t *testing.T) {
 	}
 }
 
-// Whoever died has left its lease behind; nobody waits for it.
+// A dead process has left its lease behind. Another process takes over without waiting for the lease to expire.
 func TestOrphan(t *testing.T) {
 	w := newWorld(t)
 	w.fill(1, 100)
@@ -205,7 +205,7 @@ func TestOrphan(t *testing.T) {
 	w.reach(p, "copy", tidemill.JobFinished)
 }
 
-// A topic that was deleted ends the pipe, and says what to do.
+// Deleting a topic ends the pipe, with a reason that includes the remedy.
 func TestTopicIsGone(t *testing.T) {
 	w := newWorld(t)
 	w.fill(1, 10)
@@ -220,7 +220,7 @@ func TestTopicIsGone(t *testing.T) {
 	}
 }
 
-// What is wrong with a statement is said with its place.
+// An error in a statement is reported with its position.
 func TestSubmitRefuses(t *testing.T) {
 	w := newWorld(t)
 	w.fill(2, 10, 10)
@@ -249,21 +249,22 @@ func TestSubmitRefuses(t *testing.T) {
 		{"INSERT INTO a SELECT n, COUNT(*) OVER (PARTITION BY ¦city ORDER BY ts RANGE INTERVAL '1' HOUR PRECEDING) AS c FROM m", "rows of one key in several partitions"},
 		{"INSERT INTO a WITH (stream.from = ¦'yesterday') SELECT n FROM m", "unknown start"},
 		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦mmm c WHERE c.n = m.n AND c.ts BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "produce the labels into a topic first"},
-		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦other c WHERE c.n = m.n AND c.x BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "is no time"},
+		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦other c WHERE c.n = m.n AND c.x BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "is not a timestamp"},
 		{"INSERT INTO a SELECT n, EXISTS (SELECT 1 FROM ¦m c WHERE c.city = m.n AND c.ts BETWEEN m.ts AND m.ts + INTERVAL '1' DAY) AS label FROM m", "no label would be found"},
 	} {
 		at := strings.Index(c.text, "¦")
-		_, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(strings.Replace(c.text, "¦", "", 1)), File: "a.sql"}, nobody)
+		_, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(strings.Replace(c.text, "¦", "", 1)), File: "a.sql"}, nameIsFree)
 		if err == nil || !errors.Is(err, tidemill.ErrInvalid) || !strings.HasPrefix(err.Error(), fmt.Sprintf("a.sql:1:%d: ", at+1)) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s\n   says %v\n   want %d: … %s", c.text, err, at+1, c.want)
 		}
 	}
-	if _, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO second SELECT n FROM m")}, nobody); !errors.Is(err, tidemill.ErrExists) || !strings.Contains(err.Error(), "WITH (name = 'second-2')") {
+	if _, _, err := p.Submit(t.Context(), &wire.PipeOrder{SQL: []byte("INSERT INTO second SELECT n FROM m")}, nameIsFree); !errors.Is(err, tidemill.ErrExists) || !strings.Contains(err.Error(), "WITH (name = 'second-2')") {
 		t.Error(err)
 	}
 }
 
-// Rows wait for their labels, and get them in the order of their log, also by who goes on with a pipe. At the end, rows whose time is not over are left out.
+// Rows wait for their labels and are written in log order, also after another process takes over. At the end, rows
+// whose label interval is still open are left out.
 func TestLabelsThatComeLater(t *testing.T) {
 	w := newWorld(t)
 	day := time.Now().Add(-24 * time.Hour).UnixMilli()
@@ -278,7 +279,7 @@ func TestLabelsThatComeLater(t *testing.T) {
 		defer b.Release()
 		for _, r := range rows {
 			b.Field(0).(*array.Int64Builder).Append(r[0])
-			b.Field(1).(*array.TimestampBuilder).Append(arrow.Timestamp(day + r[1]*60_000)) // minutes
+			b.Field(1).(*array.TimestampBuilder).Append(arrow.Timestamp(day + r[1]*60_000)) // r[1] is in minutes
 		}
 		if _, err := to.Append(t.Context(), 0, b.NewRecordBatch(), ""); err != nil {
 			t.Fatal(err)
@@ -325,7 +326,7 @@ func TestLabelsThatComeLater(t *testing.T) {
 		}
 		return n, positive
 	}
-	// The clock is that of the middle of the last rows: 92. Rows before 62 are settled.
+	// Event time is the median of the last rows, minute 92. Rows before minute 62 therefore have final labels.
 	proctest.Until(t, patience, "rows are settled", func() bool { n, _ := labels(); return n == 62 })
 	if _, got := labels(); !slices.Equal(got, []int{10, 20}) {
 		t.Errorf("%v have a label", got)
@@ -342,7 +343,7 @@ func TestLabelsThatComeLater(t *testing.T) {
 	if err := b.Set(t.Context(), "settled", tidemill.JobCancelled, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := b.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), UntilEnd: true}, nobody); err != nil {
+	if _, _, err := b.Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), UntilEnd: true}, nameIsFree); err != nil {
 		t.Fatal(err)
 	}
 	st := w.reach(b, "settled", tidemill.JobFinished)
@@ -351,13 +352,14 @@ func TestLabelsThatComeLater(t *testing.T) {
 	}
 }
 
-// A row that the model cannot take has no number, and where nothing does better than a constant, that answers as version 0.
+// A row that the model rejects gets a null prediction. If the constant baseline serves, its predictions are marked as
+// version 0.
 func TestScoresOddRows(t *testing.T) {
 	w := newWorld(t)
 	if err := snapshot.WriteVersion(t.Context(), w.store, predicttest.Files(t, "m", 1)); err != nil {
 		t.Fatal(err)
 	}
-	rows := some(rand.New(rand.NewPCG(1, 1)), 0, 0, 3)
+	rows := randomRows(rand.New(rand.NewPCG(1, 1)), 0, 0, 3)
 	price := array.NewFloat64Builder(memory.DefaultAllocator)
 	price.AppendValues([]float64{1, math.NaN(), 3}, nil)
 	from, err := w.stream.Create(t.Context(), "m", 1, topic())
@@ -405,7 +407,7 @@ func TestScoresOddRows(t *testing.T) {
 	}
 }
 
-// What is no number is counted by column, once, also by who goes on with a pipe.
+// Non-numeric results are counted once per column, also after another process takes over the pipe.
 func TestNotNumbers(t *testing.T) {
 	w := newWorld(t)
 	w.fill(2, 100, 100)
@@ -428,7 +430,7 @@ func TestNotNumbers(t *testing.T) {
 	all(b, 105)
 }
 
-// A pipe leaves a node that cannot reach the object store for one that can.
+// A pipe moves from a node that cannot reach the object store to a node that can.
 func TestPipeLeavesANodeWithoutTheStore(t *testing.T) {
 	w := newWorld(t)
 	w.fill(1, 100)

@@ -21,19 +21,19 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// query is what a pipe makes of rows. It is immutable.
+// query is a pipe's compiled statement. It is immutable.
 type query struct {
-	rec    *Record
-	spec   *tidemill.Spec
-	made   *expr.Columns  // may be nil
-	memory *windowed.Plan // nil: the statement remembers nothing
-	ids    *windowed.Plan // finds repeats; nil: they are kept
-	schema *arrow.Schema  // of what is appended
-	models []string       // that score, each once
-	deal   *produce.Dealer
+	rec      *Record
+	spec     *tidemill.Spec
+	computed *expr.Columns  // computed columns and WHERE condition; may be nil
+	windows  *windowed.Plan // plan of the statement's windowed aggregates; nil if it has none
+	ids      *windowed.Plan // plan that detects repeats; nil if the pipe keeps repeats
+	schema   *arrow.Schema  // schema of the output rows
+	models   []string       // distinct names of the models that score rows
+	dealer   *produce.Dealer
 }
 
-// compile returns the query of a record.
+// compile compiles the statement of a record into a query.
 func compile(rec *Record) (*query, error) {
 	q := &query{rec: rec, spec: rec.Reads.spec()}
 	topic, err := rows.DecodeSchema(rec.Reads.Schema)
@@ -43,11 +43,11 @@ func compile(rec *Record) (*query, error) {
 	if q.schema, err = rows.DecodeSchema(rec.Fills.Schema); err != nil {
 		return nil, err
 	}
-	if q.made, err = expr.Of(q.spec, topic); err != nil {
+	if q.computed, err = expr.Of(q.spec, topic); err != nil {
 		return nil, err
 	}
 	if q.spec.Remembers() {
-		if q.memory, err = windowed.Compile(q.spec, topic, nil); err != nil {
+		if q.windows, err = windowed.Compile(q.spec, topic, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -64,35 +64,35 @@ func compile(rec *Record) (*query, error) {
 		if err != nil {
 			return nil, err
 		}
-		q.deal = &d
+		q.dealer = &d
 	}
 	return q, nil
 }
 
-// hand makes the rows of one partition. It belongs to one goroutine.
-type hand struct {
-	q      *query
-	p, of  int // the partition, and how many there are
-	topic  source.Topic
-	first  func(ctx context.Context) (int64, error) // offset that the topic holds first
-	score  *champions
-	pasts  *pasts
-	where  *expr.Maker
-	own    *past            // of the statement's windows, or else of its ids; nil: to be read
-	models map[string]*mind // by model
+// transformer applies a query to the rows of one partition. It belongs to one goroutine.
+type transformer struct {
+	q             *query
+	p, partitions int // index of the source partition, and number of source partitions
+	topic         source.Topic
+	first         func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
+	score         *champions
+	snapshots     *snapshotWindows
+	where         *expr.Maker
+	own           *windowState           // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
+	models        map[string]*modelState // state of each scoring model, by name
 }
 
-// mind is what a lane knows of a model that scores.
-type mind struct {
-	v       *version // whose scorer it is; it is not held between two batches
-	scorer  *predict.Scorer
-	past    *past
-	memory  string // what past is of
-	columns []arrow.Array
+// modelState is a lane's state for one scoring model.
+type modelState struct {
+	v          *version // version that scorer belongs to; no reference is held between batches
+	scorer     *predict.Scorer
+	windows    *windowState
+	windowsKey string // windowsKey of the version for which windows was built
+	columns    []arrow.Array
 }
 
-func newHand(q *query, p, of int, topic source.Topic, score *champions, past *pasts) *hand {
-	h := &hand{q: q, p: p, of: of, topic: topic, score: score, pasts: past, where: q.made.NewMaker(), models: map[string]*mind{}}
+func newTransformer(q *query, p, of int, topic source.Topic, score *champions, past *snapshotWindows) *transformer {
+	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), models: map[string]*modelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
 		if err != nil || p >= len(info.First) {
@@ -103,24 +103,24 @@ func newHand(q *query, p, of int, topic source.Topic, score *champions, past *pa
 	return h
 }
 
-// made is what is to be appended of a batch.
-type made struct {
-	rows     arrow.RecordBatch // nil: nothing
-	offsets  []int64
-	versions map[string]int64 // that scored them, by model
-	none     map[string]int64 // values that are no numbers, by column
-	leftOut  map[string]int64 // rows that are not written although WHERE accepts them, by reason
+// output is the result of transforming one batch.
+type output struct {
+	rows       arrow.RecordBatch // rows to append; nil if there are none
+	offsets    []int64
+	versions   map[string]int64 // version that scored the rows, by model
+	notNumbers map[string]int64 // number of non-numeric results, by column
+	leftOut    map[string]int64 // number of rows that are not written although WHERE accepts them, by reason
 }
 
-// make makes the rows that are appended of b, whose rows stay the caller's. The same batch may come again. labels is empty for a
-// pipe without a label join.
-func (h *hand) make(ctx context.Context, b tidemill.Batch, labels settled) (m made, err error) {
-	if b.Rows.NumRows() == 0 { // a gap between offsets
+// transform computes the output rows for b. The caller keeps ownership of b, and may pass the same batch again. labels
+// is empty for a pipe without a label join.
+func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels settled) (m output, err error) {
+	if b.Rows.NumRows() == 0 { // the batch covers only a gap in the offsets
 		for _, x := range h.models {
-			x.past.pass(b.Range)
+			x.windows.skip(b.Range)
 		}
-		h.own.pass(b.Range)
-		return made{}, nil
+		h.own.skip(b.Range)
+		return output{}, nil
 	}
 	pinned := map[string]*version{}
 	defer func() {
@@ -131,7 +131,7 @@ func (h *hand) make(ctx context.Context, b tidemill.Batch, labels settled) (m ma
 			release(x.columns)
 			x.columns = nil
 			if err != nil {
-				x.past = nil // it may know a part of the batch
+				x.windows = nil // the state may already include part of the failed batch
 			}
 		}
 		if err != nil {
@@ -142,23 +142,23 @@ func (h *hand) make(ctx context.Context, b tidemill.Batch, labels settled) (m ma
 	for _, name := range h.q.models {
 		v, err := h.score.pin(ctx, name)
 		if err != nil {
-			return made{}, err
+			return output{}, err
 		}
 		pinned[name], m.versions[name] = v, v.number
 	}
 	own, repeats, err := h.windows(ctx, b)
 	if err != nil {
-		return made{}, err
+		return output{}, err
 	}
 	defer release(own)
 	for _, name := range h.q.models {
-		if err := h.follow(ctx, name, pinned[name], b); err != nil {
-			return made{}, err
+		if err := h.advanceModel(ctx, name, pinned[name], b); err != nil {
+			return output{}, err
 		}
 	}
 	out, err := h.where.Excluded(b.Rows)
 	if err != nil {
-		return made{}, err
+		return output{}, err
 	}
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = map[string]int64{}
@@ -183,15 +183,15 @@ func (h *hand) make(ctx context.Context, b tidemill.Batch, labels settled) (m ma
 		m.offsets = append(m.offsets, b.Offset(i))
 	}
 	if len(kept) == 0 {
-		return made{leftOut: m.leftOut}, nil
+		return output{leftOut: m.leftOut}, nil
 	}
-	m.rows, m.none, err = h.choose(b.Rows, own, kept, results)
+	m.rows, m.notNumbers, err = h.project(b.Rows, own, kept, results)
 	return m, err
 }
 
-// windows returns the statement's windowed columns for all rows of b, and the numbers of the rows that are repeats.
-func (h *hand) windows(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
-	plan, without := h.q.memory, h.where.Excluded
+// windows returns the statement's windowed columns for all rows of b, and the indices of the rows that are repeats.
+func (h *transformer) windows(ctx context.Context, b tidemill.Batch) (columns []arrow.Array, repeats []int, err error) {
+	plan, without := h.q.windows, h.where.Excluded
 	if plan == nil {
 		plan, without = h.q.ids, noRows
 	}
@@ -217,11 +217,11 @@ func release(all []arrow.Array) {
 	}
 }
 
-// follow has what a model's columns remember come up to b, and keeps their values for its rows.
-func (h *hand) follow(ctx context.Context, name string, v *version, b tidemill.Batch) (err error) {
+// advanceModel brings a model's windowed aggregates up to date through b, and stores their values for the rows of b.
+func (h *transformer) advanceModel(ctx context.Context, name string, v *version, b tidemill.Batch) (err error) {
 	x := h.models[name]
 	if x == nil {
-		x = &mind{}
+		x = &modelState{}
 		h.models[name] = x
 	}
 	if x.v != v {
@@ -229,10 +229,10 @@ func (h *hand) follow(ctx context.Context, name string, v *version, b tidemill.B
 	}
 	plan := v.model.Memory()
 	if !plan.Aggregates() {
-		x.past, x.memory = nil, ""
+		x.windows, x.windowsKey = nil, ""
 		return nil
 	}
-	if x.past == nil || x.past.next != b.Range.First || x.memory != v.memory {
+	if x.windows == nil || x.windows.next != b.Range.First || x.windowsKey != v.windowsKey {
 		excluded := func(rows arrow.RecordBatch) ([]int, error) {
 			var out []int
 			for _, bad := range v.model.Features().Excluded(rows) {
@@ -244,49 +244,50 @@ func (h *hand) follow(ctx context.Context, name string, v *version, b tidemill.B
 		if s := &v.model.Spec().Stream; s.Topic == h.q.spec.Stream.Topic && (s.Kafka == nil) == (h.q.spec.Stream.Kafka == nil) {
 			job = v.model.Version().Job
 		}
-		if x.past, err = h.windowsAt(ctx, plan, excluded, v.memory, job, b.Range.First); err != nil {
+		if x.windows, err = h.windowsAt(ctx, plan, excluded, v.windowsKey, job, b.Range.First); err != nil {
 			return err
 		}
-		x.memory = v.memory
+		x.windowsKey = v.windowsKey
 	}
-	x.columns, err = x.past.columns(b)
+	x.columns, err = x.windows.columns(b)
 	return err
 }
 
-// widest returns the plan that looks back farthest, nil where nothing remembers.
-func (h *hand) widest() (w *windowed.Plan) {
-	w = h.q.memory
+// widest returns the plan with the longest window, or nil if neither the statement nor a model has windowed aggregates.
+func (h *transformer) widest() (w *windowed.Plan) {
+	w = h.q.windows
 	for _, x := range h.models {
-		if x.past != nil && (w == nil || x.past.plan.Longest() > w.Longest()) {
-			w = x.past.plan
+		if x.windows != nil && (w == nil || x.windows.plan.Longest() > w.Longest()) {
+			w = x.windows.plan
 		}
 	}
 	return w
 }
 
-// windowsAt returns what is remembered of the rows before an offset: from what a job remembered at or before it, or from one window back.
-func (h *hand) windowsAt(ctx context.Context, plan *windowed.Plan, without func(arrow.RecordBatch) ([]int, error), of, job string, offset int64) (*past, error) {
+// windowsAt builds the windowed aggregates of the rows before offset. It starts from a snapshot of job at or before
+// that offset if there is one, and otherwise rereads one window of rows.
+func (h *transformer) windowsAt(ctx context.Context, plan *windowed.Plan, without func(arrow.RecordBatch) ([]int, error), of, job string, offset int64) (*windowState, error) {
 	first, err := h.first(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &past{plan: plan, without: without}
+	m := &windowState{plan: plan, without: without}
 	if job != "" {
-		if m.pages, m.next, err = h.pasts.take(ctx, of, job, plan, h.p, h.of, offset); err != nil {
+		if m.pages, m.next, err = h.snapshots.take(ctx, of, job, plan, h.p, h.partitions, offset); err != nil {
 			return nil, err
 		}
 	}
 	if m.pages == nil || m.next < first {
-		most := mostPages
+		most := maxPages
 		if n := h.q.rec.Reads.MaxRows; job == "" && n > 0 {
-			most = int(min(n, mostPages))
+			most = int(min(n, maxPages))
 		}
 		m.pages = plan.Pages(most)
 		if m.next, err = model.WindowBack(ctx, h.topic, h.p, first, offset, plan, h.q.spec.Time.MaxOutOfOrder.Milliseconds()); err != nil {
 			return nil, err
 		}
 	}
-	if plan == h.q.memory && h.q.ids != nil {
+	if plan == h.q.windows && h.q.ids != nil {
 		if m.ids, err = h.windowsAt(ctx, h.q.ids, noRows, "", "", m.next); err != nil {
 			return nil, err
 		}
@@ -294,12 +295,12 @@ func (h *hand) windowsAt(ctx context.Context, plan *windowed.Plan, without func(
 	return m, m.read(ctx, h.topic, h.p, offset)
 }
 
-// choose returns the kept rows with the columns of the target, and by column how many values are no numbers. own are the columns that
-// remember, of all rows. labels are the results of the join for the kept rows.
-func (h *hand) choose(all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
+// project builds the target's columns for the kept rows, and counts the non-numeric results by column. own holds the
+// statement's windowed columns for all rows. labels holds the join results for the kept rows.
+func (h *transformer) project(all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
-	if h.q.memory != nil {
-		remembered = h.q.memory.Made()
+	if h.q.windows != nil {
+		remembered = h.q.windows.Made()
 	}
 	few, err := rows.Take(all, kept, nil)
 	if err != nil {
@@ -312,7 +313,7 @@ func (h *hand) choose(all arrow.RecordBatch, own []arrow.Array, kept []int, labe
 	}
 	defer release(computed)
 	none := map[string]int64{}
-	for i, name := range h.q.made.Names() {
+	for i, name := range h.q.computed.Names() {
 		if odd[i] > 0 {
 			none[name] = int64(odd[i])
 		}
@@ -357,22 +358,22 @@ func (h *hand) choose(all arrow.RecordBatch, own []arrow.Array, kept []int, labe
 				}
 				held = append(held, a)
 			} else {
-				a = computed[slices.Index(h.q.made.Names(), it.Name)]
+				a = computed[slices.Index(h.q.computed.Names(), it.Name)]
 			}
 		}
-		if key := h.q.deal != nil && it.Name == h.q.rec.Fills.Key; rows.Widens(t, a.DataType()) && !key {
+		if key := h.q.dealer != nil && it.Name == h.q.rec.Fills.Key; rows.Widens(t, a.DataType()) && !key {
 			fields := schema.Fields()
 			fields[i].Type = a.DataType()
 			schema = arrow.NewSchema(fields, nil)
 		} else if !arrow.TypeEqual(a.DataType(), t) {
-			return nil, nil, tidemill.Invalid("column %q is %s by now, and was %s", "submit the pipe again, into another topic", it.Name, rows.TypeName(a.DataType()), rows.TypeName(t))
+			return nil, nil, tidemill.Invalid("the type of column %q is now %s, and was %s", "submit the pipe again, into another topic", it.Name, rows.TypeName(a.DataType()), rows.TypeName(t))
 		}
 		columns = append(columns, a)
 	}
 	return array.NewRecordBatch(schema, columns, int64(len(kept))), none, nil
 }
 
-// pick returns some values of a column.
+// pick returns the values of a column at the indices in kept.
 func pick(a arrow.Array, kept []int) (arrow.Array, error) {
 	one := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{{Name: "a", Type: a.DataType(), Nullable: true}}, nil), []arrow.Array{a}, int64(a.Len()))
 	defer one.Release()
@@ -395,18 +396,18 @@ func numbers(v int64, n int) arrow.Array {
 	return b.NewArray()
 }
 
-// predict answers the kept rows: with a number each, or with one for each class. Rows that the model cannot take have none.
-func (x *mind) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arrow.Array, error) {
+// predict scores the kept rows, with one number per row or one per class. Rows that the model rejects get null.
+func (x *modelState) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arrow.Array, error) {
 	m := x.v.model
 	list, several := t.(*arrow.FixedSizeListType)
 	if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n && m.Spec().Label.MaxClasses == 0 {
-		return nil, tidemill.Invalid("version %d has another number of answers, %d, than the column", "submit the pipe again, into another topic", m.Version().Number, n)
+		return nil, tidemill.Invalid("version %d has %d outputs, which does not match the target column", "submit the pipe again, into another topic", m.Version().Number, n)
 	}
-	ask := few
-	if x.past != nil {
+	input := few
+	if x.windows != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())
-		for i, name := range x.past.plan.Made() {
-			if few.Schema().HasField(name) { // rows that bring it are answered with that
+		for i, name := range x.windows.plan.Made() {
+			if few.Schema().HasField(name) { // if the rows already have this column, their own values are used
 				continue
 			}
 			a, err := pick(x.columns[i], kept)
@@ -416,11 +417,11 @@ func (x *mind) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arr
 			defer a.Release()
 			fields, columns = append(fields, arrow.Field{Name: name, Type: a.DataType(), Nullable: true}), append(columns, a)
 		}
-		ask = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, few.NumRows())
-		defer ask.Release()
+		input = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, few.NumRows())
+		defer input.Release()
 	}
-	bad := m.Features().Check(ask, false)
-	good := feature.Drop(ask, bad)
+	bad := m.Features().Check(input, false)
+	good := feature.Drop(input, bad)
 	defer good.Release()
 	var answers []float32
 	if x.v.constant != nil {
@@ -434,7 +435,7 @@ func (x *mind) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arr
 	return column(answers, m.Spec().Label.Offset, m.Outputs(), int(few.NumRows()), bad, t), nil
 }
 
-// column lays out answers to n rows but for the bad ones, which are null. offset is that of the model's label.
+// column builds the prediction column for n rows, with null for the bad rows. offset is the model's label.offset.
 func column(answers []float32, offset float64, outputs, n int, bad []feature.BadRow, t arrow.DataType) arrow.Array {
 	b := array.NewBuilder(memory.DefaultAllocator, t)
 	defer b.Release()

@@ -12,78 +12,85 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Format is that of new records; docs/format/pipe.md has them. A record of format 1 keeps its format.
+// Format is the format number of new records; see docs/format/pipe.md. A record of format 1 keeps its format.
 const Format = 2
 
-// Record is what the cluster knows of a pipe. It is changed by compare-and-set: by the process that runs the pipe, to note how far it is, and
-// by people through the leading trainer.
+// Record is the durable description and checkpoint of a pipe. It is updated by compare-and-set: the process that runs
+// the pipe saves its progress, and users change its state through the leading trainer.
 type Record struct {
 	Format int    `json:"format"`
 	Name   string `json:"name"`
-	SQL    string `json:"sql"` // as it was handed in
-	// Lineage is another one each time that a pipe of this name is submitted.
+	SQL    string `json:"sql"` // the statement as submitted
+	// Lineage is a random id that changes each time a pipe of this name is submitted.
 	Lineage   string    `json:"lineage"`
 	Submitted time.Time `json:"submitted"`
-	State     string    `json:"state"` // running, paused, finished, failed or cancelled
+	State     string    `json:"state"` // one of running, paused, finished, failed or cancelled
 	Reason    string    `json:"reason,omitempty"`
 
 	Reads  Reads  `json:"reads"`
 	Select []Item `json:"select"`
 	Fills  Fills  `json:"fills"`
 
-	// Cut is up to where each partition was read when that was last noted: rows before that are where they belong. Keys in the
-	// target may know of more.
+	// Cut is the checkpointed read position in each source partition. All earlier rows have been processed. The append
+	// keys in the target may show further progress.
 	Cut tidemill.Cut `json:"cut"`
-	// Written counts the rows added to the target up to then, about: a process that dies has not said all.
+	// Written is the number of rows appended to the target up to Cut. It is approximate, because a process that dies
+	// loses its latest counts.
 	Written int64 `json:"written,omitempty"`
-	// NotNumbers counts, about as well, the values of each column that are missing because what was computed is no number.
+	// NotNumbers is the approximate number of values per column that are missing because the computed result was not a
+	// number.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	// LeftOut counts, about, the rows before Cut that were not written, by reason (wire.DescribeLeftOut).
+	// LeftOut is the approximate number of rows before Cut that were not written, by reason (see wire.DescribeLeftOut).
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
-	// Remainder counts, by the same reasons, the rows after Cut that a finished pipe with an end could not label.
+	// Remainder counts the rows after Cut that a finished pipe with an end could not label. It uses the same reasons as
+	// LeftOut.
 	Remainder map[string]int64 `json:"remainder,omitempty"`
 	// FirstTime is the event time of the first rows of a pipe with Reads.Labels, in Unix milliseconds; nil if unknown.
 	FirstTime *int64 `json:"first_time,omitempty"`
 }
 
-// Reads says which rows a pipe reads, and what it computes of them, in the words of a job's spec.
+// Reads describes the rows that a pipe reads and the columns that it computes, using the types of a job's spec.
 type Reads struct {
-	Stream   tidemill.StreamSpec   `json:"stream"` // with the offset that each partition begins at
+	Stream   tidemill.StreamSpec   `json:"stream"` // source topic, with the start offset of each partition
 	Time     tidemill.TimeSpec     `json:"time,omitzero"`
 	Columns  []tidemill.MemorySpec `json:"columns,omitempty"`
 	Where    string                `json:"where,omitempty"`
-	MaxRows  int64                 `json:"max_rows,omitempty"` // keys that are remembered
-	End      tidemill.Cut          `json:"end,omitempty"`      // where a pipe with an end stops
-	Schema   []byte                `json:"schema"`             // the topic's, as an Arrow IPC stream without batches
-	Identity string                `json:"identity"`           // the topic's
-	Labels   *Labels               `json:"labels,omitempty"`   // that come later, in another topic; nil: none do
-	Dedup    *Dedup                `json:"dedup,omitempty"`    // nil: repeats are kept
+	MaxRows  int64                 `json:"max_rows,omitempty"` // limit on the keys that windowed aggregates keep
+	End      tidemill.Cut          `json:"end,omitempty"`      // offsets at which a pipe with an end stops
+	Schema   []byte                `json:"schema"`             // source topic's schema, as an Arrow IPC stream without batches
+	Identity string                `json:"identity"`           // identity of the source topic
+	Labels   *Labels               `json:"labels,omitempty"`   // join with labels that arrive later in another topic; nil if there is none
+	Dedup    *Dedup                `json:"dedup,omitempty"`    // definition of repeated rows; nil if the pipe keeps repeats
 	// Rules is the edition by which windows are computed, as in a job's spec. It is 0 for pipes that began with format 1.
 	Rules int `json:"rules,omitempty"`
 }
 
-// Dedup says which rows are repeats: those whose Column has had the same value within a window of event time.
+// Dedup defines repeats: a row is a repeat if an earlier row had the same value in Column within a window of event
+// time.
 type Dedup struct {
 	Column string        `json:"column"`
 	Within time.Duration `json:"within"`
 }
 
-// Labels says which rows of another topic are about a row: those with its key, from its time on until Within later.
+// Labels describes a label join. A row of Topic labels a source row if it has the same key, and its time is between the
+// source row's time and Within later.
 type Labels struct {
 	Topic    string        `json:"topic"`
 	Identity string        `json:"identity"`
-	Key      string        `json:"key"`  // column of the label
-	Time     string        `json:"time"` // likewise
+	Key      string        `json:"key"`  // key column in the label topic
+	Time     string        `json:"time"` // time column in the label topic
 	RowKey   string        `json:"row_key"`
 	RowTime  string        `json:"row_time"`
 	Within   time.Duration `json:"within"`
-	Silence  time.Duration `json:"silence"` // a longer gap between labels is an outage; 0 derives the length from the labels
+	// A gap between labels that is longer than Silence counts as an outage. 0 derives the limit from the labels.
+	Silence time.Duration `json:"silence"`
 
 	Where string `json:"where,omitempty"` // a condition on the label's columns; "" accepts all labels
-	// Function combines the Values of a row's labels: count, sum, mean, min, max, first or last. "" tells whether there is a label.
+	// Function combines the Values of a row's labels: count, sum, mean, min, max, first or last. With "", the result is
+	// whether a label exists.
 	Function string   `json:"function,omitempty"`
-	Value    string   `json:"value,omitempty"`   // an expression of the label's columns
-	Default  *float64 `json:"default,omitempty"` // replaces a null result
+	Value    string   `json:"value,omitempty"`   // an expression over the label's columns
+	Default  *float64 `json:"default,omitempty"` // value that replaces a null result
 }
 
 func (l *Labels) query() join.Query {
@@ -104,41 +111,45 @@ func (r *Record) silence() time.Duration {
 	return r.Reads.Labels.Silence
 }
 
-// spec is the part of a job that reads as r does.
+// spec returns a partial job spec that reads the same rows and computes the same columns as r.
 func (r *Reads) spec() *tidemill.Spec {
 	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Rules: r.Rules}
 }
 
-// Item is a column of the target: one of the topic's by Column, a prediction by Model, and else one of Reads.Columns by its own name.
+// Item is one column of the target. It copies the source column Column, or holds the prediction of Model, or else is
+// the entry of Reads.Columns called Name.
 type Item struct {
 	Name   string `json:"name"`
 	Column string `json:"column,omitempty"`
 	Model  string `json:"model,omitempty"`
-	// Version: not the model's prediction, but the number of the version that made it.
+	// Version is set if the column holds the number of the version that made the prediction, instead of the prediction
+	// itself.
 	Version bool `json:"version,omitempty"`
-	// Label: the result of Reads.Labels.
+	// Label is set if the column holds the result of the label join in Reads.Labels.
 	Label bool `json:"label,omitempty"`
 }
 
-// Fills says where rows go.
+// Fills describes a pipe's target topic.
 type Fills struct {
 	Topic      string `json:"topic"`
 	Identity   string `json:"identity"`
-	Schema     []byte `json:"schema"`     // what is appended
-	Partitions int    `json:"partitions"` // that rows are dealt to, also once there are more
-	// Key is the column by which rows are dealt; "": those of partition p go to p, modulo Partitions.
+	Schema     []byte `json:"schema"`     // schema of the appended rows
+	Partitions int    `json:"partitions"` // number of target partitions in use; it stays fixed if the topic grows
+	// Key is the column by which rows are partitioned. If it is "", rows of source partition p go to partition p modulo
+	// Partitions.
 	Key string `json:"key,omitempty"`
 }
 
-// prefix is what the keys of appends begin with that are of a partition of the source. It names all that decides which row belongs
-// where: where that stays, a pipe that is submitted again goes on, and a topic that was made again is another input.
+// prefix returns the prefix of the append keys for a source partition. It hashes everything that determines which row
+// goes to which target partition. A resubmitted pipe therefore resumes if these settings are unchanged, and a recreated
+// source topic counts as new input.
 func (r *Record) prefix(partition int) string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q %q %q %d", r.Reads.Stream.Topic, r.Reads.Identity, r.Fills.Key, r.Fills.Partitions)
 	return fmt.Sprintf("pipe:%s:%016x/%d", r.Name, h.Sum64(), partition)
 }
 
-// decode reads a record of this release or an earlier one.
+// decode parses a record that was written by this release or an earlier one.
 func decode(data []byte) (*Record, error) {
 	r := new(Record)
 	if err := json.Unmarshal(data, r); err != nil {
@@ -150,5 +161,5 @@ func decode(data []byte) (*Record, error) {
 	return r, nil
 }
 
-// key is where the record of a pipe is, and in the other store the lease of the process that runs it.
+// key returns the key of a pipe's record in the record store, which is also the key of its lease in the session store.
 func key(name string) string { return wire.PipePrefix + name }

@@ -30,7 +30,7 @@ func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
 	return windowed.Compile(s, topic, nil)
 }
 
-// dedup checks the options that drop repeats.
+// dedup validates the options that drop repeats, and adds them to the record.
 func (s *submission) dedup() error {
 	if s.stmt.Dedup == "" {
 		return nil
@@ -41,7 +41,7 @@ func (s *submission) dedup() error {
 	}
 	r := &s.rec.Reads
 	if r.Time.Column == "" {
-		return s.stmt.Wrong(sql.AtDedup, "repeats are looked for within a window of event time, and the pipe has no time column", "add time.column = 'ts'")
+		return s.stmt.Wrong(sql.AtDedup, "repeats are detected within a window of event time, and the pipe has no time column", "add time.column = 'ts'")
 	}
 	if tile, near := windowed.Tile(s.stmt.DedupWithin); tile == 0 {
 		return s.stmt.Wrong(sql.AtDedupWithin, fmt.Sprintf("a window of %s cannot be divided into tiles", windowed.Span(s.stmt.DedupWithin)), "write "+windowed.Span(near))
@@ -56,11 +56,12 @@ func (s *submission) dedup() error {
 	return nil
 }
 
-// noRows excludes no row from a past.
+// noRows is a windowState.without function that excludes no row.
 func noRows(arrow.RecordBatch) ([]int, error) { return nil, nil }
 
-// repeated adds the rows of b to a past whose plan is an idPlan, and returns the numbers of the repeats in ascending order.
-func (m *past) repeated(b tidemill.Batch) (repeats []int, err error) {
+// repeated adds the rows of b to a state whose plan is an idPlan, and returns the indices of the repeats in ascending
+// order.
+func (m *windowState) repeated(b tidemill.Batch) (repeats []int, err error) {
 	columns, err := m.columns(b)
 	if err != nil {
 		return nil, err
@@ -72,7 +73,7 @@ func (m *past) repeated(b tidemill.Batch) (repeats []int, err error) {
 			repeats = append(repeats, i)
 		}
 	}
-	// Most ids come once, so their pages are dropped without waiting for the table to be full.
+	// Most ids occur only once, so expire old pages now instead of waiting for the table to fill up.
 	if m.recent = append(m.recent, m.plan.Times(nil, b.Rows)...); len(m.recent) >= chunkRows {
 		if t, n := join.Median(m.recent); n > 0 {
 			m.pages.Expire(min(t, time.Now().UnixMilli()) - m.plan.Longest().Milliseconds())

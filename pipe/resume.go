@@ -23,7 +23,8 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 	if err != nil {
 		return err
 	}
-	if err := (&submission{t: t, stmt: stmt, rec: rec}).circle(ctx); err != nil { // other pipes may have been submitted since
+	// pipes submitted since the failure may form a cycle with this one
+	if err := (&submission{t: t, stmt: stmt, rec: rec}).checkCycle(ctx); err != nil {
 		return err
 	}
 	others := map[string]string{rec.Fills.Topic: rec.Fills.Identity}

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// failing is a stream whose topic m answers with the queued errors first.
+// failing is a stream whose topic m returns the queued errors before it behaves normally.
 type failing struct {
 	source.Stream
 	mu                 sync.Mutex
@@ -63,7 +63,7 @@ func (t failingTopic) Reader(ctx context.Context, p int, offset int64) (source.R
 	return t.Topic.Reader(ctx, p, offset)
 }
 
-// settled returns the state of pipe copy after ten minutes of the bubble's time.
+// settled returns the state of the pipe "copy" after ten minutes of synctest's fake time.
 func (w *world) settled(p *Pipes) string {
 	w.Helper()
 	<-time.After(10 * time.Minute)

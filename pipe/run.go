@@ -23,48 +23,49 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Times of a pipe at its owner.
+// Timing of a running pipe.
 const (
-	// leaseTTL is that of a pipe's lease. A process that has ended loses it with its session, long before (Pipes.orphaned).
+	// leaseTTL is the TTL of a pipe's lease. The lease of a process that has ended is removed much sooner, when its
+	// session ends (Pipes.removeOrphanedLease).
 	leaseTTL = 30 * time.Second
-	// acquireWithin bounds the wait for a lease that another process was quicker to take.
-	acquireWithin = 3 * time.Second
-	sayEvery      = time.Second      // how it stands, to everybody
-	noteEvery     = 5 * time.Second  // how far it is, in its record
-	growEvery     = 10 * time.Second // whether the source has more partitions
-	lastWords     = 2 * time.Second  // to note how far it is when it ends
-	mostWait      = 5 * time.Second  // between two tries
+	// acquireWithin limits the wait for a lease that another process acquired first.
+	acquireWithin     = 3 * time.Second
+	publishEvery      = time.Second      // interval between status updates in the lease
+	checkpointEvery   = 5 * time.Second  // interval between checkpoints in the record
+	growEvery         = 10 * time.Second // interval between checks for new source partitions
+	finalWriteTimeout = 2 * time.Second  // time limit for final writes, such as the last checkpoint
+	maxBackoff        = 5 * time.Second  // longest back-off between two attempts
 )
 
-// errGone: the pipe is not to run here any more.
-var errGone = fmt.Errorf("the pipe is over, or was submitted again: %w", tidemill.ErrConflict)
+// errGone means that this process must stop running the pipe.
+var errGone = fmt.Errorf("the pipe has ended, or was submitted again: %w", tidemill.ErrConflict)
 
-// run is a pipe while this process holds its lease.
+// run is the state of a pipe while this process holds its lease.
 type run struct {
 	t     *Pipes
 	rec   *Record
 	log   *slog.Logger
 	lease *lease.Session
 
-	mu        sync.Mutex
-	cut       tidemill.Cut // by partition of the source
-	ends      tidemill.Cut
-	came      []time.Time      // when the newest row was appended that was read
-	written   int64            // in all, as far as is known
-	none      map[string]int64 // values that are no numbers, by column, likewise
-	leftOut   map[string]int64 // rows that were not written, by reason, likewise
-	remainder map[string]int64 // rows that lanes have stopped before, by reason
-	ids       *windowed.Plan   // finds repeats; nil: they are kept
-	versions  map[string]int64
-	trouble   map[int]string // by partition; -1: of the pipe
-	widest    *windowed.Plan // that looks back farthest; nil: nothing remembers
-	said      wire.Piping
-	later     *settler // nil: no label comes later
+	mu           sync.Mutex
+	cut          tidemill.Cut // read position in each source partition
+	ends         tidemill.Cut
+	lastAppended []time.Time      // append time of the newest row read, by partition
+	written      int64            // approximate total number of rows written
+	notNumbers   map[string]int64 // approximate total of non-numeric results, by column
+	leftOut      map[string]int64 // approximate total of rows that were not written, by reason
+	remainder    map[string]int64 // number of rows left unread at the lanes' ends, by reason
+	ids          *windowed.Plan   // plan that detects repeats; nil if the pipe keeps repeats
+	versions     map[string]int64
+	trouble      map[int]string // current error of each partition; the key -1 is for the whole pipe
+	widest       *windowed.Plan // plan with the longest window; nil if there are no windowed aggregates
+	published    wire.Piping
+	joiner       *labelJoiner // label join; nil if the pipe has no delayed labels
 }
 
-// serve runs a pipe for as long as its lease is held and ctx lasts.
+// serve acquires the pipe's lease, and runs the pipe until the lease is lost or ctx ends.
 func (r *run) serve(ctx context.Context) {
-	retry.Sleep(ctx, rand.N(50*time.Millisecond)) // of several processes each gets some of the pipes
+	retry.Sleep(ctx, rand.N(50*time.Millisecond)) // the random delay spreads pipes over the processes that compete for them
 	value, err := json.Marshal(wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage})
 	if err == nil {
 		r.lease, err = lease.NewSession(r.t.cfg.Sessions.Lasting(leaseTTL), key(r.rec.Name), value, lease.SessionConfig{})
@@ -77,27 +78,27 @@ func (r *run) serve(ctx context.Context) {
 		r.work(ctx)
 		return nil
 	})
-	if err != nil && !errors.Is(err, tidemill.ErrExists) { // else another process runs it
-		r.log.Warn("the pipe's lease cannot be had", "err", err)
+	if err != nil && !errors.Is(err, tidemill.ErrExists) { // ErrExists means that another process runs the pipe
+		r.log.Warn("cannot acquire the pipe's lease", "err", err)
 	}
 }
 
-// work runs the pipe until it is over, its lease is lost or ctx ends.
+// work runs the pipe until it ends, its lease is lost or ctx ends.
 func (r *run) work(ctx context.Context) {
 	for _, m := range modelsOf(r.rec) {
 		r.t.score.join(m)
 		defer r.t.score.leave(m)
 	}
-	defer r.letGo(ctx)
-	for wait := (retry.Backoff{First: 100 * time.Millisecond, Most: mostWait}); ctx.Err() == nil; wait.Wait(ctx) {
+	defer r.releaseIfEnded(ctx)
+	for wait := (retry.Backoff{First: 100 * time.Millisecond, Most: maxBackoff}); ctx.Err() == nil; wait.Wait(ctx) {
 		began := time.Now()
 		state, err := r.main(ctx)
 		switch {
 		case errors.Is(err, errGone):
 			return
 		case ctx.Err() != nil:
-			last, over := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
-			_ = r.note(last, "", "") // the process that goes on finds the rest in the target
+			last, over := context.WithTimeout(context.WithoutCancel(ctx), finalWriteTimeout)
+			_ = r.checkpoint(last, "", "") // if this fails, the next owner recovers the position from the target's keys
 			over()
 			return
 		case err == nil || state != "":
@@ -106,13 +107,13 @@ func (r *run) work(ctx context.Context) {
 				reason = err.Error()
 				r.log.Error("the pipe is "+state, "err", err)
 			}
-			if err := retry.Do(ctx, r.log, "write the pipe's record", func() error { return r.note(ctx, state, reason) }); err == nil || errors.Is(err, errGone) {
+			if err := retry.Do(ctx, r.log, "write the pipe's record", func() error { return r.checkpoint(ctx, state, reason) }); err == nil || errors.Is(err, errGone) {
 				return
 			}
 		default:
 			r.log.Warn("the pipe will try again", "err", err)
-			r.troubled(-1, err)
-			r.say()
+			r.setTrouble(-1, err)
+			r.publishStatus()
 		}
 		if time.Since(began) > time.Minute {
 			wait.Reset()
@@ -120,9 +121,9 @@ func (r *run) work(ctx context.Context) {
 	}
 }
 
-// letGo releases the rows of a pipe that is over by now.
-func (r *run) letGo(ctx context.Context) {
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
+// releaseIfEnded stops retaining rows for the pipe if it has ended or was deleted.
+func (r *run) releaseIfEnded(ctx context.Context) {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), finalWriteTimeout)
 	defer stop()
 	now, _, err := r.t.read(ctx, r.rec.Name)
 	switch {
@@ -143,14 +144,14 @@ func modelsOf(rec *Record) (models []string) {
 	return models
 }
 
-// main runs the pipe's lanes until all have ended, ctx ends, or something fails. A state is what the pipe is in by that: finished, paused
-// where a person has to look, or failed for good; "": it may be tried again.
+// main runs the pipe's lanes until all have ended, ctx ends, or an error occurs. It returns the pipe's new state:
+// finished, paused if an operator must act, or failed. The state is "" if the pipe can be retried.
 func (r *run) main(ctx context.Context) (state string, err error) {
 	q, err := compile(r.rec)
 	if err != nil {
 		return tidemill.JobFailed, err
 	}
-	// The record first: the keys that it rests on are then found.
+	// Read the record before the target, so that the target has every key that the checkpoint covers.
 	noted, _, err := r.t.read(ctx, r.rec.Name)
 	if errors.Is(err, tidemill.ErrNotFound) || err == nil && (noted.Lineage != r.rec.Lineage || noted.State != tidemill.JobRunning) {
 		return "", errGone
@@ -160,12 +161,12 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	}
 	from, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.rec.Reads.Stream)
 	if err != nil {
-		return lost(err), err
+		return stateAfterError(err), err
 	}
 	defer from.Close()
 	into, err := r.t.cfg.Source.Open(ctx, r.rec.Fills.Topic)
 	if err != nil {
-		return lost(err), err
+		return stateAfterError(err), err
 	}
 	defer into.Close()
 	info, err := from.Info(ctx)
@@ -184,13 +185,13 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	left := make(chan error)
-	memory := &pasts{store: r.t.cfg.Bucket}
+	snapshots := &snapshotWindows{store: r.t.cfg.Bucket}
 	running := 0
-	var later *settler
+	var later *labelJoiner
 	if l := r.rec.Reads.Labels; l != nil {
 		labels, err := r.t.cfg.Source.Open(ctx, l.Topic)
 		if err != nil {
-			return lost(err), err
+			return stateAfterError(err), err
 		}
 		defer labels.Close()
 		if is, err := labels.Info(ctx); err != nil {
@@ -198,7 +199,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 		} else if err := checkIdentity(&is, l.Identity); err != nil {
 			return tidemill.JobFailed, err
 		}
-		later = newSettler(noted, from, labels, r.log)
+		later = newLabelJoiner(noted, from, labels, r.log)
 		lanes.Go(func() {
 			err := later.run(ctx, noted.Cut)
 			select {
@@ -209,7 +210,7 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	}
 	begin := func(p int) {
 		running++
-		l := &lane{q: q, p: p, from: from, into: into, hand: newHand(q, p, info.Partitions, from, r.t.score, memory), later: later, moved: r.moved}
+		l := &lane{q: q, p: p, from: from, into: into, transformer: newTransformer(q, p, info.Partitions, from, r.t.score, snapshots), joiner: later, moved: r.moved}
 		at, end := int64(0), int64(-1)
 		if p < len(noted.Cut) {
 			at = noted.Cut[p]
@@ -228,9 +229,9 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 		})
 	}
 	r.mu.Lock()
-	r.cut, r.ends, r.trouble, r.came = make(tidemill.Cut, info.Partitions), info.Next.Clone(), map[int]string{}, make([]time.Time, info.Partitions)
-	r.later, r.written = later, max(r.written, noted.Written)
-	r.none, r.leftOut, r.remainder, r.ids = most(r.none, noted.NotNumbers), most(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
+	r.cut, r.ends, r.trouble, r.lastAppended = make(tidemill.Cut, info.Partitions), info.Next.Clone(), map[int]string{}, make([]time.Time, info.Partitions)
+	r.joiner, r.written = later, max(r.written, noted.Written)
+	r.notNumbers, r.leftOut, r.remainder, r.ids = maxCounts(r.notNumbers, noted.NotNumbers), maxCounts(r.leftOut, noted.LeftOut), map[string]int64{}, q.ids
 	copy(r.cut, noted.Cut)
 	r.mu.Unlock()
 	parts := info.Partitions
@@ -240,42 +241,42 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	for p := range parts {
 		begin(p)
 	}
-	say, look := time.NewTicker(sayEvery), time.NewTicker(growEvery)
-	defer say.Stop()
-	defer look.Stop()
-	k := keeper{r: r, from: from}
+	publishTick, growTick := time.NewTicker(publishEvery), time.NewTicker(growEvery)
+	defer publishTick.Stop()
+	defer growTick.Stop()
+	k := checkpointer{r: r, from: from}
 	for running > 0 {
 		select {
 		case <-ctx.Done():
 			return "", ctx.Err()
 		case err := <-left:
-			if errors.Is(err, tidemill.ErrNotFound) { // rows that are gone are passed over; topics are not
+			if errors.Is(err, tidemill.ErrNotFound) { // dropped rows are skipped on a retry, but a deleted topic fails the pipe
 				if _, terr := from.Info(ctx); !errors.Is(terr, tidemill.ErrNotFound) {
 					return "", err
 				}
 			}
 			if err != nil {
-				return lost(err), err
+				return stateAfterError(err), err
 			}
 			running--
-		case <-say.C:
-			r.say()
-			if err := k.look(ctx); err != nil {
+		case <-publishTick.C:
+			r.publishStatus()
+			if err := k.runIfDue(ctx); err != nil {
 				return "", err
 			}
-		case <-look.C:
+		case <-growTick.C:
 			if r.rec.Reads.End != nil {
 				continue
 			}
 			now, err := from.Info(ctx)
 			if err != nil {
-				r.log.Debug("the topic cannot be asked for its partitions", "err", err)
+				r.log.Debug("cannot read the topic's partitions", "err", err)
 				continue
 			}
 			r.mu.Lock()
 			r.ends = now.Next.Clone()
 			for len(r.cut) < now.Partitions {
-				r.cut, r.came = append(r.cut, 0), append(r.came, time.Time{})
+				r.cut, r.lastAppended = append(r.cut, 0), append(r.lastAppended, time.Time{})
 			}
 			r.mu.Unlock()
 			for info = now; parts < now.Partitions; parts++ {
@@ -287,9 +288,9 @@ func (r *run) main(ctx context.Context) (state string, err error) {
 	return tidemill.JobFinished, nil
 }
 
-// lost returns the state that an error puts a pipe in: failed if a topic is gone, paused if an operator has to act, and "" if the pipe
-// tries again.
-func lost(err error) string {
+// stateAfterError returns the state that an error puts a pipe in: failed if a topic is gone, paused if an operator has
+// to act, and "" if the pipe should retry.
+func stateAfterError(err error) string {
 	switch {
 	case wire.Transient(err):
 		return ""
@@ -301,9 +302,9 @@ func lost(err error) string {
 	return ""
 }
 
-// drive has a lane take steps until its end. What a later try may mend it waits for.
+// drive steps a lane until it ends. It retries transient errors with back-off.
 func (r *run) drive(ctx context.Context, l *lane, first, noted, end int64) error {
-	wait, began, troubled := retry.Backoff{First: 20 * time.Millisecond, Most: mostWait}, false, false
+	wait, began, troubled := retry.Backoff{First: 20 * time.Millisecond, Most: maxBackoff}, false, false
 	for {
 		over := false
 		var err error
@@ -311,7 +312,7 @@ func (r *run) drive(ctx context.Context, l *lane, first, noted, end int64) error
 			var gone int64
 			if gone, err = l.begin(ctx, first, noted, end); err == nil {
 				began = true
-				r.begun(l, gone)
+				r.laneStarted(l, gone)
 			}
 		} else {
 			over, err = l.step(ctx)
@@ -323,24 +324,24 @@ func (r *run) drive(ctx context.Context, l *lane, first, noted, end int64) error
 			if troubled {
 				troubled = false
 				wait.Reset()
-				r.troubled(l.p, nil)
+				r.setTrouble(l.p, nil)
 			}
 			if over {
-				r.ended(l)
+				r.laneEnded(l)
 				return nil
 			}
 			continue
-		case lost(err) != "":
+		case stateAfterError(err) != "":
 			return fmt.Errorf("partition %d: %w", l.p, err)
 		}
 		troubled = true
-		r.troubled(l.p, err)
+		r.setTrouble(l.p, err)
 		wait.Wait(ctx)
 	}
 }
 
-// troubled notes why a partition does not go on; nil: it does.
-func (r *run) troubled(p int, err error) {
+// setTrouble records the error that blocks partition p. A nil error clears it.
+func (r *run) setTrouble(p int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.trouble == nil {
@@ -351,18 +352,18 @@ func (r *run) troubled(p int, err error) {
 	}
 }
 
-// begun takes the news that a lane knows where it stands.
-func (r *run) begun(l *lane, gone int64) {
+// laneStarted records a lane's start position, and reports any rows that the source dropped before they were read.
+func (r *run) laneStarted(l *lane, gone int64) {
 	r.mu.Lock()
 	r.cut[l.p] = max(r.cut[l.p], l.core.Position())
 	r.mu.Unlock()
 	if gone > 0 {
-		r.t.happened(r.rec.Name, "dropped", fmt.Sprintf("%d rows of partition %d were dropped from topic %s before they were read", gone, l.p, r.rec.Reads.Stream.Topic))
+		r.t.logEvent(r.rec.Name, "dropped", fmt.Sprintf("%d rows of partition %d were dropped from topic %s before they were read", gone, l.p, r.rec.Reads.Stream.Topic))
 	}
 }
 
-// ended takes the news that a lane has reached its end.
-func (r *run) ended(l *lane) {
+// laneEnded adds the remainder of a finished lane to the pipe's counts.
+func (r *run) laneEnded(l *lane) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if l.remainder != nil {
@@ -370,7 +371,7 @@ func (r *run) ended(l *lane) {
 	}
 }
 
-// moved takes the news of a lane.
+// moved records a lane's progress in the pipe's position and counters.
 func (r *run) moved(l *lane, read, written int64) {
 	r.mu.Lock()
 	r.cut[l.p] = max(r.cut[l.p], l.core.Position())
@@ -381,41 +382,41 @@ func (r *run) moved(l *lane, read, written int64) {
 	}
 	r.written += written
 	if read > 0 {
-		addCounts(r.none, l.none)
+		addCounts(r.notNumbers, l.notNumbers)
 		addCounts(r.leftOut, l.leftOut)
-		l.none, l.leftOut = nil, nil
+		l.notNumbers, l.leftOut = nil, nil
 	}
 	if !l.appended.IsZero() {
-		r.came[l.p] = l.appended
+		r.lastAppended[l.p] = l.appended
 	}
 	if l.versions != nil {
 		r.versions = l.versions
 	}
-	r.widest = l.hand.widest()
+	r.widest = l.transformer.widest()
 	r.mu.Unlock()
 	if f := r.t.cfg.Events.Moved; f != nil {
 		f(r.rec.Name, read, written)
 	}
 }
 
-// say tells everybody how the pipe stands, if that has changed.
-func (r *run) say() {
+// publishStatus writes the pipe's status to its lease, if the status has changed.
+func (r *run) publishStatus() {
 	r.mu.Lock()
-	s := wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.none), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
+	s := wire.Piping{Member: r.t.cfg.Member, Lineage: r.rec.Lineage, Cut: r.cut.Clone(), Lag: r.lag(time.Now()), Written: r.written, NotNumbers: maps.Clone(r.notNumbers), LeftOut: maps.Clone(r.leftOut), Versions: r.versions}
 	if all := slices.Sorted(maps.Keys(r.trouble)); len(all) > 0 {
 		s.Trouble = r.trouble[all[0]]
 	}
-	if r.later != nil {
-		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.later.warning()), r.later.odd()
-		for p := range s.Lag { // they are not late, but wait
-			if r.later.waiting(p) {
+	if r.joiner != nil {
+		s.Trouble, s.Odd = cmp.Or(s.Trouble, r.joiner.warning()), r.joiner.unusedLabels()
+		for p := range s.Lag { // rows that wait for labels do not count as lag
+			if r.joiner.waiting(p) {
 				s.Waiting += s.Lag[p].Rows
 				s.Lag[p] = wire.Lag{}
 			}
 		}
 	}
-	same := reflect.DeepEqual(r.said, s)
-	r.said = s
+	same := reflect.DeepEqual(r.published, s)
+	r.published = s
 	r.mu.Unlock()
 	if f := r.t.cfg.Events.Behind; f != nil {
 		f(r.rec.Name, s.Lag)
@@ -424,32 +425,32 @@ func (r *run) say() {
 		return
 	}
 	if value, err := json.Marshal(s); err == nil {
-		_ = r.lease.SetValue(value) // what is too large is not told
+		_ = r.lease.SetValue(value) // a status that is too large is not published
 	}
 }
 
-// lag returns how far each partition is behind. mu is held.
+// lag returns the lag of each partition. The caller holds mu.
 func (r *run) lag(now time.Time) []wire.Lag {
 	out := make([]wire.Lag, len(r.cut))
 	for p := range out {
 		end := int64(0)
 		if e := r.rec.Reads.End; p < len(e) {
-			end = e[p] // what comes later is not its own
+			end = e[p] // rows after the pipe's end do not count
 		} else if e == nil && p < len(r.ends) {
 			end = r.ends[p]
 		}
-		if out[p].Rows = max(0, end-r.cut[p]); out[p].Rows > 0 && !r.came[p].IsZero() {
-			out[p].Seconds = max(0, now.Sub(r.came[p]).Seconds())
+		if out[p].Rows = max(0, end-r.cut[p]); out[p].Rows > 0 && !r.lastAppended[p].IsZero() {
+			out[p].Seconds = max(0, now.Sub(r.lastAppended[p]).Seconds())
 		}
 	}
 	return out
 }
 
-// note writes down how far the pipe is, and with a state what has become of it.
-func (r *run) note(ctx context.Context, state, reason string) error {
+// checkpoint saves the pipe's progress in its record. If state is not "", it also sets the pipe's state and reason.
+func (r *run) checkpoint(ctx context.Context, state, reason string) error {
 	r.mu.Lock()
-	cut, written, none := r.cut.Clone(), r.written, maps.Clone(r.none)
-	leftOut, remainder, later := maps.Clone(r.leftOut), maps.Clone(r.remainder), r.later
+	cut, written, none := r.cut.Clone(), r.written, maps.Clone(r.notNumbers)
+	leftOut, remainder, later := maps.Clone(r.leftOut), maps.Clone(r.remainder), r.joiner
 	r.mu.Unlock()
 	was := ""
 	err := r.t.change(ctx, r.rec.Name, func(rec *Record) error {
@@ -457,8 +458,8 @@ func (r *run) note(ctx context.Context, state, reason string) error {
 			return errGone
 		}
 		was = rec.State
-		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), most(rec.NotNumbers, none)
-		rec.LeftOut = most(rec.LeftOut, leftOut)
+		rec.Cut, rec.Written, rec.NotNumbers = rec.Cut.Max(cut), max(rec.Written, written), maxCounts(rec.NotNumbers, none)
+		rec.LeftOut = maxCounts(rec.LeftOut, leftOut)
 		if later != nil {
 			rec.FirstTime = cmp.Or(later.firstTime(), rec.FirstTime)
 		}
@@ -477,7 +478,7 @@ func (r *run) note(ctx context.Context, state, reason string) error {
 	case tidemill.JobOver(was):
 		return errGone
 	case state != "":
-		r.t.happened(r.rec.Name, state, cmp.Or(reason, "was "+was))
+		r.t.logEvent(r.rec.Name, state, cmp.Or(reason, "was "+was))
 	}
 	return nil
 }
@@ -489,8 +490,8 @@ func addCounts(dst, counts map[string]int64) {
 	}
 }
 
-// most returns the larger count of each name.
-func most(a, b map[string]int64) map[string]int64 {
+// maxCounts returns a new map with the larger of the two counts for each name.
+func maxCounts(a, b map[string]int64) map[string]int64 {
 	out := map[string]int64{}
 	for _, m := range []map[string]int64{a, b} {
 		for name, n := range m {
@@ -500,34 +501,35 @@ func most(a, b map[string]int64) map[string]int64 {
 	return out
 }
 
-// keeper writes down now and then how far a pipe is, and tells the source which rows it needs no more.
-type keeper struct {
+// checkpointer periodically saves a pipe's progress, and lets the source drop the rows that the pipe no longer needs.
+type checkpointer struct {
 	r            *run
 	from         source.Topic
 	noted, kept  tidemill.Cut
 	noteAt, keep time.Time
 }
 
-// look does what is due.
-func (k *keeper) look(ctx context.Context) error {
+// runIfDue writes a checkpoint and updates the retained rows, if these are due.
+func (k *checkpointer) runIfDue(ctx context.Context) error {
 	r := k.r
 	r.mu.Lock()
 	cut := r.cut.Clone()
 	plans := slices.DeleteFunc([]*windowed.Plan{r.widest, r.ids}, func(p *windowed.Plan) bool { return p == nil })
 	r.mu.Unlock()
-	if time.Since(k.noteAt) < noteEvery || slices.Equal(cut, k.noted) {
+	if time.Since(k.noteAt) < checkpointEvery || slices.Equal(cut, k.noted) {
 		return nil
 	}
 	k.noteAt = time.Now()
-	if err := r.note(ctx, "", ""); err != nil {
+	if err := r.checkpoint(ctx, "", ""); err != nil {
 		if errors.Is(err, errGone) || errors.Is(err, tidemill.ErrNotFound) {
 			return errGone
 		}
-		r.log.Warn("how far the pipe is was not written down", "err", err)
+		r.log.Warn("could not save the pipe's position", "err", err)
 		return nil
 	}
 	k.noted = cut
-	if (len(plans) > 0 || r.later != nil) && time.Since(k.keep) < time.Minute { // finding where a window begins reads some rows
+	// update retention only once a minute, because finding a window's start reads rows
+	if (len(plans) > 0 || r.joiner != nil) && time.Since(k.keep) < time.Minute {
 		return nil
 	}
 	k.keep = time.Now()
@@ -535,19 +537,19 @@ func (k *keeper) look(ctx context.Context) error {
 	if err == nil && !slices.Equal(needed, k.kept) {
 		err = k.from.Retain(ctx, r.rec.Name, needed)
 	}
-	if err == nil && r.later != nil {
-		err = r.later.retain(ctx, cut)
+	if err == nil && r.joiner != nil {
+		err = r.joiner.retain(ctx, cut)
 	}
 	if err != nil {
-		r.log.Warn("the stream was not told which rows are needed", "err", err)
+		r.log.Warn("could not update the rows that the stream retains for the pipe", "err", err)
 		return nil
 	}
 	k.kept = needed
 	return nil
 }
 
-// needed returns where the rows begin that the pipe would read if it began anew behind cut. Each plan looks back from where the one
-// before it begins.
+// needed returns the oldest offsets that the pipe would read if it restarted at cut. The windows of the plans add up:
+// each extends back from the start of the previous one.
 func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, plans []*windowed.Plan) (tidemill.Cut, error) {
 	if len(plans) == 0 {
 		return cut, nil

@@ -18,13 +18,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// version is a loaded one. It is counted, and given back by release.
+// version is a loaded model version. It is reference-counted; call release when done.
 type version struct {
-	number   int64 // 0: a constant answers in its place
-	model    *predict.Model
-	constant []float32 // by output; nil: model answers
-	memory   string    // what its columns remember; "": nothing
-	refs     atomic.Int64
+	number     int64 // version number; 0 if the constant baseline serves instead
+	model      *predict.Model
+	constant   []float32 // the constant baseline's prediction for each output; nil if the model predicts
+	windowsKey string    // identifies the definition of the version's windowed aggregates; "" if it has none
+	refs       atomic.Int64
 }
 
 func (v *version) release() {
@@ -33,10 +33,10 @@ func (v *version) release() {
 	}
 }
 
-// lookEvery is how old the knowledge of what serves may be when rows are scored.
-const lookEvery = time.Second
+// refreshEvery is the maximum age of the cached champion record when rows are scored.
+const refreshEvery = time.Second
 
-// champions are the versions that serve, for all pipes of a process.
+// champions caches the serving version of each model, for all pipes of a process.
 type champions struct {
 	store    *blob.Bucket
 	tables   *snapshot.Cache
@@ -44,35 +44,35 @@ type champions struct {
 	log      *slog.Logger
 
 	mu    sync.Mutex
-	seats map[string]*seat
+	slots map[string]*championSlot
 }
 
-// seat is what serves of a model.
-type seat struct {
-	mu     sync.Mutex // held while a version is loaded, which all lanes wait for
-	now    *version
-	seq    int64 // of its champion record
-	looked time.Time
-	users  int // guarded by champions.mu
+// championSlot holds the loaded serving version of one model.
+type championSlot struct {
+	mu        sync.Mutex // held while a version is loaded, so all lanes wait for the load
+	current   *version
+	seq       int64 // sequence number of the loaded champion record
+	checkedAt time.Time
+	users     int // guarded by champions.mu
 }
 
-// join says that a model will be asked. leave takes that back.
+// join registers a user of a model. Each call must be matched by a call to leave.
 func (c *champions) join(model string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.seats[model] == nil {
-		c.seats[model] = &seat{}
+	if c.slots[model] == nil {
+		c.slots[model] = &championSlot{}
 	}
-	c.seats[model].users++
+	c.slots[model].users++
 }
 
 func (c *champions) leave(model string) {
 	c.mu.Lock()
-	s := c.seats[model]
+	s := c.slots[model]
 	s.users--
 	last := s.users == 0
 	if last {
-		delete(c.seats, model)
+		delete(c.slots, model)
 	}
 	c.mu.Unlock()
 	if !last {
@@ -80,34 +80,35 @@ func (c *champions) leave(model string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now != nil {
-		s.now.release()
-		s.now = nil
+	if s.current != nil {
+		s.current.release()
+		s.current = nil
 	}
 }
 
-// pin returns the version that serves, which the caller releases. tidemill.ErrNotReady: none does yet.
+// pin returns the serving version, which the caller must release. It returns tidemill.ErrNotReady if no version serves
+// yet.
 func (c *champions) pin(ctx context.Context, model string) (*version, error) {
 	c.mu.Lock()
-	s := c.seats[model]
+	s := c.slots[model]
 	c.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now == nil || time.Since(s.looked) > lookEvery {
-		if err := c.look(ctx, model, s); err != nil {
-			if s.now == nil || ctx.Err() != nil {
+	if s.current == nil || time.Since(s.checkedAt) > refreshEvery {
+		if err := c.refresh(ctx, model, s); err != nil {
+			if s.current == nil || ctx.Err() != nil {
 				return nil, err
 			}
-			c.log.Warn("the version that serves cannot be had; the one before scores on", "model", model, "err", err)
+			c.log.Warn("cannot load the serving version; scoring continues with the previous one", "model", model, "err", err)
 		}
-		s.looked = time.Now()
+		s.checkedAt = time.Now()
 	}
-	s.now.refs.Add(1)
-	return s.now, nil
+	s.current.refs.Add(1)
+	return s.current, nil
 }
 
-// look loads what serves now, unless that is s.now.
-func (c *champions) look(ctx context.Context, model string, s *seat) error {
+// refresh loads the model's serving version, unless it is already s.current.
+func (c *champions) refresh(ctx context.Context, model string, s *championSlot) error {
 	chain, err := registry.Champions(c.store, model)
 	if err != nil {
 		return err
@@ -119,7 +120,7 @@ func (c *champions) look(ctx context.Context, model string, s *seat) error {
 		}
 		return err
 	}
-	if s.now != nil && s.seq == rec.Seq {
+	if s.current != nil && s.seq == rec.Seq {
 		return nil
 	}
 	files, err := c.tables.Read(ctx, c.store, model, rec.Version)
@@ -139,13 +140,13 @@ func (c *champions) look(ctx context.Context, model string, s *seat) error {
 		if err != nil {
 			return err
 		}
-		v.memory = string(of)
+		v.windowsKey = string(of)
 	}
 	v.refs.Store(1)
-	if s.now != nil {
-		s.now.release()
+	if s.current != nil {
+		s.current.release()
 	}
-	s.now, s.seq = v, rec.Seq
-	c.log.Info("a version scores", "model", model, "version", v.number)
+	s.current, s.seq = v, rec.Seq
+	c.log.Info("loaded a version for scoring", "model", model, "version", v.number)
 	return nil
 }

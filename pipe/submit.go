@@ -31,10 +31,10 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// dealtRows is how many rows are looked at to see how a topic is dealt.
-const dealtRows = 1 << 16
+// partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
+const partitionSampleRows = 1 << 16
 
-// submission is a statement on its way to a Record.
+// submission holds the state of a submit, from the SQL statement to the Record.
 type submission struct {
 	t     *Pipes
 	stmt  *sql.Pipe
@@ -44,13 +44,13 @@ type submission struct {
 	from  source.Topic
 	info  source.Info
 	notes []string
-	made  bool // this submission has created the target topic
-	held  bool // it may hold rows of the topics that the pipe reads
+	made  bool // whether this submission created the target topic
+	held  bool // whether this submission may have retained rows in the topics that the pipe reads
 }
 
-// Submit checks a statement whole, against its topics and models, and starts the pipe; the topic that it fills is made where there is
-// none. free refuses a name that a job has. The error has the place of what is wrong in the statement. It returns what there is to say.
-// One submits at a time.
+// Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
+// necessary. free returns an error if a job has the pipe's name. Errors point to the faulty part of the statement.
+// Submit returns the pipe's status and notes for the user. Calls must not be concurrent.
 func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
 	s := submission{t: t}
 	var err error
@@ -69,7 +69,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		return s.stmt.Located(err)
 	}
 	s.spec = s.doc.Spec
-	s.spec.Label = tidemill.LabelSpec{} // a pipe has none
+	s.spec.Label = tidemill.LabelSpec{} // a pipe has no label
 	var lineage [8]byte
 	_, _ = rand.Read(lineage[:])
 	s.rec = &Record{
@@ -90,7 +90,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := free(ctx, s.rec.Name); err != nil {
 		return err
 	}
-	// A pipe has no edition, so it keeps the defaults of the first one.
+	// A pipe has no edition of the rules, so it uses the defaults of the first edition.
 	kafka, notes, err := source.Complete(ctx, s.t.cfg.Source, &tidemill.Spec{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where})
 	if err == nil {
 		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
@@ -107,27 +107,27 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if s.info, err = s.from.Info(ctx); err != nil {
 		return err
 	}
-	if err := s.reads(ctx, o.UntilEnd); err != nil {
+	if err := s.checkSource(ctx, o.UntilEnd); err != nil {
 		return err
 	}
 	schema, err := s.columns(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.circle(ctx); err != nil {
+	if err := s.checkCycle(ctx); err != nil {
 		return err
 	}
-	if err := s.fills(ctx, schema); err != nil {
+	if err := s.prepareTarget(ctx, schema); err != nil {
 		return err
 	}
-	if err := s.goesOn(was); err != nil {
+	if err := s.continuePrevious(was); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	s.held = true
-	// From now on no row that the pipe has not read is dropped.
+	// From here on, the source retains every row that the pipe has not read.
 	if err := s.from.Retain(ctx, s.rec.Name, s.rec.Cut); err != nil {
 		return err
 	}
@@ -137,26 +137,28 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 			return err
 		}
 		defer topic.Close()
-		if err := newSettler(s.rec, s.from, topic, s.t.log).retain(ctx, s.rec.Cut); err != nil {
+		if err := newLabelJoiner(s.rec, s.from, topic, s.t.log).retain(ctx, s.rec.Cut); err != nil {
 			return err
 		}
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin) // an interrupted write might still start the pipe
+	// ignore cancellation, because an interrupted write might still start the pipe
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
 	defer stop()
 	if err := s.store(ctx, was, revision); err != nil {
 		return err
 	}
-	s.t.happened(s.rec.Name, "submitted", fmt.Sprintf("reads topic %s from %v and fills %s", s.info.Name, s.rec.Cut, s.rec.Fills.Topic))
+	s.t.logEvent(s.rec.Name, "submitted", fmt.Sprintf("reads topic %s from %v and fills %s", s.info.Name, s.rec.Cut, s.rec.Fills.Topic))
 	return nil
 }
 
-// undoWithin bounds the writes that complete or undo a submission, which cancelling it does not interrupt.
+// undoWithin is the time limit for the writes that complete or undo a submission. Cancelling the submission does not
+// interrupt them.
 const undoWithin = 30 * time.Second
 
-// undo releases the rows and deletes the new topic of a submission that has failed.
+// undo cleans up after a failed submission: it releases the retained rows and deletes the topic that it created.
 func (s *submission) undo(ctx context.Context) {
 	if !s.made && !s.held {
 		return
@@ -179,7 +181,8 @@ func (s *submission) undo(ctx context.Context) {
 	}
 }
 
-// store writes the record in the place of the one that was read, whose pipe may still have had to say how far it came.
+// store writes the new record, replacing the record was of an earlier pipe, if any. It retries if that pipe has written
+// a final checkpoint in the meantime.
 func (s *submission) store(ctx context.Context, was *Record, revision uint64) error {
 	for {
 		value, err := json.Marshal(s.rec)
@@ -199,21 +202,21 @@ func (s *submission) store(ctx context.Context, was *Record, revision uint64) er
 			return err
 		}
 		if was.Lineage != lineage {
-			return fmt.Errorf("pipe %s was submitted by somebody else just now: %w", was.Name, tidemill.ErrExists)
+			return fmt.Errorf("pipe %s was just submitted by another client: %w", was.Name, tidemill.ErrExists)
 		}
-		if err := s.goesOn(was); err != nil {
+		if err := s.continuePrevious(was); err != nil {
 			return err
 		}
 	}
 }
 
-// wrong returns what is wrong with a part of what is read, at its place in the statement.
+// wrong returns an input error for the spec key at path, located in the SQL statement.
 func (s *submission) wrong(path, what, remedy string) error {
 	return s.stmt.Located(&tidemill.InputError{Place: s.doc.Place(path), What: what, Remedy: remedy})
 }
 
-// reads checks what is read, and computed of it.
-func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
+// checkSource validates the source topic and the columns computed from it, and sets the pipe's start and end offsets.
+func (s *submission) checkSource(ctx context.Context, untilEnd bool) (err error) {
 	r := &s.rec.Reads
 	r.Identity = s.info.Identity
 	if r.Schema, err = model.EncodeSchema(s.info.Schema); err != nil {
@@ -248,22 +251,22 @@ func (s *submission) reads(ctx context.Context, untilEnd bool) (err error) {
 			return s.wrong(fmt.Sprintf("columns[%d].name", i), fmt.Sprintf("topic %s has a column %q", s.info.Name, m.Name), "give this one another name")
 		}
 	}
-	return s.dealt(ctx, plan, func(in *tidemill.InputError) error {
+	return s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error {
 		at := slices.IndexFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return strings.HasPrefix(in.What, fmt.Sprintf("column %q ", m.Name)) })
 		return s.wrong(fmt.Sprintf("columns[%d].by", at), in.What, in.Remedy)
 	})
 }
 
-// dealt refuses a topic whose partitions are dealt otherwise than columns that remember need it, or whose texts are too long for them.
-// locate places the refusal in the statement.
-func (s *submission) dealt(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
+// checkPartitioning rejects a topic whose partitioning splits the keys of the windowed aggregates, or whose texts are
+// too long for them. locate adds the position in the statement to the error.
+func (s *submission) checkPartitioning(ctx context.Context, plan *windowed.Plan, locate func(*tidemill.InputError) error) error {
 	if s.info.Partitions == 1 && !plan.KeepsText() {
 		return nil
 	}
 	seen := plan.Spread(s.info.Name)
 	seen.Grown = len(s.info.Former) > 0
 	var bad error
-	err := source.Sample(ctx, s.from, s.info, dealtRows, func(p int, rows arrow.RecordBatch) {
+	err := source.Sample(ctx, s.from, s.info, partitionSampleRows, func(p int, rows arrow.RecordBatch) {
 		if bad == nil {
 			bad = seen.See(p, rows)
 		}
@@ -277,7 +280,7 @@ func (s *submission) dealt(ctx context.Context, plan *windowed.Plan, locate func
 	return errors.Join(err, bad)
 }
 
-// columns finds those of the target, and returns their schema.
+// columns resolves the SELECT list into the target's columns, and returns their schema.
 func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 	topic := s.info.Schema
 	computed, remembered := expr.Sound(s.spec, topic).Schema(topic), windowed.Extend(s.spec, topic)
@@ -298,7 +301,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 		switch {
 		case it.Column == "*":
 			for _, f := range topic.Fields() {
-				if !own(f.Name) && err == nil { // one that is made stands in its place
+				if !own(f.Name) && err == nil { // an explicit item of the same name replaces the source column
 					err = add(i, Item{Name: f.Name, Column: f.Name}, f.Type)
 				}
 			}
@@ -318,7 +321,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 			}
 		case it.Model != "":
 			var t arrow.DataType
-			if t, err = s.answers(ctx, i, it.Model); err == nil {
+			if t, err = s.predictionType(ctx, i, it.Model); err == nil {
 				err = errors.Join(add(i, Item{Name: it.Name, Model: it.Model}, t), add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64))
 			}
 		default:
@@ -339,7 +342,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 	return schema, nil
 }
 
-// labels checks the topic in which the labels come later, and says what the waiting takes.
+// labels validates the label topic and the join, and adds a note on the disk space that waiting rows need.
 func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.WrongLater(l, fmt.Sprintf(what, args...), remedy)
@@ -380,7 +383,7 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 		*c.to = f.Name
 		types[i], _ = expr.TypeOf(f.Type)
 		if i >= 2 && types[i] != expr.Timestamp {
-			return wrong("name the column with the time", "column %q of topic %s is no time", f.Name, c.topic)
+			return wrong("name the column with the time", "column %q of topic %s is not a timestamp", f.Name, c.topic)
 		}
 	}
 	if types[0] != types[1] {
@@ -390,7 +393,7 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 	if s.rec.Reads.End != nil {
 		return nil
 	}
-	note, err := s.costs(ctx, newSettler(s.rec, s.from, topic, s.t.log))
+	note, err := s.diskUsageNote(ctx, newLabelJoiner(s.rec, s.from, topic, s.t.log))
 	if err != nil {
 		return err
 	}
@@ -398,7 +401,8 @@ func (s *submission) labels(ctx context.Context, l *sql.Later) error {
 	return nil
 }
 
-// find returns a column by its name, or by one that differs in the case of letters alone; else what to do.
+// find looks up a column by name, ignoring case if necessary. If there is no such column, it returns a remedy for the
+// error message.
 func find(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
 	if f, ok := colname.Field(schema, name); ok {
 		return f, ""
@@ -410,8 +414,9 @@ func find(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
 	return f, "there are " + strings.Join(names, ", ")
 }
 
-// answers returns the type of a model's predictions. Its newest version says which columns it needs; one that has none yet is waited for.
-func (s *submission) answers(ctx context.Context, i int, name string) (arrow.DataType, error) {
+// predictionType returns the type of a model's predictions. It checks that the topic has the columns that the model's
+// newest version needs. A model without a version is accepted, and the pipe waits for one.
+func (s *submission) predictionType(ctx context.Context, i int, name string) (arrow.DataType, error) {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.WrongItem(i, fmt.Sprintf(what, args...), remedy)
 	}
@@ -450,17 +455,17 @@ func (s *submission) answers(ctx context.Context, i int, name string) (arrow.Dat
 			return nil, err
 		}
 		m = &a.Spec
-		s.notes = append(s.notes, fmt.Sprintf("no version of model %s is there yet: the pipe waits for one that serves", name))
+		s.notes = append(s.notes, fmt.Sprintf("model %s has no version yet: the pipe waits for one that serves", name))
 	}
-	// A job with lanes computes its windows over all partitions, and a pipe over each partition by itself.
+	// A job with lanes computes its windows over all partitions, but a pipe computes them per partition.
 	if plan, err := windowed.Compile(m, s.info.Schema, nil); err == nil && m.Remembers() && m.Train.Lanes > 0 {
-		if err := s.dealt(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
+		if err := s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
 			return nil, err
 		}
 	}
 	for _, column := range needs(m, s.info.Schema) {
 		if !s.info.Schema.HasField(column) {
-			return nil, wrong("predict for a topic that has all that the model learns from", "model %s needs the column %q, which topic %s does not have", name, column, s.info.Name)
+			return nil, wrong("read a topic that has all the columns that the model was trained on", "model %s needs the column %q, which topic %s does not have", name, column, s.info.Name)
 		}
 	}
 	if m.Label.Type == tidemill.Multiclass {
@@ -472,7 +477,7 @@ func (s *submission) answers(ctx context.Context, i int, name string) (arrow.Dat
 	return arrow.PrimitiveTypes.Float32, nil
 }
 
-// needs returns the columns of a topic that the features of a job are made of.
+// needs returns the topic columns from which a job's features are computed.
 func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 	column := func(name string) {
 		at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
@@ -495,8 +500,8 @@ func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 	return slices.Compact(names)
 }
 
-// circle refuses a pipe whose rows would come back to it.
-func (s *submission) circle(ctx context.Context) error {
+// checkCycle rejects a pipe whose output would flow back into its own input, directly or through other pipes.
+func (s *submission) checkCycle(ctx context.Context) error {
 	if s.rec.Reads.Stream.Kafka != nil {
 		return nil
 	}
@@ -535,8 +540,8 @@ func (s *submission) circle(ctx context.Context) error {
 	return nil
 }
 
-// fills makes the target, or checks that it has the pipe's columns.
-func (s *submission) fills(ctx context.Context, schema *arrow.Schema) error {
+// prepareTarget creates the target topic, or checks that the existing one has the pipe's columns.
+func (s *submission) prepareTarget(ctx context.Context, schema *arrow.Schema) error {
 	f := &s.rec.Fills
 	if err := source.CheckName("topic", f.Topic); err != nil {
 		return s.stmt.Wrong(sql.AtInto, err.Error(), "")
@@ -559,7 +564,8 @@ func (s *submission) fills(ctx context.Context, schema *arrow.Schema) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		cctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin) // so that undo knows whether it exists
+		// ignore cancellation, so that it is certain whether undo has a topic to delete
+		cctx, stop := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
 		there, err = s.t.cfg.Source.Create(cctx, f.Topic, n, schema)
 		stop()
 		s.made = err == nil
@@ -581,12 +587,13 @@ func (s *submission) fills(ctx context.Context, schema *arrow.Schema) error {
 	f.Identity, f.Partitions = info.Identity, info.Partitions
 	f.Schema, err = model.EncodeSchema(schema)
 	if held := info.Next.Rows() - info.First.Rows(); held > 0 {
-		s.notes = append(s.notes, fmt.Sprintf("topic %s has %d rows already; those of the pipe come behind them", f.Topic, held))
+		s.notes = append(s.notes, fmt.Sprintf("topic %s has %d rows already; the pipe's rows are appended after them", f.Topic, held))
 	}
 	return err
 }
 
-// differs says in which columns a topic differs from those that are to be appended; "": in none.
+// differs describes the differences between a topic's columns and the columns to append. It returns "" if there are
+// none.
 func differs(topic, schema *arrow.Schema) string {
 	var all []string
 	for _, f := range schema.Fields() {
@@ -606,8 +613,9 @@ func differs(topic, schema *arrow.Schema) string {
 	return strings.Join(all, "; ")
 }
 
-// goesOn has a pipe that is submitted again begin where the one before of its name ended, unless it reads or fills something else.
-func (s *submission) goesOn(was *Record) error {
+// continuePrevious makes a resubmitted pipe start where the previous pipe of its name ended, unless its source or
+// target topic differs.
+func (s *submission) continuePrevious(was *Record) error {
 	if was == nil || was.Fills.Identity != s.rec.Fills.Identity || was.Reads.Identity != s.rec.Reads.Identity {
 		return nil
 	}
@@ -617,15 +625,15 @@ func (s *submission) goesOn(was *Record) error {
 			at = sql.AtInto
 		}
 		if was.Fills.Key == "" {
-			by = "as it came"
+			by = "like its source"
 		}
-		return s.stmt.Wrong(at, fmt.Sprintf("pipe %s has dealt topic %s %s, and every row would come again", was.Name, was.Fills.Topic, by), "fill another topic")
+		return s.stmt.Wrong(at, fmt.Sprintf("pipe %s has partitioned topic %s %s; with another key, every row would be written again", was.Name, was.Fills.Topic, by), "fill another topic")
 	}
 	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers
-	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // one topic has windows of one edition
+	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // all windows in one topic use the same edition of the rules
 	if begin := s.rec.Cut; !slices.Equal(begin, begin.Max(was.Cut)) {
 		s.rec.Cut = begin.Max(was.Cut)
-		if note := fmt.Sprintf("it goes on where pipe %s ended; one of another name would begin anew", was.Name); !slices.Contains(s.notes, note) {
+		if note := fmt.Sprintf("it continues where pipe %s ended; give it another name to start from the beginning", was.Name); !slices.Contains(s.notes, note) {
 			s.notes = append(s.notes, note)
 		}
 	}

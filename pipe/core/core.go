@@ -7,36 +7,38 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Config says where a partition stands. Offsets are those of the topic that is read.
+// Config is the initial state of a partition. All offsets refer to the source topic.
 type Config struct {
-	Begin int64 // of the first row that the pipe reads
-	Noted int64 // rows before it are known to be where they belong; 0: nothing was noted
-	End   int64 // where reading ends; -1: never
-	// Last has, by partition of the target, the number of the last key; 0: there is none, Never: no row goes there.
+	Begin int64 // offset of the first row that the pipe reads
+	Noted int64 // checkpointed offset: all earlier rows have been processed; 0 if there is no checkpoint
+	End   int64 // offset at which reading ends; -1 if the pipe has no end
+	// Last holds the number of the last append key in each target partition. It is 0 if there is no key yet, and Never
+	// if no row goes to that partition.
 	Last []int64
 }
 
-// Never is in the place of a last key where no row of the partition goes.
+// Never is the value in Config.Last for a target partition that receives no rows from this source partition.
 const Never = -1
 
-// Part is rows of a chunk that are appended together, to one partition of the target. Parts to the same one stand in order.
+// Part is a group of rows from a chunk that are appended together to one target partition. Parts with the same target
+// are in offset order.
 type Part struct {
 	Target  int
-	Offsets []int64 // of its rows, rising
+	Offsets []int64 // source offsets of the part's rows, ascending
 }
 
-// EventKind says what happened.
+// EventKind identifies the type of an Event.
 type EventKind uint8
 
 // Kinds of events.
 const (
-	Begun    EventKind = iota // nothing yet: what is to be done first?
-	Read                      // Range was read, and Parts is what is to be appended of it
-	Appended                  // what the last Append said is durable
-	Refused                   // its key does not follow the last one, whose number is Last
+	Begun    EventKind = iota // initial event, which requests the first effect
+	Read                      // Range was read, and Parts holds its rows to append
+	Appended                  // the last Append effect is durable
+	Refused                   // the append conflicted; Last is the number of the target's actual last key
 )
 
-// Event is what became of the last effect.
+// Event is the result of the last effect.
 type Event struct {
 	Kind  EventKind
 	Range tidemill.Range
@@ -44,35 +46,35 @@ type Event struct {
 	Last  int64
 }
 
-// EffectKind says what is to be done.
+// EffectKind identifies the action that an Effect requests.
 type EffectKind uint8
 
 // Kinds of effects.
 const (
-	Fetch  EffectKind = iota // read rows from From on, at most Most offsets (0: any number)
-	Append                   // append Part but for its first Skip rows, under the key AFTER..NEXT
-	End                      // nothing: all is read
+	Fetch  EffectKind = iota // read rows starting at From, covering at most Most offsets (0 means no limit)
+	Append                   // append Part without its first Skip rows, under the key AFTER..NEXT
+	End                      // stop, because all rows have been read
 )
 
-// Effect is what is to be done next, and nothing before it is over.
+// Effect is the next action for the caller. The caller must complete it before calling Step again.
 type Effect struct {
 	Kind        EffectKind
 	From, Most  int64
 	Part, Skip  int
-	Target      int // of Part
+	Target      int // target partition of Part
 	After, Next int64
 }
 
-// Core is one partition on its way. Only Step changes it.
+// Core tracks the progress of one source partition. Only Step changes it.
 type Core struct {
 	pos, end int64
 	last     []int64
 	chunk    tidemill.Range
 	parts    []Part
-	at       int // the part that is being appended
+	at       int // index in parts of the part that is being appended
 }
 
-// New returns a Core that begins behind what is known to be there.
+// New returns a Core that starts after the rows that are known to be in the target.
 func New(cfg Config) *Core {
 	c := &Core{pos: max(cfg.Begin, cfg.Noted), end: cfg.End, last: slices.Clone(cfg.Last)}
 	if used := slices.DeleteFunc(slices.Clone(cfg.Last), func(n int64) bool { return n == Never }); len(used) > 0 {
@@ -81,17 +83,17 @@ func New(cfg Config) *Core {
 	return c
 }
 
-// Position is the offset before which every row is where it belongs.
+// Position returns the source offset before which every row has been processed.
 func (c *Core) Position() int64 { return c.pos }
 
-// Step takes an event and returns what is to be done next. An event that does not follow from the last effect is an error.
+// Step applies an event and returns the next effect. It returns an error if the event does not match the last effect.
 func (c *Core) Step(ev Event) (Effect, error) {
 	busy := c.at < len(c.parts)
 	switch {
 	case ev.Kind == Begun:
 	case ev.Kind == Read && !busy:
 		if ev.Range.First != c.pos || ev.Range.Empty() {
-			return Effect{}, fmt.Errorf("rows %v were read from offset %d on: %w", ev.Range, c.pos, tidemill.ErrCorrupt)
+			return Effect{}, fmt.Errorf("read rows %v, but expected rows from offset %d: %w", ev.Range, c.pos, tidemill.ErrCorrupt)
 		}
 		c.chunk, c.parts, c.at = ev.Range, ev.Parts, 0
 	case ev.Kind == Appended && busy:
@@ -100,16 +102,17 @@ func (c *Core) Step(ev Event) (Effect, error) {
 	case ev.Kind == Refused && busy:
 		to := c.parts[c.at].Target
 		if ev.Last < c.last[to] {
-			return Effect{}, fmt.Errorf("the last key is of offset %d, and was of %d: the target has lost rows: %w", ev.Last, c.last[to], tidemill.ErrCorrupt)
+			return Effect{}, fmt.Errorf("the last key is at offset %d, but was at %d before: the target has lost rows: %w", ev.Last, c.last[to], tidemill.ErrCorrupt)
 		}
 		c.last[to] = ev.Last
 	default:
-		return Effect{}, fmt.Errorf("event %d while part %d of %d is on its way: %w", ev.Kind, c.at, len(c.parts), tidemill.ErrInvalid)
+		return Effect{}, fmt.Errorf("unexpected event %d while appending part %d of %d: %w", ev.Kind, c.at, len(c.parts), tidemill.ErrInvalid)
 	}
 	return c.next(), nil
 }
 
-// next finds the first rows of the chunk that are not there, and goes past the chunk where all are.
+// next returns an Append for the first rows of the chunk that the target lacks. If the target has them all, it advances
+// past the chunk.
 func (c *Core) next() Effect {
 	for ; c.at < len(c.parts); c.at++ {
 		p := &c.parts[c.at]
@@ -129,8 +132,9 @@ func (c *Core) next() Effect {
 	return e
 }
 
-// key is the number that the part on its way is appended under: the offset after its last row, and with the last part to its
-// target that after the chunk, so that a process which goes on need not look at rows again that the pipe leaves out.
+// key returns the key number for the current part, which is the offset after the part's last row. For the chunk's last
+// part to a target, it is the offset after the chunk, so that a resuming process need not reread rows that the pipe
+// leaves out.
 func (c *Core) key() int64 {
 	p := &c.parts[c.at]
 	for _, later := range c.parts[c.at+1:] {

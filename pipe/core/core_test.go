@@ -10,13 +10,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// target is what a partition of the target would have: the offsets of rows, and the keys of appends.
+// target models one partition of the target topic: the source offsets of its rows, and the keys of its appends.
 type target struct {
 	rows []int64
 	keys []int64
 }
 
-// append takes rows under AFTER..NEXT as the drivers do.
+// append adds rows under the key AFTER..NEXT, with the same conditions as the stream drivers.
 func (t *target) append(after, next int64, rows []int64) error {
 	last := int64(0)
 	if len(t.keys) > 0 {
@@ -32,12 +32,14 @@ func (t *target) append(after, next int64, rows []int64) error {
 	return nil
 }
 
-// Several owners at once, each cutting the log elsewhere, with lost answers and new beginnings: every row is where it belongs once, in order.
+// Several owners run at once with different chunk boundaries, lost responses and restarts. Every row must reach its
+// target partition exactly once, in order.
 func TestOwnersAtOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := int64(rapid.IntRange(1, 60).Draw(t, "rows"))
 		targets := make([]target, rapid.IntRange(1, 3).Draw(t, "targets"))
-		to := rapid.SliceOfN(rapid.IntRange(-1, len(targets)-1), int(n), int(n)).Draw(t, "to") // -1: left out
+		// target partition of each row; -1 if the pipe leaves the row out
+		to := rapid.SliceOfN(rapid.IntRange(-1, len(targets)-1), int(n), int(n)).Draw(t, "to")
 		noted := int64(0)
 		owners := make([]*Core, rapid.IntRange(1, 3).Draw(t, "owners"))
 		todo := make([]Effect, len(owners))
@@ -99,7 +101,7 @@ func TestOwnersAtOnce(t *testing.T) {
 				k := do.Target
 				err := targets[k].append(do.After, do.Next, parts[i][do.Part].Offsets[do.Skip:])
 				if fate == 1 && steps < 300 {
-					continue // the answer is lost
+					continue // simulate a lost response
 				}
 				if ev.Kind = Appended; errors.Is(err, tidemill.ErrConflict) {
 					ev = Event{Kind: Refused, Last: targets[k].keys[len(targets[k].keys)-1]}
@@ -127,7 +129,7 @@ func TestOwnersAtOnce(t *testing.T) {
 	})
 }
 
-// The least of the last keys says where to go on, of the partitions that rows go to.
+// A new Core resumes at the smallest last key among the target partitions that receive rows.
 func TestBegin(t *testing.T) {
 	for _, c := range []struct {
 		cfg  Config

@@ -2,31 +2,32 @@ package core
 
 import "slices"
 
-// Labels are rows of one topic that say something about earlier rows of another one, within a time: a chargeback about its payment.
-// They decide when a row's label is settled, and what it is. Times are Unix milliseconds.
+// Labels holds rows of one topic that label earlier rows of another topic within a time limit, as a chargeback labels
+// its payment. It decides when a row's label is final (settled), and what the label is. Times are Unix milliseconds.
 //
-// A row of time t is settled once the events' own clock is past t + Within + Slack, and the labels were read to their end after that.
-// The labels' clock is not asked: they may be silent for days. Silent for longer than Silence, nothing is settled, since an outage would
-// make everything negative.
+// A row with time t is settled once event time has passed t + Within + Slack, and the label topic has been read to its
+// end after that. The label topic's own event time is not used, because that topic may be silent for days. If it is
+// silent for longer than Silence, no row is settled, since an outage would make every label negative.
 //
-// Deprecated: Pipes no longer use Labels, because it does not detect an outage that has ended or is shorter than Silence.
+// Deprecated: Pipes no longer use Labels, because it does not detect an outage that has ended or is shorter than
+// Silence.
 type Labels struct {
 	Within, Slack, Silence int64
 	Odd                    Odd
 
 	byKey  map[uint64][]label
-	clock  int64 // of the events, when the labels were last read to their end; 0: they were not yet
-	newest int64 // time of the newest label; 0: there is none
-	all    bool  // no more rows come: everything is settled
-	swept  int64 // the time of the last Forget that did something
+	clock  int64 // event time when the labels were last read to their end; 0 before the first read
+	newest int64 // time of the newest label; 0 if there is none
+	all    bool  // true once no more rows will arrive, so that all rows are settled
+	swept  int64 // argument of the last Forget call that swept the labels
 }
 
-// Odd counts labels that change nothing which is written.
+// Odd counts the labels that had no effect on any written row.
 type Odd struct {
-	Early   int64 // before their row
-	Outside int64 // after its time was over
-	Late    int64 // they came when every row that they may be about was settled
-	Lone    int64 // without a row
+	Early   int64 // labels with a time before their row's
+	Outside int64 // labels with a time after the end of their row's interval
+	Late    int64 // labels that arrived after every row that they could match was settled
+	Lone    int64 // labels without a matching row
 }
 
 type label struct {
@@ -34,7 +35,7 @@ type label struct {
 	used, early, outside bool
 }
 
-// Add takes a label. One that comes twice counts once, as it is either there or not.
+// Add adds a label. Duplicates are harmless, because only the presence of a label matters.
 func (l *Labels) Add(key uint64, at int64) {
 	l.newest = max(l.newest, at)
 	if l.Settled(at) {
@@ -47,21 +48,21 @@ func (l *Labels) Add(key uint64, at int64) {
 	l.byKey[key] = append(l.byKey[key], label{at: at})
 }
 
-// Read says that the labels were read to the end that they had when the events' clock was so far.
+// Read records that the label topic has been read up to the end that it had at event time clock.
 func (l *Labels) Read(clock int64) { l.clock = max(l.clock, clock) }
 
-// End says that no more rows come, and that the labels were read to their end.
+// End records that no more rows will arrive, and that the label topic has been read to its end.
 func (l *Labels) End() { l.all = true }
 
-// Silent reports whether the labels have said nothing for too long.
+// Silent reports whether the label topic has had no label for longer than Silence.
 func (l *Labels) Silent() bool { return !l.all && l.clock > 0 && l.clock-l.newest > l.Silence }
 
-// Settled reports whether the label of a row of time t will not change any more.
+// Settled reports whether the label of a row with time t is final.
 func (l *Labels) Settled(t int64) bool {
 	return l.all || l.clock > t+l.Within+l.Slack && !l.Silent()
 }
 
-// Of returns the label of a row that is settled.
+// Of reports whether the settled row with the given key and time has a label.
 func (l *Labels) Of(key uint64, t int64) (is bool) {
 	all := l.byKey[key]
 	for i := range all {
@@ -77,8 +78,8 @@ func (l *Labels) Of(key uint64, t int64) (is bool) {
 	return is
 }
 
-// Forget lets go the labels that no row of time t or later can have, and counts those that were of no use. It looks at all of them, and
-// does so only when a good part may go.
+// Forget drops the labels that no row with time t or later can match, and counts the unused ones in Odd. It scans all
+// labels, so it runs only if t has advanced by at least a sixteenth of Within.
 func (l *Labels) Forget(t int64) {
 	if t < l.swept+l.Within/16 {
 		return
@@ -108,7 +109,7 @@ func (l *Labels) Forget(t int64) {
 	}
 }
 
-// Len returns how many labels are remembered.
+// Len returns the number of stored labels.
 func (l *Labels) Len() (n int) {
 	for _, all := range l.byKey {
 		n += len(all)

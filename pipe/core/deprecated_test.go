@@ -8,7 +8,7 @@ func TestLabels(t *testing.T) {
 	l := Labels{Within: 30 * minute, Slack: minute, Silence: 60 * minute}
 	at := func(m int64) int64 { return 1_000_000_000 + m*minute }
 	l.Add(1, at(5))
-	l.Add(1, at(6)) // twice
+	l.Add(1, at(6)) // a second label for the same row
 	l.Add(2, at(-3))
 	l.Add(3, at(40))
 	l.Add(9, at(20))
@@ -26,7 +26,7 @@ func TestLabels(t *testing.T) {
 	if !l.Of(1, at(0)) || l.Of(2, at(0)) || l.Of(3, at(0)) || l.Of(4, at(0)) {
 		t.Error("a label is one within the time after its row")
 	}
-	l.Add(5, at(0)) // every row that it may be about is settled
+	l.Add(5, at(0)) // every row that this label could match is already settled
 	l.Forget(at(100))
 	if want := (Odd{Early: 1, Outside: 1, Late: 1, Lone: 1}); l.Odd != want || l.Len() != 0 {
 		t.Errorf("%+v, %d are left", l.Odd, l.Len())

@@ -1,12 +1,11 @@
-// Package core is the protocol for one partition of a pipe's source topic. It decides which rows
-// are read next, the key under which they are appended, and where a new process resumes, given only
-// the keys.
+// Package core is the protocol for one partition of a pipe's source topic. It decides which rows are read next, the key
+// under which they are appended, and where a new process resumes, given only the keys.
 //
-// A Core is a step function without I/O, clock or goroutine. Package pipe carries out the Effect
-// that Step returns and reports the result in the next Event. Any number of Cores may work on the
-// same partition at once, each with its own start and its own lost responses: every row is still
-// appended once, and in order.
+// A Core is a step function without I/O, clock or goroutine. Package pipe carries out the Effect that Step returns and
+// reports the result in the next Event. Any number of Cores may work on the same partition at once, each with its own
+// start and its own lost responses: every row is still appended once, and in order.
 //
-// Its one law: where the last key under a partition's prefix has the number N, the target partition has all rows before offset N
-// that belong there, each once. An append says which key it follows, so none comes in between (docs/design/rows.md#conditional-appends).
+// Invariant: if the last key with a source partition's prefix has the number N, the target partition contains each of
+// its rows from before source offset N exactly once. An append names the key that it follows, so no other append can
+// come in between (docs/design/rows.md#conditional-appends).
 package core

@@ -10,27 +10,29 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// stay is about how much of a topic waits for its labels. Of a topic that has yet to come up to its speed, all is 0.
-type stay struct {
-	rows, bytes float64 // bytes is 0 where nobody says what topics take
+// waitingSize is the estimated part of a topic that waits for its labels. It is zero if the topic is too short for an
+// estimate.
+type waitingSize struct {
+	rows, bytes float64 // bytes is 0 if the topics' disk usage is unknown
 }
 
 const (
-	// asked is of how many partitions the times are looked at: rows are dealt evenly, about.
-	asked = 16
-	// tells is which part of the waiting time a topic has to hold for its rate to tell the whole.
-	tells = 200
+	// sampledPartitions is the approximate number of partitions whose times are sampled. Rows are spread about evenly,
+	// so a sample is enough.
+	sampledPartitions = 16
+	// A partition must span at least 1/minSpanDivisor of the waiting time for its rate to be extrapolated.
+	minSpanDivisor = 200
 )
 
-// stays returns how much waits once the pipe has come to the end of its topic, at the rate of the newest rows. It goes by the rows' own
-// times, as the waiting does: those of files may have been appended within seconds.
-func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, err error) {
+// estimateWaiting estimates how much data will wait once the pipe has caught up, based on the rate of the newest rows.
+// It uses event times, as the join does, because rows from files may all have been appended within seconds.
+func (s *labelJoiner) estimateWaiting(ctx context.Context, parts []diskspace.Part) (all waitingSize, err error) {
 	info, err := s.from.Info(ctx)
 	if err != nil {
-		return stay{}, err
+		return waitingSize{}, err
 	}
 	wait := s.l.Within.Milliseconds() + s.slack
-	step := max(1, info.Partitions/asked)
+	step := max(1, info.Partitions/sampledPartitions)
 	looked := 0
 	for p := 0; p < info.Partitions; p += step {
 		looked++
@@ -40,14 +42,14 @@ func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, 
 		}
 		now, err := s.clockAt(ctx, p, end-join.ClockRows, end)
 		if err != nil {
-			return stay{}, err
+			return waitingSize{}, err
 		}
-		from, behind := first, end // the rows from behind on wait, and those before from do not
+		from, behind := first, end // binary search: rows from offset behind on wait, and rows before offset from do not
 		for behind-from > join.ClockRows {
 			mid := from + (behind-from)/2
 			then, err := s.clockAt(ctx, p, mid, min(end, mid+join.ClockRows))
 			if err != nil {
-				return stay{}, err
+				return waitingSize{}, err
 			}
 			if then < now-wait {
 				from = mid
@@ -57,9 +59,9 @@ func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, 
 		}
 		oldest, err := s.clockAt(ctx, p, from, min(end, from+join.ClockRows))
 		if err != nil {
-			return stay{}, err
+			return waitingSize{}, err
 		}
-		if now-oldest < wait/tells {
+		if now-oldest < wait/minSpanDivisor {
 			continue
 		}
 		rows := float64(end-from) * float64(wait) / float64(now-oldest)
@@ -71,18 +73,18 @@ func (s *settler) stays(ctx context.Context, parts []diskspace.Part) (all stay, 
 		}
 	}
 	share := float64(info.Partitions) / float64(max(looked, 1))
-	return stay{all.rows * share, all.bytes * share}, nil
+	return waitingSize{all.rows * share, all.bytes * share}, nil
 }
 
-// clockAt returns the median time of some rows, or 0 if none has a time.
-func (s *settler) clockAt(ctx context.Context, p int, from, end int64) (int64, error) {
+// clockAt returns the median time of the rows of partition p in [from, end), or 0 if none has a time.
+func (s *labelJoiner) clockAt(ctx context.Context, p int, from, end int64) (int64, error) {
 	times, err := s.times(ctx, p, from, end)
 	t, _ := join.Median(times)
 	return t, err
 }
 
-// costs says how much disk it takes that rows wait for their labels.
-func (s *submission) costs(ctx context.Context, l *settler) (string, error) {
+// diskUsageNote returns a note on the disk space that rows occupy while they wait for their labels.
+func (s *submission) diskUsageNote(ctx context.Context, l *labelJoiner) (string, error) {
 	var parts []diskspace.Part
 	if s.t.cfg.Parts != nil && s.spec.Stream.Kafka == nil {
 		var err error
@@ -90,7 +92,7 @@ func (s *submission) costs(ctx context.Context, l *settler) (string, error) {
 			return "", err
 		}
 	}
-	all, err := l.stays(ctx, parts)
+	all, err := l.estimateWaiting(ctx, parts)
 	if err != nil {
 		return "", err
 	}

@@ -18,29 +18,32 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// past is what columns remember of one partition, up to the row that comes next. Those of the statement have one, and those of each
-// model that scores: it follows the log at the lane's own place, since what the model's job remembers may hold later rows.
-type past struct {
+// windowState holds the windowed aggregates of one partition, up to the next row to read. A lane has one for the
+// statement's own windows and one for each scoring model. A model's state follows the log at the lane's position,
+// because the aggregates of the model's job may include later rows.
+type windowState struct {
 	plan *windowed.Plan
-	// without returns the rows that are not remembered, rising, since a condition is not true for them.
+	// without returns the indices, in ascending order, of the rows that fail a condition and are therefore not
+	// aggregated.
 	without func(arrow.RecordBatch) ([]int, error)
 	pages   *windowed.Pages
-	next    int64 // offset of the row that comes next
+	next    int64 // offset of the next row to read
 	looker  windowed.Looker
 
-	ids     *past   // finds repeats, which are not remembered; nil: they are
-	repeats []int   // in the last batch
-	recent  []int64 // the times of rows since pages last expired, if this past finds repeats
+	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
+	repeats []int        // indices of the repeats in the last batch
+	recent  []int64      // times of the rows since pages last expired; used only if this state detects repeats
 }
 
-// mostPages is how many pages of a length are kept of a partition where nothing says how many.
-const mostPages = 1 << 26
+// maxPages is the default limit on the pages kept per partition and window length.
+const maxPages = 1 << 26
 
-// columns remembers the rows of b and returns their columns, by plan.Made. Rows that are not remembered get what is known when they
-// come; without a time they are of when they were appended. The caller releases the columns.
-func (m *past) columns(b tidemill.Batch) ([]arrow.Array, error) {
+// columns adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
+// rows are not added, but still get the aggregates' current values. Rows without a time use their append time. The
+// caller releases the columns.
+func (m *windowState) columns(b tidemill.Batch) ([]arrow.Array, error) {
 	if b.Range.First != m.next {
-		return nil, fmt.Errorf("rows %v follow on offset %d: %w", b.Range, m.next, tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("read rows %v, but expected rows from offset %d: %w", b.Range, m.next, tidemill.ErrCorrupt)
 	}
 	out, err := m.without(b.Rows)
 	if err != nil {
@@ -89,7 +92,7 @@ func (m *past) columns(b tidemill.Batch) ([]arrow.Array, error) {
 		}
 		return nil
 	}
-	// In order, since a row sees those before it.
+	// Process the rows in order, because a row's aggregates include the rows before it.
 	n := int(b.Rows.NumRows())
 	for lo := 0; lo < n; {
 		hi, looks := n, len(out) > 0 && out[0] == lo
@@ -118,19 +121,19 @@ func (m *past) columns(b tidemill.Batch) ([]arrow.Array, error) {
 	return all, nil
 }
 
-// pass goes past offsets without a row. m may be nil.
-func (m *past) pass(r tidemill.Range) {
+// skip advances past a range of offsets that has no rows. m may be nil.
+func (m *windowState) skip(r tidemill.Range) {
 	if m != nil {
 		m.next = r.Next
-		m.ids.pass(r)
+		m.ids.skip(r)
 	}
 }
 
-// read remembers the rows of a partition up to an offset.
-func (m *past) read(ctx context.Context, topic source.Topic, p int, to int64) error {
+// read adds the rows of partition p to the aggregates, up to the offset to.
+func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to int64) error {
 	return scan(ctx, topic, p, m.next, to, func(b tidemill.Batch) error {
 		if b.Rows.NumRows() == 0 {
-			m.pass(b.Range)
+			m.skip(b.Range)
 			return nil
 		}
 		made, err := m.columns(b)
@@ -139,20 +142,22 @@ func (m *past) read(ctx context.Context, topic source.Topic, p int, to int64) er
 	})
 }
 
-// pasts remembers what was read from a snapshot for all partitions at once, until each has taken its own.
-type pasts struct {
-	store *blob.Bucket
-	mu    sync.Mutex
-	of    string
-	past  *model.Past
+// snapshotWindows caches the windowed aggregates that were read from a snapshot for all partitions at once, until each
+// lane has taken its partition.
+type snapshotWindows struct {
+	store      *blob.Bucket
+	mu         sync.Mutex
+	windowsKey string
+	past       *model.Past
 }
 
-// take returns what a job remembered of a partition of its topic at or before an offset, and where that was; nil where no snapshot says.
-func (s *pasts) take(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
+// take returns a job's windowed aggregates for partition p from a snapshot at or before offset, and that snapshot's
+// offset. It returns nil if there is no such snapshot.
+func (s *snapshotWindows) take(ctx context.Context, of, job string, plan *windowed.Plan, p, partitions int, offset int64) (*windowed.Pages, int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fits := func() bool {
-		return s.past != nil && s.of == of && p < len(s.past.Pages) && s.past.Pages[p] != nil && s.past.Cut[p] <= offset
+		return s.past != nil && s.windowsKey == of && p < len(s.past.Pages) && s.past.Pages[p] != nil && s.past.Cut[p] <= offset
 	}
 	if !fits() {
 		until := slices.Repeat(tidemill.Cut{math.MaxInt64}, max(partitions, p+1))
@@ -161,7 +166,7 @@ func (s *pasts) take(ctx context.Context, of, job string, plan *windowed.Plan, p
 		if s.past, err = model.ReadPast(ctx, s.store, job, plan, false, until); err != nil {
 			return nil, 0, err
 		}
-		if s.of = of; !fits() {
+		if s.windowsKey = of; !fits() {
 			return nil, 0, nil
 		}
 	}

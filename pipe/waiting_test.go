@@ -14,7 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Whoever submits learns how much disk the waiting takes: by the rate of the newest rows, however much the topic holds.
+// Submit reports the disk space that waiting rows need. The estimate uses the rate of the newest rows, regardless of
+// the topic's size.
 func TestWaitingTakesDisk(t *testing.T) {
 	w := newWorld(t)
 	schema := arrow.NewSchema([]arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Int64}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true}}, nil)
@@ -28,7 +29,7 @@ func TestWaitingTakesDisk(t *testing.T) {
 		for p := range parts {
 			b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 			for i := range int64(rows) {
-				at := begin + i*120_000 // one in two minutes in the first half, then one in each
+				at := begin + i*120_000 // one row every two minutes in the first half, then one per minute
 				if i > int64(rows)/2 {
 					at = begin + (int64(rows)/2+i)*60_000
 				}
@@ -49,13 +50,13 @@ func TestWaitingTakesDisk(t *testing.T) {
 		return []diskspace.Part{{Topic: "payments", Partition: 0, Bytes: 1024 * rows}, {Topic: "payments", Partition: 1, Bytes: 1024 * rows}, {Topic: "chargebacks", Bytes: 1 << 40}}, nil
 	}
 	for _, c := range []struct{ topic, within, want string }{
-		{"payments", "'1' DAY", "keeps 1d of topic payments: 2.8 MiB, 29"}, // 2 × 1440 rows, about
+		{"payments", "'1' DAY", "keeps 1d of topic payments: 2.8 MiB, 29"}, // about 2 × 1440 rows
 		{"payments", "'5' DAY", "keeps 5d of topic payments: 14.1 MiB, 144"},
-		{"payments", "'12' WEEK", "keeps 84d of topic payments: "}, // more than is there
+		{"payments", "'12' WEEK", "keeps 84d of topic payments: "}, // the interval is longer than the topic's history
 		{"few", "'7' DAY", "keeps 7d of topic few"},
 	} {
 		statement := "INSERT INTO a WITH (name = '" + c.topic + strings.Trim(c.within[:3], "' ") + "') SELECT n, EXISTS (SELECT 1 FROM chargebacks c WHERE c.n = r.n AND c.ts BETWEEN r.ts AND r.ts + INTERVAL " + c.within + ") AS label FROM " + c.topic + " r"
-		_, notes, err := New(cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nobody)
+		_, notes, err := New(cfg).Submit(t.Context(), &wire.PipeOrder{SQL: []byte(statement), File: "pipe.sql"}, nameIsFree)
 		if err != nil {
 			t.Fatal(err)
 		}
