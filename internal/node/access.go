@@ -11,30 +11,30 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// openAccess reads the rules for who may ask this node, if the operator has set any.
+// openAccess loads the access rules, if the operator has configured an access file.
 func (n *Node) openAccess() (err error) {
 	if n.cfg.Access != "" {
 		n.access, err = access.Open(n.cfg.Access, func(err error) {
-			n.log.Warn("changed rules for access cannot be used; keeping those before", "err", err)
+			n.log.Warn("the changed access rules are invalid; keeping the previous rules", "err", err)
 		})
 	}
 	return err
 }
 
-// mayUse says whether the sender of a request may do something with a model: by the rules for access, or by its certificate's
-// rights. It is nil where neither can exist.
+// mayUse returns the function that authorizes requests on a model, by the access rules or by the rights in the client's
+// certificate. It returns nil if the node has neither access rules nor TLS.
 func (n *Node) mayUse() func(context.Context, serving.Verb, string) error {
 	switch {
 	case n.access != nil:
-		return n.ruled
+		return n.checkAccessRules
 	case n.cfg.Security.TLS():
 		return n.mayPredict
 	}
 	return nil
 }
 
-// ruled decides by the rules for access.
-func (n *Node) ruled(ctx context.Context, v serving.Verb, model string) error {
+// checkAccessRules authorizes a request on a model by the rules in the access file.
+func (n *Node) checkAccessRules(ctx context.Context, v serving.Verb, model string) error {
 	if v == serving.Consult {
 		if n.access.Check(ctx, string(serving.Predict), model) == nil {
 			return nil
@@ -44,7 +44,8 @@ func (n *Node) ruled(ctx context.Context, v serving.Verb, model string) error {
 	return n.access.Check(ctx, string(v), model)
 }
 
-// authorize decides on a gRPC method on the port of predictions: by the rules for access, or by certificates.
+// authorize returns the function that authorizes gRPC methods on the prediction port, by the access rules or by
+// certificates.
 func (n *Node) authorize(s *serving.Server) func(context.Context, string) error {
 	policy := n.predictionPolicy()
 	verbs := map[string]serving.Verb{}
@@ -54,7 +55,7 @@ func (n *Node) authorize(s *serving.Server) func(context.Context, string) error 
 	return func(ctx context.Context, method string) error {
 		switch v, known := verbs[method]; {
 		case known && n.access != nil:
-			return n.ruled(ctx, v, "")
+			return n.checkAccessRules(ctx, v, "")
 		case known && n.predictionRights(rpc.PeerTLS(ctx), v) != nil:
 			return n.mayPredict(ctx, v, "")
 		}
@@ -62,11 +63,11 @@ func (n *Node) authorize(s *serving.Server) func(context.Context, string) error 
 	}
 }
 
-// mayRoute decides on an HTTP route of a prediction protocol, as authorize does, and on the model in its path. It logs refusals.
+// mayRoute is the HTTP counterpart of authorize. It also checks the model named in the path, and logs refusals.
 func (n *Node) mayRoute(r *http.Request, v serving.Verb) (err error) {
 	switch model := r.PathValue("model"); {
 	case n.access != nil:
-		err = n.ruled(r.Context(), v, model)
+		err = n.checkAccessRules(r.Context(), v, model)
 	case n.predictionRights(r.TLS, v) != nil:
 		err = cmp.Or(n.mayPredict(r.Context(), v, ""), n.mayPredict(r.Context(), v, model))
 	default:
@@ -76,8 +77,9 @@ func (n *Node) mayRoute(r *http.Request, v serving.Verb) (err error) {
 	return err
 }
 
-// identified notes who sends a request, for the rules or for rights.
-func (n *Node) identified(h http.Handler) http.Handler {
+// withIdentity adds the caller's credentials to each request's context, for checks against access rules or certificate
+// rights.
+func (n *Node) withIdentity(h http.Handler) http.Handler {
 	if n.access == nil && !n.cfg.Security.TLS() {
 		return h
 	}

@@ -26,7 +26,8 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// With rules for access nothing is answered without a token but what the operator opened, and each token gets what its rule says.
+// With access rules, a request without a token gets only the routes that the operator has opened, and each token gets
+// the access that its rule grants.
 func TestAccessByToken(t *testing.T) {
 	shop, shopKept := access.NewToken()
 	ops, opsKept := access.NewToken()
@@ -60,7 +61,7 @@ func TestAccessByToken(t *testing.T) {
 	}
 	web := &http.Client{Transport: &http.Transport{}}
 	defer web.CloseIdleConnections()
-	ask := func(method, path, token string) int {
+	statusOf := func(method, path, token string) int {
 		t.Helper()
 		body := ""
 		switch {
@@ -89,7 +90,7 @@ func TestAccessByToken(t *testing.T) {
 	probes := map[string]bool{"/v2/health/live": true, "/v2/health/ready": true}
 	for route := range routes(n) {
 		for _, token := range []string{"", "wrong"} {
-			if got := ask(route[0], route[1], token); (got == http.StatusUnauthorized) == probes[route[1]] {
+			if got := statusOf(route[0], route[1], token); (got == http.StatusUnauthorized) == probes[route[1]] {
 				t.Errorf("%v with token %q: %d", route, token, got)
 			}
 		}
@@ -119,7 +120,7 @@ func TestAccessByToken(t *testing.T) {
 		{"GET", "/v2/models/m/stats", asks, 403}, {"GET", "/v1/models", asks, 403}, {"GET", "/v1/models/m", asks, 403},
 		{"GET", "/metrics", shop, 403}, {"GET", "/", shop, 403}, {"GET", "/metrics", ops, 200}, {"GET", "/page/state", ops, 200}, {"POST", "/v2/models/m/infer", ops, 403},
 	} {
-		if got := ask(c.method, c.path, c.token); got != c.want {
+		if got := statusOf(c.method, c.path, c.token); got != c.want {
 			t.Errorf("%s %s: %d, want %d", c.method, c.path, got, c.want)
 		}
 	}
@@ -130,7 +131,8 @@ func TestAccessByToken(t *testing.T) {
 	t.Run("scope", func(t *testing.T) { scopeOnEveryRoute(t, n, conn, all) })
 }
 
-// scopeOnEveryRoute checks that a token for the model m is refused on each route about the model "other", and that no other route names it.
+// scopeOnEveryRoute checks that a token for the model m is refused on each route about the model "other", and that no
+// other route reveals that model's name.
 func scopeOnEveryRoute(t *testing.T, n *Node, conn *grpc.ClientConn, token string) {
 	var all [][2]string
 	for pattern := range n.routes() {

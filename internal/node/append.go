@@ -25,7 +25,7 @@ func (n *Node) openAppends(addr net.Addr) {
 	n.appender, n.loopback = topics.NewAppender(n.offeredStream(), bodies), isLoopback(addr)
 }
 
-// serveAppend answers appendRoute, and writes the audit log.
+// serveAppend handles appendRoute, and writes to the audit log.
 func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
@@ -42,8 +42,9 @@ func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	serving.Respond(w, http.StatusOK, res)
 }
 
-// mayAppend decides whether the sender of a request may append to the topic in its path. roles may append to every topic. No setting that
-// opens predictions allows it. A node that cannot identify its callers accepts only programs on its own machine.
+// mayAppend checks whether the sender of a request may append to the topic in its path. Callers with one of roles may
+// append to every topic. Settings that open predictions to everyone do not allow appends. A node that cannot identify
+// its callers accepts only programs on its own machine.
 func (n *Node) mayAppend(r *http.Request, roles []string) error {
 	topic := r.PathValue("topic")
 	var reason string

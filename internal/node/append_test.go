@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 )
 
-// appendPort returns a function that posts a row to the HTTP handler of a node whose port is said to be at ip, and returns the status.
-// header is names and values in turn.
+// appendPort returns a function that posts a row to the HTTP handler of a node whose port is nominally at ip, and
+// returns the status. header holds alternating names and values.
 func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, state *tls.ConnectionState, header ...string) int, lines auditLog) {
 	lines, log := newAuditLog()
 	n := &Node{cfg: cfg, log: log, stream: mem.New(mem.Config{})}
@@ -26,7 +26,7 @@ func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, st
 		t.Fatal(err)
 	}
 	n.openAppends(&net.TCPAddr{IP: ip})
-	h := n.identified(n.router(nil))
+	h := n.withIdentity(n.router(nil))
 	return func(topic string, state *tls.ConnectionState, header ...string) int {
 		r := httptest.NewRequest(http.MethodPost, "http://localhost:8501/v1/topics/"+topic+"/rows", strings.NewReader(`{"a":1}`))
 		r.Header.Set("Content-Type", "application/json")
@@ -44,7 +44,7 @@ func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, st
 
 var loopback = net.IPv4(127, 0, 0, 1)
 
-// Without tokens and certificates, only programs on the node's machine append, whatever is open for predictions.
+// Without tokens and certificates, only programs on the node's machine may append, even if predictions are open to all.
 func TestAppendsWithoutCredentials(t *testing.T) {
 	cfg := Config{OpenPredictions: true, Origins: []string{"*"}, Hosts: []string{"ml.example"}}
 	post, _ := appendPort(t, cfg, loopback)

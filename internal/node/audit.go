@@ -18,10 +18,10 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Limits on what a caller can make the audit log do, in bytes.
+// Limits, in bytes, on the audit work that a caller can cause.
 const (
-	maxAuditField = 1000    // of one value in a line
-	maxAuditParse = 2 << 20 // of a job file that is parsed to find the job's name
+	maxAuditField = 1000    // maximum length of one value in a log line
+	maxAuditParse = 2 << 20 // maximum size of a job file that is parsed to find the job's name
 )
 
 // auditRecord is one line of the audit log.
@@ -29,7 +29,7 @@ type auditRecord struct {
 	verb                             string
 	job, model, topic, version, name string
 	by, why                          string
-	dry                              bool // the call only reports what it would change
+	dry                              bool // true for a dry run, which changes nothing
 	from                             string
 	tls                              *tls.ConnectionState
 	took                             time.Duration
@@ -41,8 +41,8 @@ func refused(err error) bool {
 	return err != nil && (errors.Is(err, tidemill.ErrDenied) || status.Code(err) == codes.Unauthenticated)
 }
 
-// auditCall logs a finished gRPC call if its entry asks for that, or if it was refused. A forwarded call is logged by each node that
-// it passes, because a caller could claim that its own call was forwarded.
+// auditCall logs a finished gRPC call if its callTable entry requires that, or if the call was refused. A forwarded
+// call is logged by each node that it passes through, because a caller could falsely claim that its call was forwarded.
 func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
 	e := entryOf(c.Method, c.Request)
 	if e.effect != changes && e.effect != appends && !refused(c.Err) {
@@ -63,7 +63,7 @@ func (n *Node) auditCall(ctx context.Context, c rpc.Finished) {
 	n.audit(ctx, &r)
 }
 
-// auditRequest logs an HTTP request if err refuses it.
+// auditRequest logs an HTTP request if err is a refusal.
 func (n *Node) auditRequest(req *http.Request, err error) {
 	if refused(err) {
 		n.audit(logthrottle.Frequent(req.Context()), &auditRecord{verb: req.Method + " " + req.URL.Path, model: req.PathValue("model"), topic: req.PathValue("topic"), from: req.RemoteAddr, tls: req.TLS, err: err})

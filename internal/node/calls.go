@@ -8,24 +8,25 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// effect says what a call does, and with that how it is audited. Refused calls are logged whatever their effect.
+// effect classifies a call, and so determines how it is audited. Refused calls are always logged.
 type effect int
 
 const (
-	changes   effect = iota + 1 // changes jobs, models or topics; every call is logged
-	appends                     // appends rows; logged once a minute for each caller and topic
-	readOnly                    // changes nothing, and fails early if the stream or the store is down; not logged
-	internode                   // traffic between nodes for training and serving; not logged
+	changes   effect = iota + 1 // the call changes jobs, models or topics; every call is logged
+	appends                     // the call appends rows; it is logged once a minute per caller and topic
+	readOnly                    // the call changes nothing, and fails early if the stream or the store is down; it is not logged
+	internode                   // training or serving traffic between nodes; it is not logged
 )
 
 // entry describes one call: a gRPC method, a verb of the method Command, or an HTTP route.
 type entry struct {
 	effect effect
-	// verb names a method in the audit log. Empty: the log has the key of the entry.
+	// verb is the method's name in the audit log. If it is empty, the log uses the entry's key.
 	verb string
-	// roles may make the call for any name. A verb has the roles of Command.
+	// roles lists the roles that may make the call on any job, model or topic. A verb inherits the roles of the Command
+	// method.
 	roles []string
-	// need checks a caller that has rights instead of one of the roles. Nil: rights do not allow the call.
+	// need checks a caller that has rights instead of one of the roles. If it is nil, no right allows the call.
 	need need
 }
 
@@ -41,7 +42,7 @@ const (
 	routeKey   = "http "
 )
 
-// commandMethod carries the verbs.
+// commandMethod is the gRPC method through which clients send verbs.
 const commandMethod = trainerAPI + "Command"
 
 // Sets of roles that several calls share.
@@ -50,15 +51,17 @@ var (
 	operators = []string{rpc.RoleAdmin, RoleTrainer} // trainers forward calls to the leader
 	workers   = []string{RoleWorker}
 	trainers  = []string{RoleTrainer}
-	// visitors may open the web page. --open-predictions opens such routes to all clients.
+	// visitors are the roles that may open the web page. --open-predictions opens their routes to all clients.
 	visitors = []string{RoleTrainer, rpc.RoleClient, rpc.RoleAdmin}
 )
 
 // callTable is the table from which authorization and the audit log are derived. A call without an entry is refused, and
 // TestEveryCallHasAnEntry fails on it. The prediction protocols declare their calls together with their handlers (serving.Protocol).
 var callTable = map[string]entry{
-	storeAPI + "Put":    {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},                                         // see mayWrite
-	storeAPI + "Get":    {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, nil}, // see mayRead
+	// mayWrite restricts this further by blob name
+	storeAPI + "Put": {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},
+	// mayRead restricts this further by blob name
+	storeAPI + "Get":    {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, nil},
 	storeAPI + "List":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
 	storeAPI + "Stat":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
 	storeAPI + "Delete": {internode, "", trainers, nil},
@@ -75,7 +78,7 @@ var callTable = map[string]entry{
 	psAPI + "Copy":      {internode, "", []string{RolePS}, nil},
 
 	trainerAPI + "Link": {internode, "", workers, nil},
-	commandMethod:       {changes, "", operators, adminOnly}, // applies to unknown verbs; see entryOf
+	commandMethod:       {changes, "", operators, adminOnly}, // this entry applies to unknown verbs; see entryOf
 
 	jobsAPI + "Submit":          {changes, jobs.VerbSubmit, operators, maySubmit},
 	jobsAPI + "Import":          {changes, jobs.VerbImport, operators, mayImport},
@@ -115,7 +118,7 @@ var callTable = map[string]entry{
 	topicsAPI + "Describe":  {readOnly, "", operators, typed(func(s rights.Set, m namesTopic) error { return mayDescribe(s, m.GetTopic()) })},
 	topicsAPI + "LastKey":   {readOnly, "", admins, onTopic(rights.Produce)},
 
-	// Rights allow only the verbs that current clients use. They send the others as typed calls.
+	// Rights allow only the verbs that current clients still send through Command. They use typed calls for the others.
 	verbKey + jobs.VerbSubmit:          {effect: changes},
 	verbKey + jobs.VerbImport:          {effect: changes},
 	verbKey + jobs.VerbUpload:          {effect: changes},
@@ -144,9 +147,10 @@ var callTable = map[string]entry{
 	verbKey + history.VerbJudged:       {effect: readOnly, need: onModelArg(rights.View)},
 	verbKey + history.VerbMatters:      {effect: readOnly, need: onModelArg(rights.View)},
 
-	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // see mayAppend
+	routeKey + appendRoute: {effect: appends, verb: "produce", roles: admins}, // mayAppend authorizes this route
 
-	// With an access file, a route that is not open to anyone needs "watch" instead of a role, on its {model} if it has one.
+	// With an access file, a route that is not public requires the "watch" right instead of a role. If the route has a
+	// {model}, the right must cover that model.
 	routeKey + healthRoute:                 {effect: readOnly, roles: []string{rpc.Anyone}},
 	routeKey + metricsRoute:                {effect: readOnly, roles: rpc.Roles()},
 	routeKey + "/{$}":                      {effect: readOnly, roles: visitors},

@@ -27,7 +27,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// verbs returns the values of the constants Verb… in the packages that carry out commands.
+// verbs returns the values of all Verb… constants in the packages that execute commands.
 func verbs(t *testing.T) (all []string) {
 	for _, dir := range []string{"../../jobs", "../../judge", "../history"} {
 		files, err := filepath.Glob(dir + "/*.go")
@@ -70,7 +70,7 @@ func TestEveryCallHasAnEntry(t *testing.T) {
 	for _, key := range keys {
 		if e := callTable[key]; e.effect == 0 {
 			t.Errorf("%q has no entry in callTable (calls.go)", key)
-		} else if strings.HasPrefix(key, routeKey) && e.effect != readOnly && key != routeKey+appendRoute { // TestAppendsAreAudited has that one
+		} else if strings.HasPrefix(key, routeKey) && e.effect != readOnly && key != routeKey+appendRoute { // TestAppendsAreAudited covers the append route
 			t.Errorf("%q changes state, but guard logs only refused requests", key)
 		}
 	}
@@ -120,7 +120,7 @@ func TestCallsWithoutAnEntryAreRefused(t *testing.T) {
 	if err := n.policy().Authorize(t.Context(), jobsAPI+"New"); !errors.Is(err, tidemill.ErrDenied) {
 		t.Errorf("a method: %v", err)
 	}
-	if _, err := (standInTrainer{n}).Command(t.Context(), "j", "new", nil); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := (trainerProxy{n}).Command(t.Context(), "j", "new", nil); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a verb: %v", err)
 	}
 	w := httptest.NewRecorder()
@@ -131,7 +131,8 @@ func TestCallsWithoutAnEntryAreRefused(t *testing.T) {
 	lines.expect(t, "a route", map[string]string{"verb": "GET /new", "outcome": "refused"})
 }
 
-// Every method that changes state is logged with the name that its request has. The others are logged only if they are refused.
+// Every method that changes state is logged with the job, model or topic that its request names. Other methods are
+// logged only if they are refused.
 func TestEveryChangeIsLoggedWithItsSubject(t *testing.T) {
 	for _, method := range slices.Sorted(maps.Keys((&Node{}).policy().Allow)) {
 		lines, log := newAuditLog()
@@ -163,7 +164,7 @@ func TestAuditLog(t *testing.T) {
 	lines, log := newAuditLog()
 	cfg.Security, cfg.GossipKey, cfg.Logger = secured(dir, rpc.NodeCert), []byte("0123456789abcdef"), log
 	n, _ := start(t, cfg)
-	// Until it leads, the node may forward a call to itself, and then logs it twice.
+	// Wait for the trainer to lead. Before that, the node may forward a call to itself and log it twice.
 	until(t, "the trainer leads", func() bool { j := n.Jobs(); return j != nil && j.Leads() })
 	type fields = map[string]string
 	job := []byte("{model: churn, stream: {topic: t}, label: {column: y}}")

@@ -11,14 +11,15 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// championPrefix is that of the records by which replicas learn that a model has a new champion: one watch
-// takes the place of a look at each model. What serves is in the store alone.
+// championPrefix is the key prefix of the records that notify replicas of a new champion. One watch replaces polling
+// each model. The records are only hints: the object store alone determines which version serves.
 const championPrefix = "champion."
 
-// announceWait bounds how long a judge waits for the word to get out; a replica looks by itself later.
+// announceWait limits how long a judge waits to write an announcement. If it fails, replicas find the champion at their
+// next poll.
 const announceWait = time.Second
 
-// announce tells the replicas of other nodes.
+// announce notifies the replicas on other nodes of a new champion.
 func (n *Node) announce(c tidemill.Champion) {
 	ctx, cancel := context.WithTimeout(context.Background(), announceWait)
 	defer cancel()
@@ -34,8 +35,8 @@ func (n *Node) announce(c tidemill.Champion) {
 	}
 }
 
-// hearChampions passes on what is announced until ctx ends.
-func (n *Node) hearChampions(ctx context.Context, s *serving.Server) error {
+// watchChampions passes champion announcements to the serving role until ctx ends.
+func (n *Node) watchChampions(ctx context.Context, s *serving.Server) error {
 	news, err := n.records.Watch(ctx, championPrefix)
 	if err != nil {
 		return err

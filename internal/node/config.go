@@ -34,20 +34,20 @@ const (
 	RolePS      = "ps"
 	RoleTrainer = "trainer"
 	RoleServing = "serving"
-	// RoleStore carries the object store. Without such a node, the one with role stream does.
+	// RoleStore hosts the object store. If no node has this role, the node with role stream hosts it.
 	RoleStore = "store"
 )
 
-// AllRoles is what a node does unless told otherwise.
+// AllRoles returns the default roles of a node.
 func AllRoles() []string { return []string{RoleStream, RoleTrainer, RolePS, RoleWorker, RoleServing} }
 
-// KnownRoles are AllRoles and those that a node has only when it is told to.
+// KnownRoles returns AllRoles plus the roles that must be requested explicitly.
 func KnownRoles() []string { return append(AllRoles(), RoleStore) }
 
-// StoreElsewhere is a StoreURL that says of a node with role stream that another one, with role store, carries the object store.
+// StoreElsewhere is the StoreURL for a node with role stream that leaves the object store to a node with role store.
 const StoreElsewhere = "-"
 
-// Default addresses; a default port in use becomes a free one.
+// Default listen addresses. If a default port is in use, the node picks a free one.
 const (
 	DefaultGRPC   = "127.0.0.1:8500"
 	DefaultHTTP   = "127.0.0.1:8501"
@@ -56,91 +56,96 @@ const (
 	DefaultStream = "127.0.0.1:4222"
 )
 
-// Config of a Node.
+// Config configures a Node.
 type Config struct {
-	// ID is the node's name; default: the one kept in its data directory, or a new one.
+	// ID is the node's name. The default is the name stored in its data directory, or a new one.
 	ID      string
-	DataDir string   // made when missing; one process at a time uses it
-	Roles   []string // default: all
-	// Addresses to listen on, "host:port"; "" is the default, "-" does not listen (GRPC, HTTP,
-	// Gossip and Stream only).
+	DataDir string   // created if missing; only one process at a time may use it
+	Roles   []string // roles to run; the default is AllRoles
+	// Addresses to listen on, as "host:port". "" selects the default. "-" turns the listener off, which is possible for
+	// all but RPC.
 	GRPC, HTTP, RPC, Gossip, Stream string
-	// Host takes the place of 127.0.0.1 in the addresses that are left to their default.
+	// Host replaces 127.0.0.1 in the default listen addresses.
 	Host string
-	// Advertise is the host, or host:port for gossip, that others reach this node at.
+	// Advertise is the host at which other nodes reach this node. For gossip it may be host:port.
 	Advertise string
-	// AdvertiseRPC and AdvertiseStream override the address others dial; for tests through
-	// proxies and for address translation.
+	// AdvertiseRPC and AdvertiseStream override the addresses that other nodes dial. They are meant for address
+	// translation, and for tests through proxies.
 	AdvertiseRPC, AdvertiseStream string
 	Join                          []string // gossip addresses of other nodes
-	// StreamURL is that of an outside stream, or several with commas between them; role stream then
-	// carries the object store alone.
+	// StreamURL is the URL of an external stream, or several URLs separated by commas. Role stream then hosts only the
+	// object store.
 	StreamURL string
-	// StreamAccess says who this node is to the outside stream.
+	// StreamAccess holds this node's credentials for the external stream.
 	StreamAccess broker.Access
-	// StreamReplicas is how many servers of an outside cluster keep each topic and record; 0: 3 where
-	// there are as many.
+	// StreamReplicas is the number of servers in an external NATS cluster that store each topic and record. 0 means 3
+	// if there are that many servers.
 	StreamReplicas int
-	StoreURL       string // of an outside object store
-	// Registry is the URL of the schema registry that jobs on Kafka ask unless they name one.
+	StoreURL       string // URL of an external object store
+	// Registry is the URL of the default schema registry for jobs on Kafka.
 	Registry string
-	// BeginAnew is the name of a cluster whose stream or store is lost for good: empty ones are accepted
-	// in their place.
+	// BeginAnew names a cluster whose stream or store is permanently lost. The node then accepts an empty one in its
+	// place.
 	BeginAnew string
 	GossipKey []byte
 	Security  rpc.Security
-	// OpenPredictions lets everybody who connects ask for predictions, also where certificates
-	// are asked of those who call anything else.
+	// OpenPredictions lets any client request predictions, even if all other calls require a certificate.
 	OpenPredictions bool
-	// Access is a file with rules for who may ask for predictions, metrics and the page; see package access. "": certificates
-	// decide, where there are any.
+	// Access is the path of a file with access rules for predictions, metrics and the web page; see package access. If
+	// it is "", certificates decide, if TLS is on.
 	Access string
-	// RequestLog is a topic that a share of the answered requests is added to, RequestShare; "": none.
+	// RequestLog is a topic to which a sample of the answered requests is appended; "" turns this off. RequestShare is
+	// the sampled fraction.
 	RequestLog   string
 	RequestShare float64
-	// MaxStaleness is how old what a version knows may be before its answers are marked as stale, or refused with RefuseStale; 0: no
-	// matter.
+	// MaxStaleness is how old a version's training data may be before its predictions are marked as stale, or refused
+	// if RefuseStale is set. 0 means no limit.
 	MaxStaleness time.Duration
 	RefuseStale  bool
-	// Origins are those of pages that may ask for predictions from a browser, such as https://shop.example; "*": all, none: no other page.
+	// Origins lists the origins of web pages that may request predictions from a browser, such as https://shop.example.
+	// "*" allows all. By default no other origin is allowed.
 	Origins []string
-	// Hosts are names beside those of loopback under which a node that listens there, without certificates and rules, answers browsers.
+	// Hosts lists additional host names under which a node answers browsers. It applies to a node that listens on
+	// loopback without certificates or access rules, and so accepts only loopback names by default.
 	Hosts []string
-	// QueueTimeout is how long requests for predictions over HTTP without a deadline wait at most for their turn; 0: serving's default.
+	// QueueTimeout is the longest time that an HTTP prediction request without a deadline waits in the queue. 0 selects
+	// serving's default.
 	QueueTimeout time.Duration
-	// MaxConnectionAge is after how long clients of predictions are asked to connect anew; 0: never.
+	// MaxConnectionAge is the age at which prediction clients are asked to reconnect. 0 means never.
 	MaxConnectionAge time.Duration
-	// Profiles are the numeric profiles that this node offers, the fastest first; default: all
-	// that it can. Fewer are for trying out a mixture of machines.
+	// Profiles are the numeric profiles that this node offers, fastest first. The default is all that it supports. A
+	// shorter list is useful for testing a cluster of mixed machines.
 	Profiles []string
-	// Protocols are the versions of the cluster's protocol that this node speaks; default
-	// DefaultProtocols. A narrower range is for trying out a mixture of versions.
+	// Protocols are the versions of the cluster protocol that this node supports. The default is DefaultProtocols. A
+	// narrower range is useful for testing a cluster of mixed versions.
 	Protocols tidemill.Protocols
-	Slots     int           // of role worker; default 1
-	Models    []string      // of role serving; default all
-	MaxStore  int64         // bytes of the embedded stream, 0 for its default; with an external stream, the limit of each server
-	MaxDisk   int64         // bytes of its disk that the node uses; 0: all of it
-	ServePoll time.Duration // how often models are looked at; 0: when a champion is announced
+	Slots     int      // number of worker slots; the default is 1
+	Models    []string // models that role serving loads; the default is all
+	// MaxStore is the size limit of the embedded stream in bytes; 0 selects its default. With an external stream, it is
+	// the limit of each server.
+	MaxStore  int64
+	MaxDisk   int64         // bytes of disk that the node may use; 0 means the whole disk
+	ServePoll time.Duration // interval between polls for new champions; 0 relies mainly on announcements
 	serveIdle time.Duration
-	// Lease is how long a node may be silent before others take over its work. It is a setting of the cluster: a node that may not change
-	// it refuses to start with a different one. 0: the cluster's, which is 3 s unless it was set.
+	// Lease is how long a node may be silent before others take over its work. It is a cluster-wide setting: a node
+	// that may not change it refuses to start with a different value. 0 uses the cluster's value, which is 3 s by
+	// default.
 	Lease time.Duration
-	// DrainTimeout is how long a node that is told to end hands over what it owns before it goes
-	// anyway; 0: it goes at once.
+	// DrainTimeout is how long a node that is shutting down may spend handing over its shards and partitions. With 0 it
+	// stops immediately.
 	DrainTimeout time.Duration
-	// ServeGrace is how long role serving goes on answering after it has stopped being ready,
-	// when the node is told to end; requests that are under way then are finished. 0: it stops at
-	// once. One that was not ready yet waits for nobody.
+	// ServeGrace is how long role serving keeps answering requests after it has stopped reporting ready during
+	// shutdown. Requests in progress are then completed. With 0, or if it was never ready, it stops immediately.
 	ServeGrace time.Duration
-	// Scorer is a command that scores for engines which may end their process: this program with
-	// the arguments that make it a scorer. Empty: they compute in this process.
+	// Scorer is the command that starts a separate scoring process for engines that may crash: this program with the
+	// arguments that make it a scorer. If it is empty, these engines run in this process.
 	Scorer []string
-	// ScorerMemory is how many bytes such a process may use; 0: the scorer's default.
+	// ScorerMemory is the memory limit of a scoring process in bytes. 0 selects the scorer's default.
 	ScorerMemory int64
-	// KeepPlacement leaves shards where placement puts them while this node's trainer leads; else
-	// the hottest move off an overloaded parameter server.
+	// KeepPlacement turns off load-based shard moves while this node's trainer leads. By default, the hottest shards
+	// move off an overloaded parameter server.
 	KeepPlacement bool
-	// TryGraph is jobs.Config's.
+	// TryGraph is passed on as jobs.Config.TryGraph.
 	TryGraph func(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
 	Version  string
 	Logger   *slog.Logger
@@ -148,7 +153,7 @@ type Config struct {
 	Judge    judge.Events
 	Worker   worker.Events
 	Serving  serving.Events
-	// Recorders of the roles' protocol cores; nil ones do not record.
+	// Optional callbacks that record each step of the roles' protocol cores.
 	RecordPS      func(job string, ev *pscore.Event, effects []pscore.Effect)
 	RecordTrainer func(job string, cfg trainercore.Config, ev *trainercore.Event, effects []trainercore.Effect)
 	RecordWorker  func(of string, cfg workercore.Config, ev *workercore.Event, effects []workercore.Effect)
@@ -156,13 +161,14 @@ type Config struct {
 
 func (c *Config) has(role string) bool { return slices.Contains(c.Roles, role) }
 
-// carriesStore reports whether others reach the object store through this node.
-func (c *Config) carriesStore() bool {
+// hostsStore reports whether other nodes reach the object store through this node.
+func (c *Config) hostsStore() bool {
 	return c.has(RoleStore) || c.has(RoleStream) && c.StoreURL != StoreElsewhere
 }
 
-// reachesStore reports whether this node was told where the object store is, rather than to look for who carries it.
-func (c *Config) reachesStore() bool { return c.StoreURL != "" && c.StoreURL != StoreElsewhere }
+// hasStoreURL reports whether this node was given the object store's URL, so that it need not find the store's host by
+// gossip.
+func (c *Config) hasStoreURL() bool { return c.StoreURL != "" && c.StoreURL != StoreElsewhere }
 
 func (c *Config) validate() error {
 	if c.DataDir == "" {
@@ -193,7 +199,7 @@ func (c *Config) validate() error {
 		}
 	}
 	if c.StreamReplicas < 0 || c.StreamReplicas > 5 {
-		return tidemill.Invalid("%d replicas of the stream", "NATS keeps 1 to 5; 3 outlive the loss of a server", c.StreamReplicas)
+		return tidemill.Invalid("%d replicas of the stream", "NATS supports 1 to 5; 3 survive the loss of a server", c.StreamReplicas)
 	}
 	if c.Lease != 0 {
 		if err := checkLease(c.Lease); err != nil {
@@ -213,10 +219,10 @@ func (c *Config) validate() error {
 		return tidemill.Invalid("a share of %v of the requests", "it is between 0 and 1, such as 0.01", c.RequestShare)
 	}
 	if c.RefuseStale && c.MaxStaleness <= 0 {
-		return tidemill.Invalid("--refuse-stale without --max-staleness", "say from which age on")
+		return tidemill.Invalid("--refuse-stale without --max-staleness", "set --max-staleness to the age at which predictions are refused")
 	}
 	if c.MaxConnectionAge < 0 {
-		return tidemill.Invalid("a connection's age of %v", "give a time such as 30m, or 0 for no end", c.MaxConnectionAge)
+		return tidemill.Invalid("the maximum connection age is %v", "give a time such as 30m, or 0 for no limit", c.MaxConnectionAge)
 	}
 	if err := checkHosts(c.Hosts); err != nil {
 		return err
@@ -257,7 +263,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// orDefault returns addr, or the default one on the configured host.
+// orDefault returns addr. If addr is "", it returns the default address def on the configured host.
 func (c *Config) orDefault(addr, def string) string {
 	if addr != "" {
 		return addr
@@ -268,8 +274,7 @@ func (c *Config) orDefault(addr, def string) string {
 	return def
 }
 
-// Info is what a node writes to node.json in its data directory, for commands on the same
-// machine.
+// Info is the content of node.json in a node's data directory. Commands on the same machine read it to find the node.
 type Info struct {
 	ID     string   `json:"id"`
 	PID    int      `json:"pid"`
@@ -278,14 +283,14 @@ type Info struct {
 	HTTP   string   `json:"http,omitempty"`
 	RPC    string   `json:"rpc"`
 	Gossip string   `json:"gossip,omitempty"`
-	Stream string   `json:"stream,omitempty"` // URL
+	Stream string   `json:"stream,omitempty"` // URL of the stream
 	// Registry is the URL of the node's default schema registry.
 	Registry string `json:"registry,omitempty"`
 }
 
 const infoName = "node.json"
 
-// ReadInfo reads what the node that uses, or last used, a data directory wrote.
+// ReadInfo reads the Info of the node that uses, or last used, a data directory.
 func ReadInfo(dir string) (Info, error) {
 	var i Info
 	b, err := os.ReadFile(filepath.Join(dir, infoName))
@@ -313,7 +318,7 @@ func writeInfo(dir string, i Info) error {
 	return os.Rename(tmp, filepath.Join(dir, infoName))
 }
 
-// advertised returns what others dial for a listener.
+// advertised returns the address that other nodes dial to reach a listener.
 func (c *Config) advertised(lis net.Addr) string {
 	host := c.Advertise
 	if h, _, err := net.SplitHostPort(host); err == nil {

@@ -15,7 +15,8 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// OpenCopy opens the stream in a data directory that no process uses, for this process alone. The caller closes it.
+// OpenCopy opens the stream in the data directory of a stopped node, for use by this process only. The caller must call
+// done.
 func OpenCopy(ctx context.Context, dir string) (s *natsource.Stream, done func(), err error) {
 	var down closers
 	defer func() {
@@ -32,7 +33,7 @@ func OpenCopy(ctx context.Context, dir string) (s *natsource.Stream, done func()
 	}
 	unlock, err := fileblob.LockDir(dir)
 	if err != nil {
-		return nil, nil, fmt.Errorf("the node of this data directory runs; stop it first: %w", err)
+		return nil, nil, fmt.Errorf("the node of this data directory is running; stop it first: %w", err)
 	}
 	down.add(func() { _ = unlock() })
 	b, err := broker.Start(broker.Config{Dir: stream})
@@ -52,7 +53,7 @@ func OpenCopy(ctx context.Context, dir string) (s *natsource.Stream, done func()
 	return s, down.run, nil
 }
 
-// ClusterOf returns the name of the cluster that a stream is of.
+// ClusterOf returns the name of the cluster that a stream belongs to.
 func ClusterOf(ctx context.Context, nc *nats.Conn) (string, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {

@@ -21,21 +21,21 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// deathWatch ends the leases of processes that have died, so that nobody waits for them to run out.
-// It holds a connection to every member. When one breaks that had stood, and another cannot be
-// made, the process is taken for dead: its session lease, and the leader's if it held that, are
-// deleted by compare-and-set at the revision that was last seen.
+// deathWatch deletes the leases of processes that have died, so that the cluster need not wait for them to expire. It
+// holds a connection to every member. If an established connection breaks and cannot be reopened, the process is
+// assumed dead. Its session lease, and the leader lease if it held that, are then deleted by compare-and-set at the
+// last seen revision.
 //
-// The member may be alive, and only its network may have failed: then its next renewal finds the
-// lease gone, and it starts again under a new name, as after any lost lease; what it does until
-// then is refused by epoch and generation. So a wrong guess costs time and nothing else. A
-// member that was never reached is left to its lease: it may be reachable by others.
+// The member may be alive, with only its network down. Its next renewal then finds the lease gone, and it restarts
+// under a new name, as after any lost lease. Until then, epochs and generations fence off its actions, so a wrong guess
+// costs only time. The lease of a member that was never reached is left to expire, because other nodes may be able to
+// reach it.
 type deathWatch struct {
 	sessions lease.Store
 	own      string                                            // member id of this process
-	dial     func(addr, role string) (*grpc.ClientConn, error) // a connection of its own, which deathWatch closes
+	dial     func(addr, role string) (*grpc.ClientConn, error) // opens a dedicated connection, which deathWatch closes
 	log      *slog.Logger
-	alone    func(bool) // is told whether this process is the only member; may be nil
+	alone    func(bool) // called with whether this process is the only member; may be nil
 }
 
 // run watches all members until ctx ends.
@@ -92,16 +92,16 @@ func (v *deathWatch) member(ctx context.Context, m wire.Session) {
 	}
 }
 
-// watches is what the log says once a member was reached.
-const watches = "watches over a member"
+// watchingMessage is the log message for the first connection to a member.
+const watchingMessage = "watching a member"
 
-// died waits until a connection to the member that had stood is broken and cannot be made again.
-// It returns false when ctx ended before. An attempt that fails later than a lease lasts does not count: a member that still has
-// its lease by then is alive, and only cut off from this one.
+// died waits until an established connection to the member breaks and cannot be reopened. It returns false if ctx ends
+// first. A reconnect that takes longer than a lease to fail does not count: a member that still has its lease by then
+// is alive, and only cut off from this node.
 func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
 	conn, err := v.dial(m.Addr, m.Roles[0])
 	if err != nil {
-		v.log.Warn("a member is left to its lease", "member", m.ID, "err", err)
+		v.log.Warn("cannot watch a member; only the expiry of its lease will detect its death", "member", m.ID, "err", err)
 		return false
 	}
 	defer conn.Close()
@@ -112,7 +112,7 @@ func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
 		switch state {
 		case connectivity.Ready:
 			if !stood {
-				v.log.Debug(watches, "member", m.ID)
+				v.log.Debug(watchingMessage, "member", m.ID)
 			}
 			stood = true
 		case connectivity.Idle:
@@ -134,14 +134,14 @@ func (v *deathWatch) died(ctx context.Context, m wire.Session) bool {
 	}
 }
 
-// evict deletes the leases of a member that died. It reports whether the member has no lease any
-// more; one that renewed meanwhile lives.
+// evict deletes the leases of a member that died. It reports whether the member's lease is gone. A member that has
+// renewed its lease in the meantime is alive and keeps it.
 func (v *deathWatch) evict(ctx context.Context, m tidemill.Member) bool {
 	gone, err := dropLease(ctx, v.sessions, wire.MemberPrefix+m.ID, func([]byte) bool { return true })
 	switch {
 	case err != nil:
 		if ctx.Err() == nil {
-			v.log.Info("the lease of a dead member could not be ended; it runs out by itself", "member", m.ID, "err", err)
+			v.log.Info("could not delete the lease of a dead member; it will expire", "member", m.ID, "err", err)
 			retry.Sleep(ctx, time.Second)
 		}
 		return ctx.Err() != nil
@@ -149,19 +149,19 @@ func (v *deathWatch) evict(ctx context.Context, m tidemill.Member) bool {
 		return false
 	}
 	v.log.Info("a member is gone: its connection broke and cannot be made again", "member", m.ID)
-	// Not with ctx: it ends as soon as the deletion is seen.
+	// Ignore the cancellation of ctx, which ends as soon as the watch sees the deletion.
 	v.dropLeader(context.WithoutCancel(ctx), m.ID)
 	return true
 }
 
-// dropLeader ends the leader's lease if member id holds it.
+// dropLeader deletes the leader lease if member id holds it.
 func (v *deathWatch) dropLeader(ctx context.Context, id string) {
 	if _, err := dropLease(ctx, v.sessions, wire.LeaderKey, heldBy(id)); err != nil {
-		v.log.Info("the lease of a dead leader could not be ended; it runs out by itself", "err", err)
+		v.log.Info("could not delete the lease of a dead leader; it will expire", "err", err)
 	}
 }
 
-// heldBy reports whether the leader's lease names member id.
+// heldBy returns a function that reports whether a leader lease's value names member id.
 func heldBy(id string) func(value []byte) bool {
 	return func(value []byte) bool {
 		var m tidemill.Member
@@ -169,8 +169,8 @@ func heldBy(id string) func(value []byte) bool {
 	}
 }
 
-// dropLease deletes an entry whose value is as given, at the revision read. It reports whether
-// the entry is gone; false means that it is another's, or was written meanwhile.
+// dropLease deletes a lease if its value satisfies is, by compare-and-set at the revision that it read. It reports
+// whether the lease is gone. false means that the value did not match, or that the lease was renewed in the meantime.
 func dropLease(ctx context.Context, sessions lease.Store, key string, is func(value []byte) bool) (gone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTTL)
 	defer cancel()
@@ -188,13 +188,13 @@ func dropLease(ctx context.Context, sessions lease.Store, key string, is func(va
 	return err == nil, err
 }
 
-// memberName is the file of a data directory that names the last member that used it.
+// memberName is the file in a data directory that holds the id of the last member that used the directory.
 const memberName = "member"
 
-// succeed ends the leases of the process that used the data directory before. The directory
-// belongs to one process at a time and is this one's now, so that process has ended. member is the name
-// that this process takes.
-func (n *Node) succeed(ctx context.Context, member string) error {
+// replacePredecessor deletes the leases of the process that used the data directory before. That process must have
+// ended, because this one now holds the directory's lock. member is the id of this process, which is saved for its
+// successor.
+func (n *Node) replacePredecessor(ctx context.Context, member string) error {
 	name := filepath.Join(n.cfg.DataDir, memberName)
 	was, err := os.ReadFile(name)
 	if err == nil && len(was) > 0 && lease.Check(wire.MemberPrefix+string(was), nil) == nil {
@@ -203,13 +203,13 @@ func (n *Node) succeed(ctx context.Context, member string) error {
 			_, merr := dropLease(ctx, n.sessions, wire.MemberPrefix+string(was), func([]byte) bool { return true })
 			return errors.Join(lerr, merr)
 		}
-		if n.leaseTime.embedded { // its leases last too long to wait for their end
+		if n.leaseTime.embedded { // retry, because leases on an embedded stream last too long to wait for their expiry
 			err = retry.Do(ctx, n.log, "end the leases of this node's last session", drop)
 		} else {
 			err = drop()
 		}
 		if err != nil {
-			n.log.Info("the lease of this node's last process could not be ended; it runs out by itself", "err", err)
+			n.log.Info("could not delete the lease of this node's previous process; it will expire", "err", err)
 		}
 	}
 	tmp := name + ".tmp"

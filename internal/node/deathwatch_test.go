@@ -51,21 +51,21 @@ func has(t *testing.T, s lease.Store, key string) bool {
 	return err == nil
 }
 
-// said is a log of which the test reads the watched members.
-type said chan struct{}
+// watchLog is a log handler that signals the test whenever deathWatch starts watching a member.
+type watchLog chan struct{}
 
-func (s said) Enabled(context.Context, slog.Level) bool { return true }
-func (s said) WithAttrs([]slog.Attr) slog.Handler       { return s }
-func (s said) WithGroup(string) slog.Handler            { return s }
-func (s said) Handle(_ context.Context, r slog.Record) error {
-	if r.Message == watches {
+func (s watchLog) Enabled(context.Context, slog.Level) bool { return true }
+func (s watchLog) WithAttrs([]slog.Attr) slog.Handler       { return s }
+func (s watchLog) WithGroup(string) slog.Handler            { return s }
+func (s watchLog) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == watchingMessage {
 		s <- struct{}{}
 	}
 	return nil
 }
 
-// A process whose connection breaks and cannot be made again loses its leases at once; one that
-// was never reached, and the leases of others, stay.
+// A process whose connection breaks and cannot be reopened loses its leases immediately. A process that was never
+// reached keeps its lease, and so do all others.
 func TestDeathWatch(t *testing.T) {
 	sessions := sessionStore(t)
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
@@ -85,7 +85,7 @@ func TestDeathWatch(t *testing.T) {
 	session("unreachable", "127.0.0.1:1")
 	session("own", lis.Addr().String())
 
-	stands := make(said, 10)
+	stands := make(watchLog, 10)
 	v := &deathWatch{sessions: sessions, own: "own", log: slog.New(stands), dial: func(addr, _ string) (*grpc.ClientConn, error) {
 		return rpc.Dial(addr, rpc.ClientConfig{})
 	}}
@@ -118,8 +118,8 @@ func TestDeathWatch(t *testing.T) {
 	}
 }
 
-// A lease is ended at the revision that was read: a holder that renews meanwhile keeps it, and
-// another holder's is not touched.
+// A lease is deleted only at the revision that was read. A holder that renews in the meantime keeps it, and another
+// holder's lease is not touched.
 func TestDropLease(t *testing.T) {
 	sessions := sessionStore(t)
 	put(t, sessions, wire.LeaderKey, tidemill.Member{ID: "a"})
@@ -144,18 +144,18 @@ func TestDropLease(t *testing.T) {
 	}
 }
 
-// A process ends the leases of the one that had its data directory before, and of nobody else.
+// A process deletes the leases of the previous user of its data directory, and no others.
 func TestSucceed(t *testing.T) {
 	sessions := sessionStore(t)
 	n := &Node{cfg: Config{DataDir: t.TempDir()}, sessions: sessions, log: slog.New(slog.DiscardHandler)}
-	if err := n.succeed(t.Context(), "node-1"); err != nil {
+	if err := n.replacePredecessor(t.Context(), "node-1"); err != nil {
 		t.Fatal(err)
 	}
 	for _, id := range []string{"node-1", "other"} {
 		put(t, sessions, wire.MemberPrefix+id, wire.Session{Member: tidemill.Member{ID: id}})
 	}
 	put(t, sessions, wire.LeaderKey, tidemill.Member{ID: "node-1"})
-	if err := n.succeed(t.Context(), "node-2"); err != nil {
+	if err := n.replacePredecessor(t.Context(), "node-2"); err != nil {
 		t.Fatal(err)
 	}
 	if has(t, sessions, wire.MemberPrefix+"node-1") || has(t, sessions, wire.LeaderKey) || !has(t, sessions, wire.MemberPrefix+"other") {
@@ -163,7 +163,8 @@ func TestSucceed(t *testing.T) {
 	}
 }
 
-// A connection that breaks, and whose next attempt only times out, is no sign of death: a dead member's lease has run out by then.
+// A broken connection whose next attempt merely times out does not prove death, because a dead member's lease would
+// have expired by then.
 func TestCutOffIsNotDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lis := bufconn.Listen(1 << 16)

@@ -14,21 +14,22 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// devices says whether this node's worker offers the GPUs that it has. When one has failed they are withdrawn, so that the
-// trainer has gradients computed elsewhere, and offered again when they answer.
+// devices tracks whether this node's worker offers its GPUs. After a GPU fails they are withdrawn, so that the trainer
+// assigns the work elsewhere. They are offered again once they respond.
 type devices struct {
 	withdrawn atomic.Bool
-	failed    chan struct{} // holds one
+	failed    chan struct{} // signals a GPU failure; has a buffer of one
 }
 
-// How long a GPU that has failed is left alone: one that fails again within deviceTrial of being back, longer each time.
+// Back-off before a failed GPU is tried again. It keeps growing if the GPU fails again within deviceTrial of its
+// return.
 const (
 	deviceRest     = 5 * time.Second
 	deviceRestMost = 15 * time.Minute
 	deviceTrial    = time.Minute
 )
 
-// profiles are the numeric profiles that this node offers now.
+// profiles returns the numeric profiles that this node currently offers.
 func (n *Node) profiles() []string {
 	if !n.devices.withdrawn.Load() {
 		return n.cfg.Profiles
@@ -48,7 +49,7 @@ func onGPU(profile string) bool {
 	return strings.HasPrefix(profile, tidemill.OnGPUs) && profile != tidemill.Holding
 }
 
-// deviceFailed is told of every batch that a GPU could not compute.
+// deviceFailed is called for every batch that a GPU could not compute.
 func (n *Node) deviceFailed(job string, err error) {
 	n.log.Warn("a GPU has failed; gradients are computed elsewhere until it answers again", "job", job, "err", err)
 	n.devices.withdrawn.Store(true)
@@ -58,24 +59,25 @@ func (n *Node) deviceFailed(job string, err error) {
 	}
 }
 
-// workerEvents are those of the configuration, and the node's own.
+// workerEvents returns the configured worker callbacks, extended by the node's handling of GPU failures.
 func (n *Node) workerEvents() worker.Events {
 	e := n.cfg.Worker
-	told := e.Device
+	configured := e.Device
 	e.Device = func(job string, err error) {
 		n.deviceFailed(job, err)
-		if told != nil {
-			told(job, err)
+		if configured != nil {
+			configured(job, err)
 		}
 	}
 	return e
 }
 
-// watchDevices says in the session of member m what it offers, until ctx ends.
+// watchDevices keeps the offered profiles in member m's session lease up to date as GPUs fail and recover, until ctx
+// ends.
 func (n *Node) watchDevices(ctx context.Context, s *lease.Session, m tidemill.Member) {
-	tell := func() {
+	publish := func() {
 		if err := n.renewLease(s, m, false); err != nil {
-			n.log.Warn("others do not know what this node computes on", "err", err)
+			n.log.Warn("could not publish the devices that this node offers", "err", err)
 		}
 	}
 	wait, back := deviceRest, time.Time{}
@@ -85,7 +87,7 @@ func (n *Node) watchDevices(ctx context.Context, s *lease.Session, m tidemill.Me
 			return
 		case <-n.devices.failed:
 		}
-		tell()
+		publish()
 		if time.Since(back) > deviceTrial {
 			wait = deviceRest
 		}
@@ -97,11 +99,11 @@ func (n *Node) watchDevices(ctx context.Context, s *lease.Session, m tidemill.Me
 		}
 		back = time.Now()
 		select {
-		case <-n.devices.failed: // told while it was known already
+		case <-n.devices.failed: // discard a failure that was reported while the GPUs were already withdrawn
 		default:
 		}
 		n.devices.withdrawn.Store(false)
-		tell()
+		publish()
 		n.log.Info("GPUs answer again, and are offered")
 	}
 }

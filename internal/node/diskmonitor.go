@@ -14,15 +14,15 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// This file keeps the disk of the embedded stream from filling, and topics to what they are to keep.
+// This file keeps the disk of the embedded stream from filling up, and applies the retention of topics.
 
 const (
-	roomEvery   = 500 * time.Millisecond // while much may be written between two looks
-	calmEvery   = 2 * time.Second        // while less than half is used
-	expireEvery = 10 * time.Second
-	blameEvery  = 5 * time.Second  // while the stream is full
-	warnEvery   = 10 * time.Minute // of a level that stays
-	repeatEvery = time.Minute      // of one that comes again
+	fastCheckEvery   = 500 * time.Millisecond // check interval while the disk could fill up quickly
+	slowCheckEvery   = 2 * time.Second        // check interval while less than half of the space is used
+	expireEvery      = 10 * time.Second
+	findLargestEvery = 5 * time.Second  // interval between searches for the topic that fills the stream
+	warnEvery        = 10 * time.Minute // interval between warnings about a level that persists
+	repeatEvery      = time.Minute      // minimum interval between warnings about a level that recurs
 )
 
 // diskMonitor keeps free space on the disk of a node's stream. It belongs to the goroutine of run.
@@ -30,57 +30,57 @@ type diskMonitor struct {
 	n       *Node
 	reserve *diskspace.Reserve
 
-	said    diskspace.Level               // in the log, last
-	warned  [diskspace.Full + 1]time.Time // when, by level
-	asked   time.Time                     // when it was last looked at whose rows fill the stream
-	blamed  string                        // the job whose they were, as last said; "": none's
-	expired time.Time
-	settled time.Time // when there was nothing to settle
-	trouble string    // that was said last
+	logged      diskspace.Level               // level that was last logged
+	warned      [diskspace.Full + 1]time.Time // time at which each level was last logged
+	searchedAt  time.Time                     // time of the last search for the topic that fills the stream
+	reportedJob string                        // job last reported as filling the stream; "" if there was none
+	expired     time.Time
+	settled     time.Time // last time that Settle had nothing more to do
+	lastError   string    // last error that was logged
 }
 
-// run looks until ctx ends.
+// run checks the disk and applies retention until ctx ends.
 func (s *diskMonitor) run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		wait := calmEvery
+		wait := slowCheckEvery
 		if s.n.broker != nil {
-			wait = s.look(ctx)
+			wait = s.check(ctx)
 		}
-		if time.Since(s.expired) > expireEvery && s.n.tendsTopics() {
+		if time.Since(s.expired) > expireEvery && s.n.managesRetention() {
 			s.expired = time.Now()
-			s.tell(ctx, s.n.topics.Expire(ctx, time.Now()))
+			s.logOnce(ctx, s.n.topics.Expire(ctx, time.Now()))
 		}
 		retry.Sleep(ctx, wait)
 	}
 	return nil
 }
 
-// tendsTopics reports whether this node applies the retention of topics and reports their sizes. That is the node that carries the
-// stream, and for an external stream the leading trainer.
-func (n *Node) tendsTopics() bool {
+// managesRetention reports whether this node applies the retention of topics and reports their sizes. That is the node
+// that hosts the stream, or the leading trainer if the stream is external.
+func (n *Node) managesRetention() bool {
 	t := n.local.trainer.Load()
 	return n.broker != nil || t != nil && t.Leads()
 }
 
-// tell logs trouble once.
-func (s *diskMonitor) tell(ctx context.Context, err error) {
+// logOnce logs an error unless it repeats the previous one.
+func (s *diskMonitor) logOnce(ctx context.Context, err error) {
 	switch {
 	case err == nil:
-		s.trouble = ""
-	case ctx.Err() == nil && err.Error() != s.trouble:
-		s.trouble = err.Error()
+		s.lastError = ""
+	case ctx.Err() == nil && err.Error() != s.lastError:
+		s.lastError = err.Error()
 		s.n.log.Warn("old rows could not be dropped", "err", err)
 	}
 }
 
-// state measures.
-func (n *Node) roomState() (diskspace.State, error) {
+// diskState measures the disk usage of the embedded stream and the free space on its disk.
+func (n *Node) diskState() (diskspace.State, error) {
 	use, err := n.broker.Use()
 	free, total, _ := n.disk.Disk(use.Stored)
 	return diskspace.State{Limit: n.broker.MaxStore(), Stored: use.Stored, Reserved: use.Reserved, Free: free, Total: total}, err
 }
 
-// crowded reports whether the disk of this node's store has so little room that old versions should go.
+// crowded reports whether the disk of this node's store is so full that old versions should be deleted.
 func (n *Node) crowded() bool {
 	if n.broker == nil {
 		free, total, _ := n.disk.Disk(0)
@@ -88,82 +88,83 @@ func (n *Node) crowded() bool {
 	}
 	level := diskspace.Level(n.level.Load())
 	if level == diskspace.Roomy {
-		return false // every listing of the store asks, and measuring takes time for each topic
+		return false // skip the measurement: it takes time for each topic, and every store listing calls this
 	}
-	st, err := n.roomState()
+	st, err := n.diskState()
 	return err == nil && st.Crowds(level)
 }
 
-// look measures once and does what has to be done. It returns how long to wait.
-func (s *diskMonitor) look(ctx context.Context) time.Duration {
+// check measures the disk once, and frees space or warns as needed. It returns the time to wait before the next check.
+func (s *diskMonitor) check(ctx context.Context) time.Duration {
 	if s.reserve.Give() {
-		s.n.log.Warn("the disk is nearly full; the room that was held back for a clean-up is in use")
+		s.n.log.Warn("the disk is nearly full; the space reserved for clean-up is now in use")
 	}
-	st, err := s.n.roomState()
+	st, err := s.n.diskState()
 	if err != nil {
-		s.tell(ctx, err)
-		return calmEvery
+		s.logOnce(ctx, err)
+		return slowCheckEvery
 	}
 	plan := diskspace.Decide(st)
 	if err := s.n.broker.Bound(plan.Bound); err != nil {
-		s.tell(ctx, err)
+		s.logOnce(ctx, err)
 	}
 	freed := int64(0)
 	if plan.Drop > 0 {
 		freed, err = s.n.topics.Relieve(ctx, plan.Drop, false)
-		s.tell(ctx, err)
+		s.logOnce(ctx, err)
 	}
 	if plan.Settle > 0 && time.Since(s.settled) > expireEvery {
 		more, err := s.n.topics.Settle(ctx, plan.Settle)
-		s.tell(ctx, err)
+		s.logOnce(ctx, err)
 		if !more {
 			s.settled = time.Now()
-		} else if err := s.n.broker.Bound(plan.Bound); err != nil { // else it is reserved again before the next look
-			s.tell(ctx, err)
+		} else if err := s.n.broker.Bound(plan.Bound); err != nil { // apply the bound now, or the space is reserved again before the next check
+			s.logOnce(ctx, err)
 		}
 	}
 	s.warn(ctx, st, plan, freed)
 	if plan.Level == diskspace.Roomy {
 		if err := s.reserve.Take(); err != nil {
-			s.tell(ctx, err)
+			s.logOnce(ctx, err)
 		}
 		if st.Stored < plan.Bound/2 {
-			return calmEvery
+			return slowCheckEvery
 		}
 	}
 	if plan.Drop > 0 && freed == 0 {
-		return calmEvery
+		return slowCheckEvery
 	}
-	return roomEvery
+	return fastCheckEvery
 }
 
-// warn says when the stream fills and nothing can be dropped, and when there is room again.
+// warn logs when the stream fills up and no rows can be dropped, and again when space is available.
 func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspace.Plan, freed int64) {
 	level := plan.Level
 	if freed > 0 && level == diskspace.Tight {
-		level = diskspace.Roomy // that is how it is meant
+		level = diskspace.Roomy // dropping old rows to make space is normal operation
 	}
 	s.n.level.Store(int32(level))
 	now := time.Now()
 	due := s.due(level, now)
 	args := []any{"stored", mib(st.Stored), "most", mib(plan.Bound), "disk_free", mib(st.Free)}
-	if level > diskspace.Roomy && (due || now.Sub(s.asked) >= blameEvery) {
-		s.asked = now
+	if level > diskspace.Roomy && (due || now.Sub(s.searchedAt) >= findLargestEvery) {
+		s.searchedAt = now
 		t := s.largest(ctx)
-		if due = due || t.Job != "" && t.Job != s.blamed; due { // that it is their job's is news to people, however often the stream was full before
-			s.blamed = t.Job
+		// a newly identified job is always reported, even if the stream was recently full
+		if due = due || t.Job != "" && t.Job != s.reportedJob; due {
+			s.reportedJob = t.Job
 			s.note(ctx, &t)
-			args = append(args, why(&t)...)
+			args = append(args, fullStreamAttrs(&t)...)
 		}
 	}
 	if !due {
 		return
 	}
-	was := s.said
-	s.said, s.warned[level] = level, now
+	was := s.logged
+	s.logged, s.warned[level] = level, now
 	switch level {
 	case diskspace.Full:
-		s.n.log.Error("the stream is full: new rows are refused, all else goes on", args...)
+		s.n.log.Error("the stream is full: new rows are refused, and everything else keeps running", args...)
 	case diskspace.Tight:
 		s.n.log.Warn("the stream is filling, and its rows are still to be trained or were never read", args...)
 	default:
@@ -173,17 +174,18 @@ func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspa
 	}
 }
 
-// due reports whether a level is to be said: one that stays now and then, one that comes again and again once a minute, and so at the
-// latest a minute after it came for good.
+// due reports whether a level should be logged now. A level that persists is logged every warnEvery. A level that keeps
+// recurring is logged at most once a minute, so a lasting change is logged within a minute.
 func (s *diskMonitor) due(level diskspace.Level, now time.Time) bool {
 	quiet := now.Sub(s.warned[level])
-	if level == s.said {
+	if level == s.logged {
 		return level > diskspace.Roomy && quiet >= warnEvery
 	}
 	return quiet >= repeatEvery
 }
 
-// largest returns the topic that keeps most room from others; none where all rows may go.
+// largest returns the topic with the most bytes that cannot be dropped. It returns the zero Topic if all rows can be
+// dropped.
 func (s *diskMonitor) largest(ctx context.Context) diskspace.Topic {
 	parts, err := s.n.topics.Use(ctx, 0)
 	all := diskspace.Topics(parts)
@@ -193,19 +195,19 @@ func (s *diskMonitor) largest(ctx context.Context) diskspace.Topic {
 	return all[0]
 }
 
-// note tells the history of the job whose rows fill the stream, if they are a job's.
+// note adds an event to the history of the job whose rows fill the stream, if there is such a job.
 func (s *diskMonitor) note(ctx context.Context, t *diskspace.Topic) {
 	if t.Job == "" {
 		return
 	}
-	what := fmt.Sprintf("its rows fill the stream: %s of topic %s stay until it has trained them and judged by them", mib(t.Stay), t.Topic)
+	what := fmt.Sprintf("its rows fill the stream: %s of topic %s are retained until the job has used them for training and evaluation", mib(t.Stay), t.Topic)
 	if err := jobrecord.Note(ctx, s.n.bucket, t.Job, "room", what); err != nil && ctx.Err() == nil {
-		s.n.log.Debug("what happened was not written down", "job", t.Job, "err", err)
+		s.n.log.Debug("could not store a job's event", "job", t.Job, "err", err)
 	}
 }
 
-// why says what keeps the room, and what to do.
-func why(t *diskspace.Topic) []any {
+// fullStreamAttrs returns log attributes that name the topic which fills the stream, and the remedy.
+func fullStreamAttrs(t *diskspace.Topic) []any {
 	if t.Topic == "" {
 		return []any{"remedy", "give the stream more room (--max-store, --max-disk, a larger disk)"}
 	}
@@ -214,9 +216,9 @@ func why(t *diskspace.Topic) []any {
 
 func mib(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
 
-// clear drops what nobody needs before others come to the stream, where the disk has so little left that
-// the node could not begin.
-func (n *Node) clear(ctx context.Context, cfg broker.Config) error {
+// freeSpaceAtStart drops rows that no job needs, before the stream accepts connections. It is used when the disk is too
+// full for the node to start.
+func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) error {
 	cfg.Listen, cfg.TLS, cfg.Allow = "", nil, nil
 	b, err := broker.Start(cfg)
 	if err != nil {
@@ -239,27 +241,27 @@ func (n *Node) clear(ctx context.Context, cfg broker.Config) error {
 	return err
 }
 
-// roomCollector reads what the stream takes when asked.
-type roomCollector struct{ n *Node }
+// diskCollector measures the stream's disk usage on each scrape.
+type diskCollector struct{ n *Node }
 
 var (
 	streamStored  = prometheus.NewDesc("tidemill_stream_stored_bytes", "Bytes that the stream holds; with external NATS, those of the account, summed over replicas.", nil, nil)
-	streamBound   = prometheus.NewDesc("tidemill_stream_bound_bytes", "Bytes that it may hold: --max-store, or less where the disk has less. With external NATS, the limit of the account, or else --max-store for each replica; absent if there is neither.", nil, nil)
-	topicStays    = prometheus.NewDesc("tidemill_topic_stay_bytes", "Bytes of a topic that stay when room is needed, about: a job has yet to train them or to judge by them, or without a job, none has read them. Topics that take less than a hundredth of the stream are left out.", []string{"topic", "job"}, nil)
+	streamBound   = prometheus.NewDesc("tidemill_stream_bound_bytes", "Bytes that the stream may hold: --max-store, or less if the disk is smaller. With external NATS, the limit of the account, or else --max-store for each replica; absent if there is neither.", nil, nil)
+	topicStays    = prometheus.NewDesc("tidemill_topic_stay_bytes", "Approximate bytes of a topic that cannot be dropped to free space, because a job still needs them for training or evaluation, or, without a job label, because no job has read them. Topics that take less than a hundredth of the stream are left out.", []string{"topic", "job"}, nil)
 	topicStored   = prometheus.NewDesc("tidemill_topic_stored_bytes", "Bytes that the stream holds of a topic.", []string{"topic"}, nil)
 	diskFreeDesc  = prometheus.NewDesc("tidemill_disk_free_bytes", "Bytes free on the disk of the data directory.", nil, nil)
-	diskTotalDesc = prometheus.NewDesc("tidemill_disk_total_bytes", "Size of that disk.", nil, nil)
+	diskTotalDesc = prometheus.NewDesc("tidemill_disk_total_bytes", "Size in bytes of the disk of the data directory.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
-func (roomCollector) Describe(c chan<- *prometheus.Desc) {
+func (diskCollector) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{streamStored, streamBound, topicStored, topicStays, diskFreeDesc, diskTotalDesc} {
 		c <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (r roomCollector) Collect(c chan<- prometheus.Metric) {
+func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v int64, labels ...string) {
 		c <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
@@ -273,13 +275,13 @@ func (r roomCollector) Collect(c chan<- prometheus.Metric) {
 	case <-r.n.ready:
 	default:
 		disk(diskspace.Disk(r.n.cfg.DataDir))
-		return // what follows is being made
+		return // the fields used below are still being initialized
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	var stored, bound int64
 	if r.n.broker != nil {
-		st, err := r.n.roomState()
+		st, err := r.n.diskState()
 		if err != nil {
 			return
 		}
@@ -288,7 +290,7 @@ func (r roomCollector) Collect(c chan<- prometheus.Metric) {
 	} else {
 		disk(r.n.disk.Disk(0))
 		if r.n.cfg.StreamURL == "" {
-			return // the node that carries the stream reports it
+			return // the node that hosts the stream reports its size
 		}
 		var err error
 		if stored, bound, err = r.n.topics.Fill(ctx, r.n.cfg.MaxStore); err != nil {
@@ -299,7 +301,7 @@ func (r roomCollector) Collect(c chan<- prometheus.Metric) {
 	if r.n.broker != nil || bound > 0 {
 		gauge(streamBound, bound)
 	}
-	if !r.n.tendsTopics() {
+	if !r.n.managesRetention() {
 		return
 	}
 	parts, err := r.n.topics.Parts(ctx)

@@ -7,12 +7,13 @@ import (
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
-// A stream that fills again is said to be full a minute after it was said last, and not only once it has been full for long.
+// A stream that fills up again is logged as full one minute after the previous warning, without waiting for the longer
+// warnEvery.
 func TestLevelsAreSaid(t *testing.T) {
 	var s diskMonitor
 	begin := time.Now()
 	for _, c := range []struct {
-		after int // seconds
+		after int // seconds since the start of the test
 		level diskspace.Level
 		said  bool
 	}{
@@ -24,7 +25,7 @@ func TestLevelsAreSaid(t *testing.T) {
 			t.Errorf("after %d s, %v is said: %v", c.after, c.level, got)
 		}
 		if s.due(c.level, now) {
-			s.said, s.warned[c.level] = c.level, now
+			s.logged, s.warned[c.level] = c.level, now
 		}
 	}
 }

@@ -1,7 +1,7 @@
-// Package node joins the roles to one process: it opens listeners and stores, finds the other
-// nodes, holds the session lease, and runs stream, worker, ps, trainer and serving side by
-// side. It is the one place that knows all roles; they do not know each other.
+// Package node combines the roles into one process. It opens listeners and stores, finds the other nodes, holds the
+// session lease, and runs stream, worker, ps, trainer and serving side by side. It is the only package that imports all
+// roles; they do not import each other.
 //
-// Run's order: data directory, stream (or the way to it, by gossip), lease stores, RPC server,
-// session lease, roles. It ends in the reverse order.
+// Run starts the parts in this order: data directory, stream (embedded, or found by gossip), lease stores, RPC server,
+// session lease, roles. It stops them in the reverse order.
 package node

@@ -13,11 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// restShare is what of the time for leaving in order is kept for the last cut.
+// A leading trainer reserves 1/restShare of the drain timeout for the last snapshots.
 const restShare = 4
 
-// drain makes the node leave in order: it hands over what it owns, and if its trainer leads, takes
-// a last cut of every job. It returns after the configured time, or when ctx ends, at the latest.
+// drain shuts the node down gracefully. It hands over the node's shards and partitions, and takes a last snapshot of
+// every job if its trainer leads. It returns at the latest after DrainTimeout, or when ctx ends.
 func (n *Node) drain(ctx context.Context, s *lease.Session, m tidemill.Member) {
 	if n.cfg.DrainTimeout <= 0 {
 		return
@@ -34,43 +34,42 @@ func (n *Node) drain(ctx context.Context, s *lease.Session, m tidemill.Member) {
 	}
 }
 
-// handOver says that member m is about to go and waits until it owns nothing any more: the leading
-// trainer moves its partitions and hands its shards over while training goes on. It gives up
-// after limit, when ctx ends, or when nobody is there who could take over; what is left is then
-// recovered as if the process had died.
+// handOver marks member m as leaving, and waits until it owns no shards or partitions. The leading trainer moves them
+// to other nodes while training continues. handOver gives up after limit, when ctx ends, or if no other node can take
+// over. The rest is then recovered as if the process had died.
 func (n *Node) handOver(ctx context.Context, s *lease.Session, m tidemill.Member, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	began, said := time.Now(), false
+	began, announced := time.Now(), false
 	for {
 		shards, partitions, err := n.owned(ctx, m.ID)
 		if err == nil && shards+partitions == 0 {
-			if said {
+			if announced {
 				n.log.Info("drained: everything is handed over", "took", time.Since(began).Round(time.Millisecond))
 			}
 			return
 		}
-		if err == nil && !n.succeeded(ctx, m.ID, shards > 0, partitions > 0) {
-			n.log.Info("nobody is there to take over", "shards", shards, "partitions", partitions)
+		if err == nil && !n.hasSuccessors(ctx, m.ID, shards > 0, partitions > 0) {
+			n.log.Info("no other node can take over", "shards", shards, "partitions", partitions)
 			return
 		}
-		if !said {
+		if !announced {
 			if err := n.renewLease(s, m, true); err != nil {
-				n.log.Warn("cannot say that this node leaves", "err", err)
+				n.log.Warn("cannot announce that this node is leaving", "err", err)
 				return
 			}
-			said = true
-			n.log.Info("leaves: hands over what it owns", "shards", shards, "partitions", partitions, "at_most", limit)
+			announced = true
+			n.log.Info("leaving: handing over shards and partitions", "shards", shards, "partitions", partitions, "at_most", limit)
 		}
 		retry.Sleep(ctx, 50*time.Millisecond)
 		if ctx.Err() != nil {
-			n.log.Warn("goes with what it owns; others recover it", "shards", shards, "partitions", partitions)
+			n.log.Warn("stopping before the handover is complete; other nodes will recover the rest", "shards", shards, "partitions", partitions)
 			return
 		}
 	}
 }
 
-// owned counts what the records of jobs that run give to a member.
+// owned counts the shards and partitions that running and paused jobs assign to a member.
 func (n *Node) owned(ctx context.Context, id string) (shards, partitions int, err error) {
 	entries, err := n.records.List(ctx, wire.JobPrefix)
 	if err != nil {
@@ -94,9 +93,9 @@ func (n *Node) owned(ctx context.Context, id string) (shards, partitions int, er
 	return shards, partitions, nil
 }
 
-// succeeded reports whether others stay who can own shards and partitions, and a trainer lives
-// that gives them out; true also when that cannot be found out now.
-func (n *Node) succeeded(ctx context.Context, id string, shards, partitions bool) bool {
+// hasSuccessors reports whether other nodes remain that can take over the shards and partitions, and a trainer is alive
+// to reassign them. It also returns true if the sessions cannot be read.
+func (n *Node) hasSuccessors(ctx context.Context, id string, shards, partitions bool) bool {
 	entries, err := n.sessions.List(ctx, wire.MemberPrefix)
 	if err != nil {
 		return true

@@ -23,7 +23,7 @@ import (
 // standalone returns a node that has only a serving.Server for f.
 func standalone(ctx context.Context, cfg Config, f *exported.File, down *closers) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, registry: prometheus.NewRegistry()}
-	n.metrics = newMetrics(prometheus.NewRegistry(), n) // these describe a cluster, and are not published
+	n.metrics = newMetrics(prometheus.NewRegistry(), n) // the node metrics describe a cluster, so they go to a registry that is not published
 	if err := n.openAccess(); err != nil {
 		return nil, err
 	}
@@ -39,8 +39,8 @@ func standalone(ctx context.Context, cfg Config, f *exported.File, down *closers
 	return n, nil
 }
 
-// ServeFile answers all prediction protocols with the exported model at path, until ctx ends. It uses the fields of cfg that concern
-// the ports GRPC and HTTP; Logger is required. It calls ready once it listens.
+// ServeFile serves the exported model at path over all prediction protocols, until ctx ends. It uses the fields of cfg
+// that concern the GRPC and HTTP ports; Logger is required. It calls ready once it is listening.
 func ServeFile(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
 	if err := cfg.checkStandalone(); err != nil {
 		return err
@@ -88,7 +88,8 @@ func (c *Config) checkStandalone() error {
 	return errors.Join(c.Security.Validate(), checkOrigins(c.Origins))
 }
 
-// DialFile returns a connection to a replica in this process that serves f. It opens no port. The caller calls hangUp.
+// DialFile returns a connection to a replica in this process that serves f. It opens no port. The caller must call
+// closeConns when done.
 func DialFile(ctx context.Context, f *exported.File) (conn *grpc.ClientConn, hangUp func(), err error) {
 	var down closers
 	defer func() {
@@ -105,7 +106,7 @@ func DialFile(ctx context.Context, f *exported.File) (conn *grpc.ClientConn, han
 		return nil, nil, err
 	}
 	lis := bufconn.Listen(1 << 20)
-	go func() { _ = srv.Serve(lis) }() // it ends with Stop
+	go func() { _ = srv.Serve(lis) }() // Serve returns when srv.Stop is called
 	down.add(srv.Stop)
 	conn, err = rpc.Dial(DefaultGRPC, rpc.ClientConfig{Dialer: func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }})
 	if err != nil {

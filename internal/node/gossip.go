@@ -8,16 +8,16 @@ import (
 	"github.com/tidemill/tidemill/internal/cluster"
 )
 
-// joinCluster begins to gossip, and waits for a member to answer where some are to be joined. A node that carries the stream waits
-// for aloneAfter at most.
+// joinCluster starts gossip. If there are nodes to join, it waits until one of them responds. A node that hosts the
+// stream waits at most aloneAfter.
 func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 	if len(n.cfg.GossipKey) == 0 && n.cfg.Security.TLS() {
 		n.log.Warn("gossip is not encrypted; give --gossip-key to all nodes")
 	}
 	self := cluster.Member{Roles: n.cfg.Roles, RPC: n.info.RPC, Slots: n.cfg.Slots, Version: n.cfg.Version, Protocols: n.cfg.Protocols}
 	if n.cfg.has(RoleStream) {
-		self.Stream = toldStream(n.info.Stream) // an embedded one is told once it is there
-		self.NoStore = !n.cfg.carriesStore()
+		self.Stream = gossipStreamAddress(n.info.Stream) // the address of an embedded stream is announced later, once it has started
+		self.NoStore = !n.cfg.hostsStore()
 	}
 	cfg := cluster.Config{
 		ID: n.cfg.ID + "-" + nonce(3), Bind: n.cfg.orDefault(n.cfg.Gossip, DefaultGossip), BindDefault: n.cfg.Gossip == "",
@@ -60,9 +60,9 @@ func (n *Node) joinCluster(ctx context.Context, down *closers) error {
 	}
 }
 
-// find waits until gossip names a node that fits.
+// find waits until gossip lists a member that satisfies fits. what describes the wanted service for the log.
 func (n *Node) find(ctx context.Context, what string, fits func(cluster.Member) bool) (cluster.Member, error) {
-	said := false
+	logged := false
 	for {
 		changed := n.cluster.Watch()
 		for _, m := range n.cluster.Members() {
@@ -70,9 +70,9 @@ func (n *Node) find(ctx context.Context, what string, fits func(cluster.Member) 
 				return m, nil
 			}
 		}
-		if !said {
-			n.log.Info("waits for a node that has " + what)
-			said = true
+		if !logged {
+			n.log.Info("waiting for a node that has " + what)
+			logged = true
 		}
 		select {
 		case <-changed:

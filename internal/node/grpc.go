@@ -15,7 +15,8 @@ import (
 
 // This file reads request messages for the table of calls and the audit log.
 
-// entryOf returns the entry for a request message of a gRPC method: that of its verb if it is a known command, else that of the method.
+// entryOf returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
+// method's entry.
 func entryOf(method string, request any) entry {
 	if c, ok := request.(*trainerpb.CommandRequest); ok {
 		if e, ok := callTable[verbKey+c.GetVerb()]; ok {
@@ -25,7 +26,7 @@ func entryOf(method string, request any) entry {
 	return callTable[method]
 }
 
-// Messages that have a field.
+// Interfaces of request messages that have a given field.
 type (
 	hasModelName interface{ GetModelName() string }
 	hasName      interface{ GetName() string }
@@ -86,7 +87,7 @@ func (r *auditRecord) readSubject(request, reply any) {
 		}
 		r.name = strings.Join(changed, " ")
 	case *judgepb.Order:
-		if c, ok := reply.(*judgepb.Champion); ok { // the request may have left the choice to the node
+		if c, ok := reply.(*judgepb.Champion); ok { // the request may not name a version, so take it from the reply
 			r.version = strconv.FormatInt(c.GetVersion(), 10)
 		}
 	case *trainerpb.CommandRequest:
@@ -102,7 +103,7 @@ func (r *auditRecord) readSubject(request, reply any) {
 	}
 }
 
-// deletion records the job or model that a delete names.
+// deletion records the job or model that a delete request names.
 func (r *auditRecord) deletion(kind, name string, dry bool) {
 	r.job, r.model, r.dry = name, "", dry
 	if kind == jobs.DeletesModel {

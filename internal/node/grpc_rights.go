@@ -16,20 +16,20 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// need decides whether a set of rights allows one request message. The node that a caller reaches checks the rights; it then
-// forwards the call with its own certificate.
+// need checks whether a set of rights allows one request message. The node that first receives a call checks the
+// rights, and then forwards the call with its own certificate.
 type need func(s rights.Set, m any) error
 
 const roleAdmin = "the role " + rpc.RoleAdmin
 
-// filtered allows a call whose reply is filtered; see limited.Reply.
+// filtered allows a call for any rights, because limited.Reply filters its reply.
 func filtered(rights.Set, any) error { return nil }
 
 func managesAnyJob(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }
 
 func adminOnly(s rights.Set, _ any) error { return s.Lacks(roleAdmin) }
 
-// typed refuses messages of another type than M.
+// typed adapts f to a need that refuses messages of any type other than M.
 func typed[M any](f func(rights.Set, M) error) need {
 	return func(s rights.Set, m any) error {
 		if m, ok := m.(M); ok {
@@ -39,12 +39,12 @@ func typed[M any](f func(rights.Set, M) error) need {
 	}
 }
 
-// on needs verb on the name in a message.
+// on returns a need that requires the right verb on the name that a message contains.
 func on[M any](verb string, name func(M) string) need {
 	return typed(func(s rights.Set, m M) error { return s.Check(verb, name(m)) })
 }
 
-// Messages that name something.
+// Interfaces of request messages that name a job, a model or a topic.
 type (
 	namesJob   interface{ GetJob() string }
 	namesModel interface{ GetModel() string }
@@ -55,19 +55,19 @@ func onJob(verb string) need   { return on(verb, namesJob.GetJob) }
 func onModel(verb string) need { return on(verb, namesModel.GetModel) }
 func onTopic(verb string) need { return on(verb, namesTopic.GetTopic) }
 
-// onModelArg needs verb on the argument "model" of a command.
+// onModelArg returns a need that requires the right verb on a command's "model" argument.
 func onModelArg(verb string) need {
 	return on(verb, func(m *trainerpb.CommandRequest) string { return m.GetArgs()["model"] })
 }
 
 func mayProduce(s rights.Set, m *topicspb.Rows) error {
-	if m.GetInput() == nil { // rows for the topic that the first message has named
+	if m.GetInput() == nil { // later messages carry rows for the topic that the first message named
 		return nil
 	}
 	return s.Check(rights.Produce, m.GetInput().GetTopic())
 }
 
-// mayDescribe allows a topic's columns and offsets with any right to the topic.
+// mayDescribe allows reading a topic's columns and offsets to a caller with any right to that topic.
 func mayDescribe(s rights.Set, topic string) error {
 	if s.Allows(rights.Train, topic) || s.Allows(rights.Delete, topic) {
 		return nil
@@ -77,7 +77,7 @@ func mayDescribe(s rights.Set, topic string) error {
 
 func maySubmit(s rights.Set, m any) error {
 	return typed(func(s rights.Set, m *trainerpb.SubmitRequest) error {
-		if err := s.CheckAny(rights.Manage); err != nil { // before the file is parsed
+		if err := s.CheckAny(rights.Manage); err != nil { // reject callers without any manage right before parsing the file
 			return err
 		}
 		u, err := jobs.UsesOf(&jobs.Submission{YAML: m.GetYaml(), File: m.GetFile(), From: jobs.From{Name: m.GetFrom()}, RivalOf: m.GetRivalOf()})
@@ -104,7 +104,7 @@ func mayImport(s rights.Set, m any) error {
 	if err := onModel(rights.Manage)(s, m); err != nil {
 		return err
 	}
-	if m, ok := m.(*trainerpb.ImportRequest); ok && m.GetTopic() == "" { // the model's own topic
+	if m, ok := m.(*trainerpb.ImportRequest); ok && m.GetTopic() == "" { // without a topic, the import uses the model's own topic
 		return nil
 	}
 	return onTopic(rights.Train)(s, m)
@@ -117,7 +117,8 @@ func mayPreviewImport(s rights.Set, m any) error {
 	return mayImport(s, m)
 }
 
-// limits returns the Limit of calls that roles do not allow. A caller without rights keeps that refusal.
+// limits returns the rpc.ServerConfig.Limit function, which lets a caller use its rights for a call that its roles do
+// not allow. A caller without rights gets the original refusal.
 func limits() func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
 	return func(ctx context.Context, method string, refusal error) (rpc.Limit, error) {
 		s := rpc.StateRights(rpc.PeerTLS(ctx))
@@ -128,11 +129,11 @@ func limits() func(ctx context.Context, method string, refusal error) (rpc.Limit
 	}
 }
 
-// limited is one call that rights allow.
+// limited checks the messages of one call against the caller's rights.
 type limited struct {
 	rights    rights.Set
 	method    string
-	listsJobs bool // it is a Command with that verb
+	listsJobs bool // whether the call is a Command with the verb jobs.VerbJobs
 }
 
 // Request implements rpc.Limit.
@@ -146,7 +147,7 @@ func (l *limited) Request(m any) error {
 	return adminOnly(l.rights, m)
 }
 
-// Reply implements rpc.Limit: lists keep the entries that the caller has a right to.
+// Reply implements rpc.Limit. It removes the list entries that the caller has no right to see.
 func (l *limited) Reply(m any) (err error) {
 	switch m := m.(type) {
 	case *trainerpb.JobList:
@@ -161,7 +162,7 @@ func (l *limited) Reply(m any) (err error) {
 	return err
 }
 
-// visible filters a JSON list of jobs.
+// visible removes the jobs that the caller may not view from a JSON list.
 func (l *limited) visible(list []byte) ([]byte, error) {
 	var all []json.RawMessage
 	err := json.Unmarshal(list, &all)
@@ -174,8 +175,8 @@ func (l *limited) visible(list []byte) ([]byte, error) {
 	return out, errors.Join(err, merr)
 }
 
-// predictionRights returns the rights that limit a client's requests to models. It returns none where the client's roles, or the
-// node's settings, decide alone.
+// predictionRights returns the rights that limit which models a client may use. It returns nil if the client's roles or
+// the node's settings alone decide.
 func (n *Node) predictionRights(state *tls.ConnectionState, v serving.Verb) rights.Set {
 	s := rpc.StateRights(state)
 	if len(s) == 0 || (rpc.Policy{}).CheckTLS(state, "", n.clients(v)) == nil {
@@ -184,7 +185,7 @@ func (n *Node) predictionRights(state *tls.ConnectionState, v serving.Verb) righ
 	return s
 }
 
-// mayPredict checks a limited client's right to a model; "" is any model.
+// mayPredict checks a rights-limited client's right to a model. If model is "", a right to any model is enough.
 func (n *Node) mayPredict(ctx context.Context, v serving.Verb, model string) error {
 	s := n.predictionRights(connectionOf(ctx), v)
 	switch {
@@ -196,7 +197,7 @@ func (n *Node) mayPredict(ctx context.Context, v serving.Verb, model string) err
 	return s.Check(rights.Predict, model)
 }
 
-// overTLS is the key of an HTTP request's connection state.
+// overTLS is the context key for an HTTP request's TLS state.
 type overTLS struct{}
 
 // connectionOf returns the TLS state of a request over HTTP or gRPC.

@@ -2,8 +2,8 @@ package node
 
 import "net/http"
 
-// health answers probes on a node that serves no models, at the paths that serving has for them: it is live while it
-// answers, and ready once its roles have begun. Probes have no certificates, so everybody may ask.
+// health answers probes on a node without role serving, at the same paths that serving uses. The node is live whenever
+// it responds, and ready once its roles have started. Probes have no certificates, so the route is public.
 func (n *Node) health(w http.ResponseWriter, r *http.Request) {
 	switch r.PathValue("which") {
 	case "live":
@@ -11,7 +11,7 @@ func (n *Node) health(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-n.ready:
 		default:
-			http.Error(w, "the roles of this node have not begun: it waits for the stream", http.StatusServiceUnavailable)
+			http.Error(w, "the roles of this node have not started: it is waiting for the stream", http.StatusServiceUnavailable)
 		}
 	default:
 		http.NotFound(w, r)

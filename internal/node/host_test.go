@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/access"
 )
 
-// A web site whose name is made to point to a node on loopback reads nothing of it.
+// A web site that uses DNS rebinding to reach a node on loopback cannot read anything from it.
 func TestHosts(t *testing.T) {
 	loopback, public := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8501}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 8501}
 	inner := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
@@ -47,7 +47,7 @@ func TestHosts(t *testing.T) {
 			r.Header[k] = v
 		}
 		w := httptest.NewRecorder()
-		c.n.hosted(inner, c.lis).ServeHTTP(w, r)
+		c.n.checkHostHeader(inner, c.lis).ServeHTTP(w, r)
 		if got := w.Code == http.StatusOK; got != c.answers {
 			t.Errorf("%s of %q on %s, %v: %d", c.path, c.host, c.lis, c.header, w.Code)
 		}

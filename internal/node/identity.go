@@ -22,27 +22,29 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A cluster has a name that its stream, its store and the data directory of each of its nodes know. A
-// volume that is empty, or another cluster's, is told by it: taken for a new cluster it would count
-// versions from 1 again, and acknowledge rows that nobody finds later.
+// The cluster's name is stored in its stream, its object store and the data directory of each node. It reveals a volume
+// that is empty or belongs to another cluster. A node that mistook such a volume for a new cluster would number
+// versions from 1 again, and acknowledge rows that are later lost.
 const (
-	clusterKey  = backup.ClusterKey  // of the records, and the file in a data directory
-	clusterBlob = backup.ClusterFile // in the store
+	clusterKey  = backup.ClusterKey  // key in the record store, and file name in a data directory
+	clusterBlob = backup.ClusterFile // blob name in the object store
 )
 
-// identity is what a data directory, the stream and the store say of the cluster.
+// identity is the record of the cluster's name in a data directory, the stream or the store.
 type identity struct {
 	ID string `json:"id"`
-	// Epoch is the highest lease epoch that this process has had: leases that are made anew go on above
-	// it, whatever the clock says. In data directories only.
+	// Epoch is the highest lease epoch that this node has held. Recreated lease stores continue above it, regardless of
+	// the clock. It is stored only in data directories.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// Telling says that stream and store are being told the name: who was interrupted goes on.
+	// Telling is set while the name is being written to the stream and the store, so that an interrupted node can
+	// finish the job.
 	Telling bool `json:"telling,omitempty"`
-	// Begins says that the name is a new one: where another node has told the parts its own first, that counts.
+	// Begins is set while the name is new and provisional. If another node writes its own name to the stream and the
+	// store first, that name wins.
 	Begins bool `json:"begins,omitempty"`
 }
 
-// parseIdentity reads the record with the cluster's name. part says where it is from, for errors.
+// parseIdentity parses the record of the cluster's name. part describes the record's source, for error messages.
 func parseIdentity(b []byte, part string) (identity, error) {
 	var i identity
 	if backup.IsMarker(b) {
@@ -85,8 +87,8 @@ func writeClusterFile(dir string, b []byte) error {
 	return os.Rename(tmp, filepath.Join(dir, clusterKey))
 }
 
-// CheckStream refuses a stream that is not of the cluster which the node in a data directory belongs to.
-// Where one of them does not say, it is taken for the same.
+// CheckStream returns an error if the stream belongs to a different cluster than the node in the data directory dir. If
+// the directory has no cluster name, or the stream cannot be read, it returns nil.
 func CheckStream(ctx context.Context, nc *nats.Conn, dir string) error {
 	own, err := readIdentity(dir)
 	if err != nil || own.ID == "" {
@@ -98,25 +100,25 @@ func CheckStream(ctx context.Context, nc *nats.Conn, dir string) error {
 	case errors.Is(err, ErrIncompleteRestore):
 		return err
 	case err != nil:
-		return nil // whoever uses the stream learns why
+		return nil // the caller gets the error when it uses the stream
 	}
 	if there != own.ID {
-		return notOurs(own.ID, "the stream", there)
+		return errWrongCluster(own.ID, "the stream", there)
 	}
 	return nil
 }
 
-// notOurs is the error for a part that is missing of cluster id, or is of another one.
-func notOurs(id, part, of string) error {
+// errWrongCluster returns the error for a part of cluster id that is empty, or that belongs to the cluster named of.
+func errWrongCluster(id, part, of string) error {
 	is := "is empty"
 	if of != "" {
 		is = "belongs to cluster " + of
 	}
-	return fmt.Errorf("this node belongs to cluster %s, and %s %s: is the right volume mounted, and the right address given? Where what was there is lost for good, begin anew with: tidemill start --begin-anew %s: %w",
+	return fmt.Errorf("this node belongs to cluster %s, and %s %s: is the right volume mounted, and the right address given? If its data is permanently lost, begin anew with: tidemill start --begin-anew %s: %w",
 		id, part, is, id, tidemill.ErrConflict)
 }
 
-// streamIdentity returns the cluster of the stream; "": it does not say.
+// streamIdentity returns the cluster name stored in the stream, or "" if there is none.
 func (n *Node) streamIdentity(ctx context.Context) (string, error) {
 	e, err := n.records.Get(ctx, clusterKey)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -141,64 +143,67 @@ func storeIdentity(ctx context.Context, b *blob.Bucket) (string, error) {
 	return i.ID, err
 }
 
-// volumes are the clusters that the parts of one say they are of; "" where they do not say.
+// volumes holds the cluster names found in the data directory, the stream and the store. A name is "" if that part has
+// none.
 type volumes struct {
 	dir, stream, store string
-	jobs               bool // the stream has some
+	jobs               bool // whether the stream has any job records
 }
 
-// name returns the cluster that they make up, or what is wrong. anew is the one that the user says is to
-// begin anew. It is a pure function but for the name of a new cluster.
+// name returns the cluster that the volumes belong to, or an error if they disagree. anew is the value of --begin-anew.
+// fresh generates the name of a new cluster; otherwise name is a pure function.
 func (v volumes) name(anew string, fresh func() string) (string, error) {
 	if anew != "" {
 		if v.stream != "" && v.stream != anew && v.jobs {
-			return "", notOurs(anew, "the stream", v.stream)
+			return "", errWrongCluster(anew, "the stream", v.stream)
 		}
 		return anew, nil
 	}
 	switch {
-	case v.dir == "" && v.stream == "" && v.store == "": // new, or from before clusters had names
+	case v.dir == "" && v.stream == "" && v.store == "": // the cluster is new, or predates cluster names
 		return fresh(), nil
 	case v.dir == "" && v.stream == "":
-		return "", fmt.Errorf("the object store belongs to cluster %s, and the stream is empty: where this is to be another cluster, give it a store of its own, such as another prefix of the bucket (--store). Where it is cluster %s, is the right volume mounted, and the right address given? Where what its stream held is lost for good, begin anew with: tidemill start --begin-anew %s: %w",
+		return "", fmt.Errorf("the object store belongs to cluster %s, and the stream is empty. For a separate cluster, give it a store of its own, such as another prefix of the bucket (--store). For cluster %s, is the right volume mounted, and the right address given? If the stream's data is permanently lost, begin anew with: tidemill start --begin-anew %s: %w",
 			v.store, v.store, v.store, tidemill.ErrConflict)
 	case v.stream == "":
-		return "", notOurs(v.dir, "the stream", "")
+		return "", errWrongCluster(v.dir, "the stream", "")
 	case v.dir != "" && v.dir != v.stream:
-		return "", notOurs(v.dir, "the stream", v.stream)
+		return "", errWrongCluster(v.dir, "the stream", v.stream)
 	case v.store != v.stream:
-		return "", notOurs(v.stream, "the object store", v.store)
+		return "", errWrongCluster(v.stream, "the object store", v.store)
 	}
 	return v.stream, nil
 }
 
-// founds reports whether this node may begin a cluster: the one with role stream does, and where neither stream nor
-// store is carried by a node, any that was told where both are.
-func (c *Config) founds() bool {
+// mayFoundCluster reports whether this node may create a cluster. A node with role stream may. If the stream is
+// external, so may any node with direct access to the store.
+func (c *Config) mayFoundCluster() bool {
 	return c.has(RoleStream) || c.StreamURL != "" && c.holdsStore()
 }
 
-// holdsStore reports whether this node reaches the object store by itself, and so has to see whose it is.
-func (c *Config) holdsStore() bool { return c.carriesStore() || c.reachesStore() }
+// holdsStore reports whether this node accesses the object store directly, and so must verify which cluster the store
+// belongs to.
+func (c *Config) holdsStore() bool { return c.hostsStore() || c.hasStoreURL() }
 
-// founding is how long another node may take to tell the parts of a new cluster its name.
-const founding = 10 * time.Second
+// foundingTimeout is how long another node may take to write a new cluster's name to the stream and the store.
+const foundingTimeout = 10 * time.Second
 
-// errRaced says that another node has named a new cluster at the same moment.
-var errRaced = fmt.Errorf("another node begins the same cluster; start this one again: %w", tidemill.ErrConflict)
+// errRaced means that another node has named a new cluster at the same time.
+var errRaced = fmt.Errorf("another node is creating the same cluster; start this one again: %w", tidemill.ErrConflict)
 
-// joinIdentity finds out which cluster this node belongs to, and refuses parts that are of none or another one.
+// joinIdentity determines which cluster this node belongs to. It returns an error if the stream or the store is
+// unexpectedly empty, or belongs to another cluster.
 func (n *Node) joinIdentity(ctx context.Context) error {
 	for began := time.Now(); ; retry.Sleep(ctx, 100*time.Millisecond) {
 		raced, err := n.tryIdentity(ctx)
-		if err == nil || !raced || time.Since(began) > founding || ctx.Err() != nil {
+		if err == nil || !raced || time.Since(began) > foundingTimeout || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// tryIdentity is joinIdentity at one moment. raced says of an error that it may be of parts that another node is
-// telling the name of a new cluster.
+// tryIdentity is one attempt of joinIdentity. raced reports that the error may be temporary, because another node may
+// be writing a new cluster's name.
 func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 	own, err := readIdentity(n.cfg.DataDir)
 	if err != nil {
@@ -208,22 +213,22 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 	if v.stream, err = n.streamIdentity(ctx); err != nil {
 		return false, err
 	}
-	if n.cfg.holdsStore() || n.cfg.founds() {
+	if n.cfg.holdsStore() || n.cfg.mayFoundCluster() {
 		if v.store, err = storeIdentity(ctx, n.bucket); err != nil {
 			return false, err
 		}
 	}
-	if !n.cfg.founds() {
+	if !n.cfg.mayFoundCluster() {
 		id, err := v.joined(n.cfg.BeginAnew, n.cfg.holdsStore())
 		if err != nil || id == "" {
 			return false, err
 		}
-		if n.cfg.holdsStore() && v.store != id { // it is to begin anew
+		if n.cfg.holdsStore() && v.store != id { // only possible with --begin-anew
 			if err := n.nameStore(ctx, id, false); err != nil {
 				return false, err
 			}
 		}
-		return false, n.belong(identity{ID: id, Epoch: own.Epoch})
+		return false, n.saveIdentity(identity{ID: id, Epoch: own.Epoch})
 	}
 	if v.jobs, err = n.hasJobs(ctx); err != nil { // a NATS cluster cannot list a bucket that another node has only just created
 		return n.cfg.StreamURL != "" && errors.Is(err, tidemill.ErrUnavailable), err
@@ -241,12 +246,12 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 		return n.cfg.StreamURL != "" && own.ID == "" && v.stream == "", err
 	}
 	if v.store != id || v.stream != id {
-		if err := n.belong(identity{ID: id, Epoch: own.Epoch, Telling: true, Begins: begins}); err != nil {
+		if err := n.saveIdentity(identity{ID: id, Epoch: own.Epoch, Telling: true, Begins: begins}); err != nil {
 			return false, err
 		}
 	}
 	if v.store != id {
-		// Several nodes may begin the same cluster: the first to write to the store does.
+		// Several nodes may create the same cluster at once. The first to write to the store wins.
 		if err := n.nameStore(ctx, id, begins); errors.Is(err, errRaced) {
 			return true, n.withdraw()
 		} else if err != nil {
@@ -259,24 +264,25 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 		}
 	}
 	n.fresh = begins && !v.jobs
-	return false, n.belong(identity{ID: id, Epoch: own.Epoch})
+	return false, n.saveIdentity(identity{ID: id, Epoch: own.Epoch})
 }
 
-// joined returns the cluster that a node belongs to which begins none; "": it is not known yet. held: the store is one
-// that the node reaches by itself.
+// joined returns the cluster name for a node that cannot create a cluster, or "" if the name is not known yet. held
+// reports whether the node accesses the store directly.
 func (v volumes) joined(anew string, held bool) (string, error) {
 	switch {
 	case v.stream == "" && v.dir == "":
-		return "", nil // its first node is from before clusters had names, or has just begun
+		return "", nil // the cluster's first node predates cluster names, or has only just started
 	case v.dir != "" && v.dir != v.stream && anew != v.stream:
-		return "", notOurs(v.dir, "the stream", v.stream)
+		return "", errWrongCluster(v.dir, "the stream", v.stream)
 	case held && v.store != v.stream && anew != v.stream:
-		return "", notOurs(v.stream, "the object store", v.store)
+		return "", errWrongCluster(v.stream, "the object store", v.store)
 	}
 	return v.stream, nil
 }
 
-// nameStore writes the cluster's name to the store; only creates it where that is asked for.
+// nameStore writes the cluster's name to the store. With create, it returns errRaced instead of overwriting another
+// name.
 func (n *Node) nameStore(ctx context.Context, id string, create bool) error {
 	record, err := snapshot.Seal(identity{ID: id})
 	if err != nil {
@@ -284,7 +290,7 @@ func (n *Node) nameStore(ctx context.Context, id string, create bool) error {
 	}
 	err = n.bucket.WriteAll(ctx, clusterBlob, record, &blob.WriterOptions{ContentType: "application/json", IfNotExist: create})
 	if create && gcerrors.Code(err) == gcerrors.FailedPrecondition {
-		// A try whose answer was lost may have written it.
+		// An earlier attempt whose response was lost may have written the name.
 		if there, rerr := storeIdentity(ctx, n.bucket); rerr != nil || there == id {
 			return rerr
 		}
@@ -309,7 +315,7 @@ func (n *Node) nameStream(ctx context.Context, id string) error {
 	return err
 }
 
-// withdraw forgets a name that another node was quicker than.
+// withdraw deletes this node's provisional cluster name after another node's name has won.
 func (n *Node) withdraw() error {
 	n.identity = identity{}
 	if err := os.Remove(filepath.Join(n.cfg.DataDir, clusterKey)); err != nil {
@@ -323,55 +329,58 @@ func (n *Node) hasJobs(ctx context.Context) (bool, error) {
 	return len(jobs) > 0, err
 }
 
-// belong notes the cluster in the data directory, and tells the others.
-func (n *Node) belong(i identity) error {
+// saveIdentity stores the cluster's name in the data directory, and announces it by gossip.
+func (n *Node) saveIdentity(i identity) error {
 	n.identity = i
 	if was, err := readIdentity(n.cfg.DataDir); err != nil || was != i {
 		if err := writeIdentity(n.cfg.DataDir, i); err != nil {
 			return err
 		}
 	}
-	if i.Begins { // another node's name may still win, and that node would take this one for a member of another cluster
+	// do not announce a provisional name: another node's may still win, and that node would see this one as a member of
+	// another cluster
+	if i.Begins {
 		return nil
 	}
-	return n.describe(func(m *cluster.Member) { m.Cluster = i.ID })
+	return n.updateGossip(func(m *cluster.Member) { m.Cluster = i.ID })
 }
 
-// rejoins waits while the stream is not the cluster's any more: who goes on with an empty one would bring
-// nothing back. It returns early when ctx ends.
-func (n *Node) rejoins(ctx context.Context) {
-	for said := (time.Time{}); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
+// awaitOwnStream waits while the stream does not belong to this node's cluster, because continuing on an empty stream
+// would recover nothing. It returns early when ctx ends.
+func (n *Node) awaitOwnStream(ctx context.Context) {
+	for loggedAt := (time.Time{}); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
 		there, err := n.streamIdentity(ctx)
 		if errors.Is(err, ErrIncompleteRestore) {
 			continue
 		}
 		if err != nil || there == n.identity.ID {
-			return // on an error the lease will say so
+			return // a stream error will surface when the lease is acquired
 		}
 		v := volumes{dir: n.identity.ID, stream: there}
 		if n.cfg.holdsStore() {
 			if v.store, err = storeIdentity(ctx, n.bucket); err != nil {
-				n.log.Warn("whose the object store is cannot be read", "err", err)
+				n.log.Warn("cannot read which cluster the object store belongs to", "err", err)
 				continue
 			}
 		}
 		id, err := v.joined("", n.cfg.holdsStore())
 		if err == nil {
-			if err := n.belong(identity{ID: id, Epoch: n.identity.Epoch}); err != nil {
-				n.log.Warn("the cluster's name was not noted", "err", err)
+			if err := n.saveIdentity(identity{ID: id, Epoch: n.identity.Epoch}); err != nil {
+				n.log.Warn("could not save the cluster's name", "err", err)
 			}
 			return
 		}
-		if time.Since(said) > time.Minute {
-			said = time.Now()
+		if time.Since(loggedAt) > time.Minute {
+			loggedAt = time.Now()
 			n.log.Error("the roles wait for the cluster's stream and store", "err", err)
 		}
 	}
 }
 
-// claimed ends a node that has begun a cluster while others look for theirs at its address: then its
-// volume was not mounted. It returns nil when the cluster has got jobs, or ctx ends.
-func (n *Node) claimed(ctx context.Context) error {
+// watchForLostVolume returns an error if this node has created a new cluster while members of another cluster look for
+// their stream at its address. That means that its volume was not mounted. It returns nil if the new cluster already
+// has jobs, or when ctx ends.
+func (n *Node) watchForLostVolume(ctx context.Context) error {
 	if !n.fresh || n.cluster == nil {
 		return nil
 	}
@@ -390,9 +399,9 @@ func (n *Node) claimed(ctx context.Context) error {
 				return nil
 			}
 			if err == nil {
-				return lostStream(of, names)
+				return errLostStream(of, names)
 			}
-			retry.Sleep(ctx, lookEvery) // the stream is busy, and has to say it all the same
+			retry.Sleep(ctx, recheckEvery) // the stream is busy; retry, because the check needs its answer
 			continue
 		}
 		select {
@@ -403,13 +412,13 @@ func (n *Node) claimed(ctx context.Context) error {
 	}
 }
 
-// reached notes the epoch of a lease, above which later ones begin.
-func (n *Node) reached(epoch uint64) {
+// saveEpoch stores a lease's epoch in the data directory, so that later leases start above it.
+func (n *Node) saveEpoch(epoch uint64) {
 	if epoch <= n.identity.Epoch || n.identity.ID == "" {
 		return
 	}
 	n.identity.Epoch = epoch
 	if err := writeIdentity(n.cfg.DataDir, n.identity); err != nil {
-		n.log.Warn("the lease's epoch was not noted", "err", err)
+		n.log.Warn("could not save the lease's epoch", "err", err)
 	}
 }

@@ -20,7 +20,7 @@ func TestVolumes(t *testing.T) {
 		what string
 		v    volumes
 		anew string
-		want string // "": refused
+		want string // expected cluster name; "" if the node must be refused
 		says string
 	}{
 		{"all is new", volumes{}, "", "new", ""},
@@ -42,8 +42,8 @@ func TestVolumes(t *testing.T) {
 	}
 }
 
-// run starts a node that only carries stream and store, waits until it is ready and ends it; or returns
-// why it did not start.
+// run starts a node that hosts only the stream and the store, waits until it is ready, and stops it. If the node does
+// not start, run returns the error.
 func run(t *testing.T, dir string, change func(*Config)) error {
 	t.Helper()
 	cfg := Config{DataDir: dir, Roles: []string{RoleStream}, GRPC: "-", HTTP: "-", RPC: "127.0.0.1:0", Gossip: "-", Stream: "-"}
@@ -67,8 +67,8 @@ func run(t *testing.T, dir string, change func(*Config)) error {
 	}
 }
 
-// A directory whose stream or store is gone is refused until somebody says that it is to begin anew, and
-// what a cluster keeps is for its owner alone.
+// A data directory whose stream or store is gone is refused until --begin-anew is given. A cluster's files are readable
+// only by their owner.
 func TestEmptyVolumesAreRefused(t *testing.T) {
 	for _, part := range []string{"stream", "store"} {
 		dir := t.TempDir()
@@ -102,8 +102,8 @@ func TestEmptyVolumesAreRefused(t *testing.T) {
 	}
 }
 
-// A second cluster is not let into the store of a first one, whether it is new or has a name of its own; nor is a node that
-// begins no cluster and was given the store of another one.
+// A second cluster may not use the store of the first, whether it is new or already has a name. A joining node that was
+// given another cluster's store is refused too.
 func TestTwoClustersOnOneStore(t *testing.T) {
 	store := func(dir string) func(*Config) {
 		return func(c *Config) { c.StoreURL = "file://" + filepath.ToSlash(dir) }
@@ -140,7 +140,7 @@ func TestTwoClustersOnOneStore(t *testing.T) {
 	}
 }
 
-// Where stream and store are elsewhere, nodes that begin a cluster at the same moment begin one.
+// With an external stream and store, nodes that start a new cluster at the same time agree on a single one.
 func TestOneOfSeveralBegins(t *testing.T) {
 	for range 20 {
 		b := memblob.OpenBucket(nil)
@@ -182,7 +182,7 @@ func TestOneOfSeveralBegins(t *testing.T) {
 	}
 }
 
-// A first start that was killed while it told the parts goes on.
+// A first start that was killed while writing the cluster's name completes on the next start.
 func TestInterruptedName(t *testing.T) {
 	dir := t.TempDir()
 	if err := writeIdentity(dir, identity{ID: "a", Telling: true}); err != nil {

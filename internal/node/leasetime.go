@@ -22,8 +22,8 @@ const (
 	// embeddedLease is the lease time of the node that embeds the lease store. The store stalls and dies with that node, so a shorter
 	// lease would never let another node take over sooner.
 	embeddedLease = time.Hour
-	// loneLease is the least lease time of the only member on an external stream. If it dies, a node with another data directory
-	// waits this long.
+	// loneLease is the minimum lease time of the only member on an external stream. If that member dies, a node with
+	// another data directory waits this long.
 	loneLease = 15 * time.Second
 	// settleWithin is how long a node waits for another one that starts at the same time to store the same lease time.
 	settleWithin = 3 * time.Second
@@ -37,11 +37,11 @@ type leaseRecord struct {
 // leaseTime decides how long this node's session and leader leases last. It is safe for concurrent use.
 type leaseTime struct {
 	embedded bool         // the lease store runs in this process
-	stored   atomic.Int64 // the cluster's setting, a time.Duration; 0: leaseTTL
-	alone    atomic.Bool  // this node's trainer sees no other member
+	stored   atomic.Int64 // the cluster's setting as a time.Duration; 0 means leaseTTL
+	alone    atomic.Bool  // true while this node's trainer sees no other member
 }
 
-// cluster returns the cluster's setting.
+// cluster returns the cluster's lease time.
 func (l *leaseTime) cluster() time.Duration {
 	if d := l.stored.Load(); d != 0 {
 		return time.Duration(d)
@@ -128,15 +128,16 @@ func (n *Node) tryLease(ctx context.Context) error {
 	return err
 }
 
-// maySetLease reports whether this node may change the cluster's lease time: it embeds the stream, or could begin a cluster and finds no
-// other node running.
+// maySetLease reports whether this node may change the cluster's lease time. It may if it embeds the stream, or if it
+// could create a cluster and no other node is running.
 func (n *Node) maySetLease(ctx context.Context) (bool, error) {
-	if n.cfg.embeds() || !n.cfg.founds() {
+	if n.cfg.embeds() || !n.cfg.mayFoundCluster() {
 		return n.cfg.embeds(), nil
 	}
 	members, err := n.sessions.List(ctx, wire.MemberPrefix)
 	for _, e := range members {
-		if id := strings.TrimPrefix(e.Key, wire.MemberPrefix); id[:max(0, strings.LastIndexByte(id, '-'))] != n.cfg.ID { // else an earlier process of this node
+		// ignore sessions of this node's earlier processes
+		if id := strings.TrimPrefix(e.Key, wire.MemberPrefix); id[:max(0, strings.LastIndexByte(id, '-'))] != n.cfg.ID {
 			return false, err
 		}
 	}
@@ -146,7 +147,7 @@ func (n *Node) maySetLease(ctx context.Context) (bool, error) {
 // followLease applies changes of the cluster's lease time until ctx ends.
 func (n *Node) followLease(ctx context.Context) error {
 	if n.cfg.embeds() {
-		return nil // only this node changes it
+		return nil // only this node can change the lease time
 	}
 	changes, err := n.records.Watch(ctx, leaseKey)
 	if err != nil {

@@ -31,7 +31,7 @@ func TestLeaseTimeIsTheClusters(t *testing.T) {
 		records, sessions := leaseStores(t)
 		stream, worker := Config{Roles: AllRoles()}, Config{Roles: []string{RoleWorker}}
 		outside := Config{ID: "a", Roles: AllRoles(), StreamURL: "nats://elsewhere"}
-		agree := func(cfg Config, flag, want int) *Node { // in seconds; want 0: the node is refused
+		agree := func(cfg Config, flag, want int) *Node { // flag and want are in seconds; want is 0 if the node must be refused
 			t.Helper()
 			cfg.Lease = time.Duration(flag) * time.Second
 			n := &Node{cfg: cfg, records: records, sessions: sessions, log: slog.New(slog.DiscardHandler)}

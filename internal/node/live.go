@@ -28,13 +28,12 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// live holds a session lease and runs the roles that need one for as long as it is held. When
-// it is lost the roles stop, and start again under a new name: to the others this process has
-// died and another one has come.
-func (n *Node) live(ctx context.Context) error {
+// runSessions holds a session lease, and runs the roles that need one while it is held. If the lease is lost, the roles
+// stop and restart under a new member id. To other nodes, this process has died and a new one has joined.
+func (n *Node) runSessions(ctx context.Context) error {
 	first := true
 	for ctx.Err() == nil {
-		if n.rejoins(ctx); ctx.Err() != nil {
+		if n.awaitOwnStream(ctx); ctx.Err() != nil {
 			break
 		}
 		m := tidemill.Member{ID: n.cfg.ID + "-" + nonce(4), Addr: n.info.RPC}
@@ -42,9 +41,9 @@ func (n *Node) live(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := n.succeed(ctx, m.ID); err != nil {
-			// The next process then waits for this one's lease to run out.
-			n.log.Warn("the data directory does not say who uses it", "err", err)
+		if err := n.replacePredecessor(ctx, m.ID); err != nil {
+			// Without that file, the next process has to wait for this one's lease to expire.
+			n.log.Warn("could not record this process in the data directory", "err", err)
 		}
 		s, err := lease.NewSession(n.sessions, wire.MemberPrefix+m.ID, value, lease.SessionConfig{TTL: n.leaseTime.own, Logger: n.log})
 		if err != nil {
@@ -52,7 +51,7 @@ func (n *Node) live(ctx context.Context) error {
 		}
 		begun, refused := false, false
 		err = s.Hold(ctx, 0, func(held context.Context) error {
-			n.reached(s.Epoch())
+			n.saveEpoch(s.Epoch())
 			if err := n.checkPeers(held, m.ID); err != nil {
 				refused = errors.Is(err, tidemill.ErrInvalid)
 				return err
@@ -69,7 +68,7 @@ func (n *Node) live(ctx context.Context) error {
 		case err != nil && (begun || refused):
 			return err
 		case err != nil:
-			n.log.Warn("no part in the cluster yet", "err", err)
+			n.log.Warn("cannot join the cluster yet", "err", err)
 			retry.Sleep(ctx, time.Second)
 		case begun && ctx.Err() == nil:
 			n.log.Warn("the session lease is lost; the roles start again under a new one")
@@ -79,7 +78,7 @@ func (n *Node) live(ctx context.Context) error {
 	return nil
 }
 
-// session runs the roles for as long as lease s is held. They outlive ctx by as long as it takes to hand over what they own.
+// session runs the roles while lease s is held. After ctx ends, they keep running until the node is drained.
 func (n *Node) session(ctx context.Context, s *lease.Session, m tidemill.Member, started func()) error {
 	rctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -108,7 +107,7 @@ func (n *Node) session(ctx context.Context, s *lease.Session, m tidemill.Member,
 	}
 	err := n.roles(rctx, m, s, started)
 	if rctx.Err() != nil && errors.Is(err, context.Canceled) {
-		return nil // the lease was lost before the roles had begun
+		return nil // the lease was lost before the roles had started
 	}
 	return err
 }
@@ -117,7 +116,7 @@ func (n *Node) session(ctx context.Context, s *lease.Session, m tidemill.Member,
 // parameter servers that they push to.
 func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, started func()) error {
 	alive := s.Valid
-	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // no job's record is of its concern
+	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // the remaining roles do not need job records
 		n.local.member.Store(&m)
 		started()
 		n.watchReach(ctx, s, m, nil)
@@ -147,10 +146,10 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		go func() {
 			defer servers.Done()
 			_ = p.Run(pctx, in)
-			p.Release() // after a lost lease, a new server loads its shards in this process
+			p.Release() // free the memory: after a lost lease, a new server loads its shards in this process
 		}()
 		g.Go(func() error {
-			n.watchRoom(gctx, s, m, p)
+			n.watchMemory(gctx, s, m, p)
 			return nil
 		})
 	}
@@ -206,7 +205,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		in := fan()
 		g.Go(func() error { return w.Run(gctx, in) })
 	}
-	var calling <-chan tidemill.Assignment // a parameter server calls only the store
+	var calling <-chan tidemill.Assignment // stays nil for a pure parameter server, which calls only the store
 	if n.cfg.has(RoleWorker) || n.cfg.has(RoleTrainer) {
 		calling = fan()
 	}
@@ -225,7 +224,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 	return err
 }
 
-// psOf returns the ps role of a member: this process's own, or a connection to it.
+// psOf returns a member's parameter server: this process's own, or a client of a remote one.
 func (n *Node) psOf(_ context.Context, m tidemill.Member) (wire.PS, error) {
 	if own := n.local.member.Load(); own != nil && own.ID == m.ID {
 		if p := n.local.ps.Load(); p != nil {
@@ -265,14 +264,14 @@ func (n *Node) judgeOf(_ context.Context, m tidemill.Member) (judge.Hand, error)
 	return judge.NewClient(conn), nil
 }
 
-// standInJudge offers over gRPC the judge of the present session. A node that has none passes on what it is asked.
-type standInJudge struct{ n *Node }
+// judgeProxy serves the current session's judge over gRPC. On a node without a judge, it forwards calls to the leader.
+type judgeProxy struct{ n *Node }
 
-func (s standInJudge) one(ctx context.Context) (judge.Service, error) {
+func (s judgeProxy) target(ctx context.Context) (judge.Service, error) {
 	if j := s.n.local.judge.Load(); j != nil {
 		return j, nil
 	}
-	if err := s.n.relay(); err != nil {
+	if err := s.n.checkMayForward(); err != nil {
 		return nil, err
 	}
 	leader, err := jobrecord.Leader(ctx, s.n.sessions)
@@ -289,51 +288,51 @@ func (s standInJudge) one(ctx context.Context) (judge.Service, error) {
 	return judge.NewClient(conn), nil
 }
 
-func (s standInJudge) Versions(ctx context.Context, model string, evidence bool) ([]judge.VersionStatus, error) {
-	j, err := s.one(ctx)
+func (s judgeProxy) Versions(ctx context.Context, model string, evidence bool) ([]judge.VersionStatus, error) {
+	j, err := s.target(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return j.Versions(ctx, model, evidence)
 }
 
-func (s standInJudge) Explain(ctx context.Context, model string, version int64) (judge.Explanation, error) {
-	j, err := s.one(ctx)
+func (s judgeProxy) Explain(ctx context.Context, model string, version int64) (judge.Explanation, error) {
+	j, err := s.target(ctx)
 	if err != nil {
 		return judge.Explanation{}, err
 	}
 	return j.Explain(ctx, model, version)
 }
 
-func (s standInJudge) ByHand(ctx context.Context, o judge.Order) (tidemill.Champion, error) {
-	j, err := s.one(ctx)
+func (s judgeProxy) ByHand(ctx context.Context, o judge.Order) (tidemill.Champion, error) {
+	j, err := s.target(ctx)
 	if err != nil {
 		return tidemill.Champion{}, err
 	}
 	return j.ByHand(ctx, o)
 }
 
-func (s standInJudge) Label(ctx context.Context, l judge.Label) (map[string]int64, error) {
-	j, err := s.one(ctx)
+func (s judgeProxy) Label(ctx context.Context, l judge.Label) (map[string]int64, error) {
+	j, err := s.target(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return j.Label(ctx, l)
 }
 
-func (s standInJudge) Watch(ctx context.Context, model string, f func(*judge.State) error) error {
-	j, err := s.one(ctx)
+func (s judgeProxy) Watch(ctx context.Context, model string, f func(*judge.State) error) error {
+	j, err := s.target(ctx)
 	if err != nil {
 		return err
 	}
 	return j.Watch(ctx, model, f)
 }
 
-// followLook is how often it is looked whether this process still leads.
-const followLook = time.Second
+// leaderCheckEvery is how often Follow checks that this process still leads.
+const leaderCheckEvery = time.Second
 
-// Follow passes on deltas while this process leads jobs: their trainer brings them here.
-func (s standInJudge) Follow(ctx context.Context, model string, f func(*delta.Delta) error) error {
+// Follow streams a model's deltas while this process is the leader, because only the leading trainer collects them.
+func (s judgeProxy) Follow(ctx context.Context, model string, f func(*delta.Delta) error) error {
 	t, j := s.n.local.trainer.Load(), s.n.local.judge.Load()
 	if t == nil || j == nil || !t.Leads() {
 		return fmt.Errorf("this node does not lead the jobs: %w", tidemill.ErrNotReady)
@@ -342,7 +341,7 @@ func (s standInJudge) Follow(ctx context.Context, model string, f func(*delta.De
 	defer stop()
 	go func() {
 		for ctx.Err() == nil && t.Leads() && s.n.local.trainer.Load() == t {
-			retry.Sleep(ctx, followLook)
+			retry.Sleep(ctx, leaderCheckEvery)
 		}
 		stop()
 	}()
@@ -353,14 +352,14 @@ func (s standInJudge) Follow(ctx context.Context, model string, f func(*delta.De
 	return err
 }
 
-// followDeltas brings the serving role of this process what changes of a model, from the node that leads its job.
+// followDeltas streams a model's deltas from the leading trainer to this process's serving role.
 func (n *Node) followDeltas(ctx context.Context, model string, f func(*delta.Delta) error) error {
 	leader, err := jobrecord.Leader(ctx, n.sessions)
 	if err != nil {
 		return err
 	}
 	if own := n.local.member.Load(); own != nil && own.ID == leader.ID {
-		return standInJudge{n}.Follow(ctx, model, f)
+		return judgeProxy{n}.Follow(ctx, model, f)
 	}
 	n.reach.followed.Store(&leader)
 	conn, err := n.dial(leader.Addr, RoleTrainer)
@@ -370,7 +369,8 @@ func (n *Node) followDeltas(ctx context.Context, model string, f func(*delta.Del
 	return judge.NewClient(conn).Follow(ctx, model, f)
 }
 
-// hintServing makes the serving role of this process look for the new champion at once.
+// hintServing makes this process's serving role check for the new champion immediately, and notifies the other
+// replicas.
 func (n *Node) hintServing(c tidemill.Champion) {
 	if n.serving != nil {
 		n.serving.Hint(c.Model)
@@ -378,17 +378,17 @@ func (n *Node) hintServing(c tidemill.Champion) {
 	n.announce(c)
 }
 
-// standInPS offers over gRPC whatever ps the present session runs.
-type standInPS struct{ n *Node }
+// psProxy serves the current session's parameter server over gRPC.
+type psProxy struct{ n *Node }
 
-func (s standInPS) own() (wire.PS, error) {
+func (s psProxy) own() (wire.PS, error) {
 	if p := s.n.local.ps.Load(); p != nil {
 		return p, nil
 	}
 	return nil, fmt.Errorf("this node runs no ps at present: %w", tidemill.ErrNotReady)
 }
 
-func (s standInPS) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
+func (s psProxy) Pull(ctx context.Context, req *wire.PullRequest, into *wire.PullReply) error {
 	p, err := s.own()
 	if err != nil {
 		return err
@@ -396,7 +396,7 @@ func (s standInPS) Pull(ctx context.Context, req *wire.PullRequest, into *wire.P
 	return p.Pull(ctx, req, into)
 }
 
-func (s standInPS) Push(ctx context.Context, req *wire.PushRequest) error {
+func (s psProxy) Push(ctx context.Context, req *wire.PushRequest) error {
 	p, err := s.own()
 	if err != nil {
 		return err
@@ -404,7 +404,7 @@ func (s standInPS) Push(ctx context.Context, req *wire.PushRequest) error {
 	return p.Push(ctx, req)
 }
 
-func (s standInPS) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
+func (s psProxy) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held, error) {
 	p, err := s.own()
 	if err != nil {
 		return wire.Held{}, err
@@ -412,7 +412,7 @@ func (s standInPS) Fence(ctx context.Context, req *wire.FenceRequest) (wire.Held
 	return p.Fence(ctx, req)
 }
 
-func (s standInPS) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
+func (s psProxy) Snapshot(ctx context.Context, req *wire.SnapshotRequest, marked func()) (wire.Written, error) {
 	p, err := s.own()
 	if err != nil {
 		return wire.Written{}, err
@@ -420,7 +420,7 @@ func (s standInPS) Snapshot(ctx context.Context, req *wire.SnapshotRequest, mark
 	return p.Snapshot(ctx, req, marked)
 }
 
-func (s standInPS) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
+func (s psProxy) Changes(ctx context.Context, req *wire.ChangesRequest, marked func()) (*delta.Delta, error) {
 	p, err := s.own()
 	if err != nil {
 		return nil, err
@@ -428,7 +428,7 @@ func (s standInPS) Changes(ctx context.Context, req *wire.ChangesRequest, marked
 	return p.Changes(ctx, req, marked)
 }
 
-func (s standInPS) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
+func (s psProxy) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	p, err := s.own()
 	if err != nil {
 		return err
@@ -436,7 +436,7 @@ func (s standInPS) Adopt(ctx context.Context, req *wire.AdoptRequest) error {
 	return p.Adopt(ctx, req)
 }
 
-func (s standInPS) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
+func (s psProxy) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wire.Piece) error) error {
 	p, err := s.own()
 	if err != nil {
 		return err
@@ -444,7 +444,7 @@ func (s standInPS) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*
 	return p.Copy(ctx, req, piece)
 }
 
-func (s standInPS) Status(ctx context.Context, job string) (wire.Status, error) {
+func (s psProxy) Status(ctx context.Context, job string) (wire.Status, error) {
 	p, err := s.own()
 	if err != nil {
 		return wire.Status{}, err
@@ -452,7 +452,7 @@ func (s standInPS) Status(ctx context.Context, job string) (wire.Status, error) 
 	return p.Status(ctx, job)
 }
 
-func (s standInPS) Counts(ctx context.Context, job string) (wire.Status, error) {
+func (s psProxy) Counts(ctx context.Context, job string) (wire.Status, error) {
 	p, err := s.own()
 	if err != nil {
 		return wire.Status{}, err
@@ -460,12 +460,12 @@ func (s standInPS) Counts(ctx context.Context, job string) (wire.Status, error) 
 	return p.Counts(ctx, job)
 }
 
-// leader returns what answers about jobs here if this process leads them, and else a connection to the one that does.
+// leader returns the local job service if this process is the leader, and otherwise a connection to the leader.
 func (n *Node) leader(ctx context.Context) (*jobs.Service, grpc.ClientConnInterface, error) {
 	if j := n.Jobs(); j != nil && j.Leads() {
 		return j, nil, nil
 	}
-	if err := n.relay(); err != nil {
+	if err := n.checkMayForward(); err != nil {
 		return nil, nil, err
 	}
 	m, err := jobrecord.Leader(ctx, n.sessions)
@@ -482,11 +482,11 @@ func (n *Node) leader(ctx context.Context) (*jobs.Service, grpc.ClientConnInterf
 	return nil, conn, nil
 }
 
-// standInTrainer offers over gRPC whatever trainer the present session runs. Commands may
-// come to any node; one whose trainer does not lead passes them on to the leader.
-type standInTrainer struct{ n *Node }
+// trainerProxy serves the current session's trainer over gRPC. Commands may arrive at any node; a node whose trainer
+// does not lead forwards them to the leader.
+type trainerProxy struct{ n *Node }
 
-func (s standInTrainer) Connect(ctx context.Context, member string) (wire.Link, error) {
+func (s trainerProxy) Connect(ctx context.Context, member string) (wire.Link, error) {
 	t := s.n.local.trainer.Load()
 	if t == nil {
 		return nil, fmt.Errorf("this node runs no trainer at present: %w", tidemill.ErrNotReady)
@@ -494,19 +494,19 @@ func (s standInTrainer) Connect(ctx context.Context, member string) (wire.Link, 
 	return t.Connect(ctx, member)
 }
 
-// Command carries out a command, here or at the leader. What is about versions needs no trainer.
-func (s standInTrainer) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
+// Command executes a command, locally or on the leader. Commands about versions can be handled by any judge.
+func (s trainerProxy) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
 	carryOut := func(ctx context.Context) ([]byte, error) { return s.command(ctx, job, verb, args) }
 	switch e, ok := callTable[verbKey+verb]; {
 	case !ok:
 		return nil, tidemill.Invalid("unknown command %q", "", verb)
 	case e.effect == readOnly:
-		return answered(ctx, s.n, carryOut)
+		return failOnOutage(ctx, s.n, carryOut)
 	}
 	return carryOut(ctx)
 }
 
-func (s standInTrainer) command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
+func (s trainerProxy) command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
 	if j := s.n.local.judge.Load(); j != nil && judge.Answers(verb) {
 		answer, err := j.Answer(ctx, verb, args)
 		if err != nil {

@@ -20,10 +20,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(proctest.Settled{M: m, Ignore: []goleak.Option{probe}}, probe)
 }
 
-// patience bounds waiting; no test decides anything by it.
+// patience is an upper limit on waiting. No test's result depends on its exact value.
 const patience = 2 * time.Minute
 
-// localConfig is a configuration for free ports of the loopback.
+// localConfig returns a configuration that uses free loopback ports.
 func localConfig(t *testing.T, roles ...string) Config {
 	return Config{ServePoll: 100 * time.Millisecond,
 		DataDir: filepath.Join(t.TempDir(), "data"), Roles: roles,
@@ -32,12 +32,12 @@ func localConfig(t *testing.T, roles ...string) Config {
 	}
 }
 
-// secured is the security of a certificate in a directory of MakeCerts.
+// secured returns the rpc.Security for the named certificate in a directory written by MakeCerts.
 func secured(dir, name string) rpc.Security {
 	return rpc.Security{Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+"-key.pem"), CA: filepath.Join(dir, "ca.pem")}
 }
 
-// start runs a node until the test ends, or stop is called, and waits until it is ready.
+// start starts a node and waits until it is ready. The node runs until the test ends or stop is called.
 func start(t *testing.T, cfg Config) (n *Node, stop func()) {
 	t.Helper()
 	n, err := New(cfg)
@@ -51,7 +51,7 @@ func start(t *testing.T, cfg Config) (n *Node, stop func()) {
 	return n, stop
 }
 
-// launch is start without waiting: ready does that, from any goroutine.
+// launch is like start, but does not wait. The returned ready function waits, and may be called from any goroutine.
 func launch(t *testing.T, n *Node) (stop func(), ready func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -78,7 +78,7 @@ func launch(t *testing.T, n *Node) (stop func(), ready func() bool) {
 	}
 }
 
-// refusal runs a node that must not start, and returns why it did not.
+// refusal runs a node that must fail to start, and returns its error.
 func refusal(t *testing.T, cfg Config) error {
 	t.Helper()
 	n, err := New(cfg)

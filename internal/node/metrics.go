@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// metrics of the roles beside serving, which has its own. Labels are bounded: job and
-// partition counts are the operator's own.
+// metrics holds the metrics of all roles except serving, which has its own. Label cardinality is bounded by the numbers
+// of jobs and partitions, which the operator controls.
 type metrics struct {
 	rows, batches, badRows *prometheus.CounterVec
 	keptRows               *prometheus.CounterVec
@@ -47,33 +47,33 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	m := &metrics{
 		rows:            prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_rows_total", Help: "Rows trained by this worker."}, job),
 		batches:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_batches_total", Help: "Batches that every parameter server accepted."}, job),
-		badRows:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_bad_rows_total", Help: "Rows put aside, by cause; those of a batch that was computed again count again."}, []string{"job", "cause"}),
-		keptRows:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_kept_rows_total", Help: "Rows that batches took from copies which the worker keeps, instead of pulling them (train.hot_rows)."}, job),
+		badRows:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_bad_rows_total", Help: "Bad rows skipped, by cause. The rows of a recomputed batch are counted again."}, []string{"job", "cause"}),
+		keptRows:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_kept_rows_total", Help: "Parameter rows that batches took from the worker's cache instead of pulling them (train.hot_rows)."}, job),
 		letters:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_dead_letters_total", Help: "Rows added to the dead-letter topic."}, job),
 		notices:         prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_notices", Help: "Notices of a job by kind: columns that stopped coming, event times far from arrival, a model that does not learn, tables that grow without a limit, a gap in live updates."}, []string{"job", "kind"}),
-		replayed:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_replayed_rows_total", Help: "Rows of the dead-letter topic that were given to training again."}, job),
-		scorerRestarts:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_scorer_restarts_total", Help: "Scoring processes that ended and should not have."}, []string{"model", "role"}),
+		replayed:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_replayed_rows_total", Help: "Rows of the dead-letter topic that were replayed for training."}, job),
+		scorerRestarts:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_scorer_restarts_total", Help: "Scoring processes that ended unexpectedly."}, []string{"model", "role"}),
 		deviceFailures:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_worker_device_failures_total", Help: "Batches that a GPU failed to compute; they were computed elsewhere."}, job),
-		pipeRead:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_pipe_read_rows_total", Help: "Rows that a pipe has read here and dealt with."}, job),
-		pipeWritten:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_pipe_written_rows_total", Help: "Rows that a pipe has added here to the topic that it fills."}, job),
-		batchSeconds:    prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "tidemill_worker_batch_seconds", Help: "From reading a batch to its last acknowledgement.", Buckets: prometheus.ExponentialBuckets(1e-5, 4, 10)}, job),
+		pipeRead:        prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_pipe_read_rows_total", Help: "Source rows that a pipe has processed on this node."}, job),
+		pipeWritten:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_pipe_written_rows_total", Help: "Rows that a pipe has written to its target topic from this node."}, job),
+		batchSeconds:    prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "tidemill_worker_batch_seconds", Help: "Time from reading a batch to its last acknowledgement.", Buckets: prometheus.ExponentialBuckets(1e-5, 4, 10)}, job),
 		leaseLosses:     prometheus.NewCounter(prometheus.CounterOpts{Name: "tidemill_lease_losses_total", Help: "Session leases lost by this process."}),
 		leads:           prometheus.NewGauge(prometheus.GaugeOpts{Name: "tidemill_trainer_leads", Help: "1 while this trainer leads the jobs."}),
-		rewinds:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_generations_total", Help: "Generations begun: the start of a job and every return to a cut."}, job),
+		rewinds:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_generations_total", Help: "Generations started: one when a job starts, and one for each rewind."}, job),
 		snapshots:       prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_snapshots_total", Help: "Snapshots committed."}, job),
-		snapshotSeconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "tidemill_trainer_snapshot_seconds", Help: "From the barrier to the commit.", Buckets: prometheus.ExponentialBuckets(1e-3, 2, 14)}, job),
-		stallSeconds:    prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "tidemill_trainer_barrier_seconds", Help: "From the barrier until every parameter server had captured its state.", Buckets: prometheus.ExponentialBuckets(1e-4, 2, 14)}, job),
+		snapshotSeconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "tidemill_trainer_snapshot_seconds", Help: "Time from a snapshot's barrier to its commit.", Buckets: prometheus.ExponentialBuckets(1e-3, 2, 14)}, job),
+		stallSeconds:    prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "tidemill_trainer_barrier_seconds", Help: "Time from a snapshot's barrier until every parameter server has captured its state.", Buckets: prometheus.ExponentialBuckets(1e-4, 2, 14)}, job),
 		decisions:       prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_trainer_decisions_total", Help: "Decisions on candidates."}, []string{"model", "decision"}),
 	}
 	m.unreached = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_node_unreached", Help: "1 for each node that this one has to call, and cannot connect to."}, []string{"to", "address"})
 	part := []string{"job", "partition"}
 	m.lagRows = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_lag_rows", Help: "Rows of a partition that are not trained yet."}, part)
-	m.lagSeconds = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_lag_seconds", Help: "How long the first row that is not trained yet has been there."}, part)
+	m.lagSeconds = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_lag_seconds", Help: "Age of the oldest row of a partition that is not trained yet."}, part)
 	m.snapshotAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_trainer_snapshot_timestamp_seconds", Help: "When the newest snapshot was committed."}, job)
 	m.championAt = prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "tidemill_judge_champion_timestamp_seconds", Help: "When the version that serves was published."}, []string{"model"})
 	m.switches = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_switches_total", Help: "Changes by the gate between the newest versions, the anchor, a challenger and the constant baseline."}, []string{"model"})
 	m.gaps = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "tidemill_judge_gaps_total", Help: "Times that live updates did not reach back to the serving version."}, []string{"model"})
-	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, roomCollector{n}, standingCollector{n})
+	reg.MustRegister(m.gaps, m.switches, m.unreached, m.lagRows, m.lagSeconds, m.snapshotAt, m.championAt, m.rows, m.batches, m.badRows, m.keptRows, m.batchSeconds, m.leaseLosses, m.leads, m.rewinds, m.snapshots, m.snapshotSeconds, m.stallSeconds, m.decisions, m.letters, m.replayed, m.notices, m.scorerRestarts, m.deviceFailures, m.pipeRead, m.pipeWritten, psCollector{n}, clusterCollector{n}, diskCollector{n}, alertCollector{n})
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -109,7 +109,7 @@ func (m *metrics) workerEvents(e worker.Events) worker.Events {
 	return e
 }
 
-// lag says how far a job's partitions are behind; none: it is led elsewhere.
+// lag sets the lag metrics of a job's partitions. If all is nil, the job now runs elsewhere and its series are removed.
 func (m *metrics) lag(job string, all []wire.Lag) {
 	if all == nil {
 		m.lagRows.DeletePartialMatch(prometheus.Labels{"job": job})
@@ -203,7 +203,7 @@ func (m *metrics) judgeEvents(e judge.Events, hint func(tidemill.Champion)) judg
 	return e
 }
 
-// psCollector reads what the ps role holds when asked.
+// psCollector reads the parameter server's counters on each scrape.
 type psCollector struct{ n *Node }
 
 var (
@@ -246,12 +246,12 @@ func (p psCollector) Collect(c chan<- prometheus.Metric) {
 	}
 }
 
-// clusterCollector reads what gossip knows when asked.
+// clusterCollector reads the gossip membership on each scrape.
 type clusterCollector struct{ n *Node }
 
 var (
 	clusterMembers = prometheus.NewDesc("tidemill_cluster_members", "Members of the cluster that this node sees, itself among them, by role.", []string{"role"}, nil)
-	clusterView    = prometheus.NewDesc("tidemill_cluster_view", "A number made from the members' names: nodes that see the same cluster show the same.", nil, nil)
+	clusterView    = prometheus.NewDesc("tidemill_cluster_view", "Hash of the members' names. Nodes that see the same members report the same value.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -266,8 +266,8 @@ func (k clusterCollector) Collect(c chan<- prometheus.Metric) {
 		return
 	}
 	roles := map[string]float64{}
-	view := fnv.New32a()                      // 32 bits, which a float64 holds exactly
-	for _, m := range k.n.cluster.Members() { // sorted
+	view := fnv.New32a()                      // a 32-bit hash fits exactly in a float64
+	for _, m := range k.n.cluster.Members() { // Members is sorted, so the hash is deterministic
 		_, _ = view.Write(append([]byte(m.ID), 0))
 		for _, r := range m.Roles {
 			roles[r]++

@@ -16,12 +16,12 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// named collects the names of metrics, whether or not they have a value yet.
-type named map[string]bool
+// metricNames is a prometheus.Registerer that collects the names of metrics, whether or not they have a value yet.
+type metricNames map[string]bool
 
 var descName = regexp.MustCompile(`fqName: "([a-z0-9_]+)"`)
 
-func (n named) Register(c prometheus.Collector) error {
+func (n metricNames) Register(c prometheus.Collector) error {
 	all := make(chan *prometheus.Desc)
 	go func() { defer close(all); c.Describe(all) }()
 	for d := range all {
@@ -30,17 +30,17 @@ func (n named) Register(c prometheus.Collector) error {
 	return nil
 }
 
-func (n named) MustRegister(cs ...prometheus.Collector) {
+func (n metricNames) MustRegister(cs ...prometheus.Collector) {
 	for _, c := range cs {
 		_ = n.Register(c)
 	}
 }
 
-func (named) Unregister(prometheus.Collector) bool { return false }
+func (metricNames) Unregister(prometheus.Collector) bool { return false }
 
-// The dashboard and the alert rules ask for metrics that there are.
+// The dashboard and the alert rules refer only to metrics that exist.
 func TestMonitoringNamesRealMetrics(t *testing.T) {
-	real := named{}
+	real := metricNames{}
 	newMetrics(real, &Node{})
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
@@ -72,7 +72,8 @@ func TestMonitoringNamesRealMetrics(t *testing.T) {
 	}
 }
 
-// A node reports its process, and the fill level of an external stream: against the account's limit, or else against --max-store.
+// A node reports its process metrics and the fill level of an external stream. The limit is the account's, or else
+// --max-store.
 func TestMetricsWithExternalStream(t *testing.T) {
 	nats, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, JetStream: true, StoreDir: t.TempDir(), NoSigs: true})
 	if err != nil {

@@ -51,7 +51,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// Buckets of the lease stores; RecordsBucket is for those who only watch.
+// Names of the NATS key-value buckets behind the lease stores. RecordsBucket is exported for read-only clients.
 const (
 	RecordsBucket  = "TIDEMILL_RECORDS"
 	sessionsBucket = "TIDEMILL_SESSIONS"
@@ -66,46 +66,46 @@ type Node struct {
 	ready chan struct{}
 	info  Info
 
-	broker    *broker.Broker // nil when the stream is elsewhere
-	topics    *natsource.Stream
-	stream    source.Stream // topics, as others see them
-	source    source.Stream // stream, and the topics elsewhere that jobs read
-	bucket    *blob.Bucket
-	again     func(ctx context.Context) (*nats.Conn, error) // makes another connection to the stream
-	upstream  upstream                                      // where that is, unless this node carries it
-	identity  identity                                      // of the cluster
-	fresh     bool                                          // this process has begun the cluster
-	records   lease.Store
-	sessions  lease.Store
-	leaseTime leaseTime
-	cluster   *cluster.Cluster
-	metrics   *metrics
-	registry  *prometheus.Registry
-	serving   *serving.Server
-	access    *access.File     // nil: certificates alone decide
-	appender  *topics.Appender // takes rows over HTTP
-	loopback  bool             // the HTTP port listens on a loopback address
-	local     local            // what the present session runs
-	disk      *diskspace.Quota
-	carried   *carrier     // how the store is reached where another node carries it; else nil
-	level     atomic.Int32 // diskspace.Level that the diskMonitor found last
-	devices   devices
-	reach     reach
-	isolators isolators
-	tables    snapshot.Cache            // the large tables that the roles share
-	room      atomic.Pointer[wire.Room] // the memory of the parameter server, as its lease reports it
-	renewing  sync.Mutex                // held while the session lease gets a new value; guards leaver
-	leaver    string                    // the member id under which this process has said that it leaves
-	telling   sync.Mutex                // held while what gossip says of this node changes
+	broker        *broker.Broker // embedded NATS server; nil if the stream runs elsewhere
+	topics        *natsource.Stream
+	stream        source.Stream // topics, as a generic source.Stream
+	source        source.Stream // the stream plus the Kafka topics that jobs read
+	bucket        *blob.Bucket
+	newStreamConn func(ctx context.Context) (*nats.Conn, error) // opens an additional connection to the stream
+	upstream      upstream                                      // the node that hosts the stream, unless this node does
+	identity      identity                                      // the cluster's name and this node's highest epoch
+	fresh         bool                                          // whether this process created the cluster
+	records       lease.Store
+	sessions      lease.Store
+	leaseTime     leaseTime
+	cluster       *cluster.Cluster
+	metrics       *metrics
+	registry      *prometheus.Registry
+	serving       *serving.Server
+	access        *access.File     // access rules; nil if only certificates decide
+	appender      *topics.Appender // accepts rows over HTTP
+	loopback      bool             // whether the HTTP port listens on a loopback address
+	local         local            // roles of the current session
+	disk          *diskspace.Quota
+	storeConn     *storeConn   // connection to the store if another node hosts it; otherwise nil
+	level         atomic.Int32 // the diskspace.Level that the diskMonitor measured last
+	devices       devices
+	reach         reach
+	isolators     isolators
+	tables        snapshot.Cache            // the large tables that the roles share
+	psMemory      atomic.Pointer[wire.Room] // the parameter server's memory, as reported in the session lease
+	renewing      sync.Mutex                // held while the session lease gets a new value; guards leaver
+	leaver        string                    // member id under which this process has announced that it is leaving
+	gossipMu      sync.Mutex                // held while this node's gossip metadata is updated
 
 	mu    sync.Mutex
-	conns map[peerKey]*grpc.ClientConn // nil: the node has hung up
+	conns map[peerKey]*grpc.ClientConn // shared connections to other nodes; nil after closeConns
 }
 
-// peerKey is another node, as one of its roles.
+// peerKey identifies a connection by the peer's address and the role that its certificate must have.
 type peerKey struct{ addr, role string }
 
-// local is what this process offers under its present session.
+// local holds the roles that this process runs in its current session.
 type local struct {
 	member  atomic.Pointer[tidemill.Member]
 	ps      atomic.Pointer[ps.Server]
@@ -114,7 +114,7 @@ type local struct {
 	judge   atomic.Pointer[judge.Judge]
 }
 
-// New checks cfg and returns a node that Run brings to life.
+// New validates cfg and returns a node. Call Run to start it.
 func New(cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -125,23 +125,23 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Ready is closed once the node's roles run.
+// Ready returns a channel that is closed once the node's roles are running.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// Info returns the node's addresses, once Ready.
+// Info returns the node's addresses. It is valid once the node is ready.
 func (n *Node) Info() Info {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.info
 }
 
-// Stream returns the node's stream, once Ready.
+// Stream returns the node's stream. It is valid once the node is ready.
 func (n *Node) Stream() source.Stream { return n.stream }
 
-// Bucket returns the node's object store, once Ready.
+// Bucket returns the node's object store. It is valid once the node is ready.
 func (n *Node) Bucket() *blob.Bucket { return n.bucket }
 
-// Jobs returns what answers about jobs in the present session, or nil: this node does not train.
+// Jobs returns the job service of the current session, or nil if this node runs no trainer.
 func (n *Node) Jobs() *jobs.Service { return n.local.jobs.Load() }
 
 // Judge returns the judge of the present session, or nil.
@@ -150,7 +150,7 @@ func (n *Node) Judge() *judge.Judge { return n.local.judge.Load() }
 // Serving returns the serving role, or nil.
 func (n *Node) Serving() *serving.Server { return n.serving }
 
-// closers run in reverse order.
+// closers is a list of cleanup functions, which run in reverse order.
 type closers []func()
 
 func (c *closers) add(f func()) { *c = append(*c, f) }
@@ -161,9 +161,9 @@ func (c closers) run() {
 	}
 }
 
-// Run runs the node until ctx ends or something fails for good. When it returns nil, the roles
-// have stopped in order: no request is being answered, every batch that was pushed is either
-// in a committed snapshot or will be trained again, and the data directory is free.
+// Run runs the node until ctx ends or a permanent error occurs. If it returns nil, the roles have stopped cleanly: no
+// request is in progress, every pushed batch is either in a committed snapshot or will be trained again, and the data
+// directory is unlocked.
 func (n *Node) Run(ctx context.Context) error {
 	var down closers
 	defer func() { down.run() }()
@@ -202,7 +202,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err := n.openStores(ctx, nc, &down); err != nil {
 		return err
 	}
-	down.add(n.hangUp)
+	down.add(n.closeConns)
 	if err := n.joinIdentity(ctx); err != nil {
 		return err
 	}
@@ -226,11 +226,11 @@ func (n *Node) Run(ctx context.Context) error {
 		return dirError(err)
 	}
 	g.Go(func() error { return n.followLease(gctx) })
-	g.Go(func() error { return n.live(gctx) })
-	g.Go(func() error { return n.claimed(gctx) })
+	g.Go(func() error { return n.runSessions(gctx) })
+	g.Go(func() error { return n.watchForLostVolume(gctx) })
 	if n.broker != nil {
 		g.Go(func() error { return n.broker.Broken(gctx) })
-		g.Go(func() error { return n.unrivalled(gctx) })
+		g.Go(func() error { return n.watchForRivalHost(gctx) })
 	} else if n.cfg.StreamURL == "" && n.cluster != nil {
 		g.Go(func() error { return n.followStream(gctx) })
 		g.Go(func() error { return n.callStream(gctx, nc) })
@@ -244,7 +244,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return errors.Join(err, servers.Wait())
 }
 
-// identify finds or makes the node's name.
+// identify sets the node's name, from its data directory or by generating a new one.
 func (n *Node) identify() error {
 	if n.cfg.ID != "" {
 		return nil
@@ -263,7 +263,7 @@ func nonce(bytes int) string {
 	return hex.EncodeToString(b)
 }
 
-// dirError is a failure to write to the data directory.
+// dirError wraps an error from writing to the data directory.
 func dirError(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("the data directory's disk is full; free space and start the node again: %w", tidemill.ErrFull)
@@ -274,17 +274,17 @@ func dirError(err error) error {
 func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) error {
 	var err error
 	switch {
-	case n.cfg.reachesStore():
+	case n.cfg.hasStoreURL():
 		n.bucket, err = snapshot.OpenBucket(ctx, n.cfg.StoreURL)
-	case n.cfg.carriesStore():
+	case n.cfg.hostsStore():
 		dir := filepath.Join(n.cfg.DataDir, "store")
 		if n.bucket, err = fileblob.Open(dir, fileblob.Options{Crowded: n.crowded}); err == nil {
-			err = os.Chmod(dir, 0o700) // earlier programs made it for everybody
+			err = os.Chmod(dir, 0o700) // earlier releases created the directory readable by all users
 		}
 	case n.cluster == nil:
 		err = tidemill.Invalid("a node without gossip has no object store", "give --store URL, or --join")
 	default:
-		n.bucket, err = n.carriedStore(ctx)
+		n.bucket, err = n.remoteStore(ctx)
 	}
 	if err != nil {
 		return err
@@ -300,12 +300,12 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 	}
 	n.records = records
 	down.add(func() { records.Close() })
-	// Leases have a connection of their own: on one that brings rows their answers would wait behind these.
-	if own, err := n.again(ctx); err == nil {
+	// Leases use their own connection, so that their responses do not queue behind rows.
+	if own, err := n.newStreamConn(ctx); err == nil {
 		down.add(own.Close)
 		nc = own
 	} else {
-		n.log.Warn("leases share the connection of the rows", "err", err)
+		n.log.Warn("cannot open a separate connection for leases; they share the connection that carries rows", "err", err)
 	}
 	sessions, err := natskv.Open(ctx, nc, sessionsBucket, natskv.Options{After: own.Epoch, TTL: leaseTTL, Memory: true, Replicas: n.cfg.StreamReplicas, Logger: n.log})
 	if err != nil {
@@ -316,11 +316,11 @@ func (n *Node) openStores(ctx context.Context, nc *nats.Conn, down *closers) err
 	return nil
 }
 
-// dial returns a shared connection to another node, whose certificate has to name a role.
+// dial returns a shared connection to another node. With TLS, that node's certificate must have the given role.
 func (n *Node) dial(addr, role string) (*grpc.ClientConn, error) {
 	key := peerKey{addr, role}
 	if !n.cfg.Security.TLS() {
-		key.role = "" // nobody shows one
+		key.role = "" // without TLS there are no roles, so all share one connection
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -337,7 +337,7 @@ func (n *Node) dial(addr, role string) (*grpc.ClientConn, error) {
 	return c, err
 }
 
-// connect returns a connection to another node that is the caller's own.
+// connect opens a new connection to another node. The caller must close it.
 func (n *Node) connect(addr, role string) (*grpc.ClientConn, error) {
 	cfg := rpc.ClientConfig{Protocols: n.cfg.Protocols}
 	if n.cfg.Security.TLS() {
@@ -350,7 +350,7 @@ func (n *Node) connect(addr, role string) (*grpc.ClientConn, error) {
 	return rpc.Dial(addr, cfg)
 }
 
-func (n *Node) hangUp() {
+func (n *Node) closeConns() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
@@ -359,8 +359,8 @@ func (n *Node) hangUp() {
 	n.conns = nil
 }
 
-// rpcHandlers returns how many goroutines wait for the calls of other nodes. A parameter server has one call open for each partition that is
-// being trained, and keeps more.
+// rpcHandlers returns the number of goroutines that wait for calls from other nodes. A parameter server needs more,
+// because it has one open call for each partition that is being trained.
 func (n *Node) rpcHandlers() uint32 {
 	if n.cfg.has(RolePS) {
 		return 512
@@ -372,7 +372,7 @@ func (n *Node) rpcHandlers() uint32 {
 // way, and a pull waits for pushes, so the limit must be far above twice the number of partitions.
 const clusterStreams = 1 << 15
 
-// serveRPC starts the server that other nodes and commands talk to.
+// serveRPC starts the gRPC server for other nodes and for commands.
 func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener) error {
 	policy := n.policy()
 	cfg := rpc.ServerConfig{Logger: n.log, Authorize: policy.Authorize, Limit: limits(), Attend: n.attend, Done: n.auditCall, Protocols: n.cfg.Protocols, Handlers: n.rpcHandlers()}
@@ -385,22 +385,22 @@ func (n *Node) serveRPC(ctx context.Context, g *errgroup.Group, lis net.Listener
 		cfg.Credentials = creds
 	}
 	srv := rpc.NewServer(cfg)
-	if n.cfg.carriesStore() {
+	if n.cfg.hostsStore() {
 		storepb.RegisterStoreServer(srv, remoteblob.NewServer(n.bucket, remoteblob.Guards{
 			Read:  func(ctx context.Context, name string) error { return mayRead(ctx, policy, name) },
 			Write: func(ctx context.Context, name string) error { return mayWrite(ctx, policy, name) },
 		}))
 	}
-	ps.Register(srv, standInPS{n})
-	link.Register(srv, standInTrainer{n}, standInTrainer{n})
-	judge.Register(srv, standInJudge{n})
+	ps.Register(srv, psProxy{n})
+	link.Register(srv, trainerProxy{n}, trainerProxy{n})
+	judge.Register(srv, judgeProxy{n})
 	api.Register(srv, api.Server{Lead: n.leader, Own: n.Jobs})
 	topics.Register(srv, n.offeredStream())
 	g.Go(func() error { return rpc.Serve(ctx, srv, lis, 2*time.Second) })
 	return nil
 }
 
-// serveModels starts the serving role, and the HTTP server that every role has for metrics.
+// serveModels starts the serving role, if the node has it, and the HTTP server that every node has for metrics.
 func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group) error {
 	if err := n.openAccess(); err != nil {
 		return err
@@ -429,7 +429,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 			return err
 		}
 		g.Go(func() error { return n.runServing(ctx, s) })
-		g.Go(func() error { return n.hearChampions(ctx, s) })
+		g.Go(func() error { return n.watchChampions(ctx, s) })
 	}
 	return n.listenHTTP(sctx, servers, func(at net.Addr) http.Handler {
 		n.openAppends(at)
@@ -437,7 +437,8 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 	})
 }
 
-// renewLease writes the present state of this process to its session lease. Once leaves has been true, the lease keeps saying so.
+// renewLease writes the current state of this process to its session lease. Once it was called with leaves set, the
+// lease stays marked as leaving.
 func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) error {
 	n.renewing.Lock()
 	defer n.renewing.Unlock()
@@ -451,10 +452,10 @@ func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) erro
 	return s.SetValue(value)
 }
 
-// sessionValue is what the session lease says of this process.
+// sessionValue returns the description of this process that its session lease stores.
 func (n *Node) sessionValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreached()
-	return json.Marshal(wire.Lease{Rules: tidemill.RulesNow, VersionFormat: snapshot.ThinFormat, Room: n.room.Load(), Session: wire.Session{
+	return json.Marshal(wire.Lease{Rules: tidemill.RulesNow, VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.profiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
 		Version: n.cfg.Version,
 	}})

@@ -10,9 +10,9 @@ import (
 // page returns the node's web page.
 func (n *Node) page() *page.Page {
 	return page.New(page.Config{
-		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: standInTrainer{n}, Serving: n.serving,
+		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, Serving: n.serving,
 		Sees: func(r *http.Request) page.Rights {
-			if n.access != nil { // the route has checked the right to watch
+			if n.access != nil { // the route's guard has already checked the right to watch
 				return page.Rights{Jobs: true, Predictions: true, Model: n.watched(r)}
 			}
 			return page.Rights{

@@ -15,7 +15,8 @@ import (
 	"github.com/tidemill/tidemill/serving/tfs"
 )
 
-// policy returns the roles of the gRPC methods in the table of calls. A caller without one of them may have rights (grpc_rights.go).
+// policy returns the roles that callTable allows for each gRPC method. A caller without one of them may still have
+// rights (grpc_rights.go).
 func (n *Node) policy() rpc.Policy {
 	p := rpc.Policy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
 	for key, e := range callTable {
@@ -26,12 +27,12 @@ func (n *Node) policy() rpc.Policy {
 	return p
 }
 
-// protocols are those of the clients who ask for predictions. Each declares what it answers: what is in none of them is refused.
+// protocols returns the prediction protocols. Each declares its methods and routes; any other request is refused.
 func protocols(s *serving.Server) []serving.Protocol {
 	return []serving.Protocol{s.Common(), oip.New(s), tfs.New(s), kserve.New(s), openapi.New(s)}
 }
 
-// clients says who may do something with models. Probes have no certificates.
+// clients returns the roles that may perform v on models. Probes are open to all, because they have no certificates.
 func (n *Node) clients(v serving.Verb) []string {
 	if n.cfg.OpenPredictions || v == serving.Probe {
 		return []string{rpc.Anyone}
@@ -39,7 +40,7 @@ func (n *Node) clients(v serving.Verb) []string {
 	return []string{rpc.RoleClient, rpc.RoleAdmin}
 }
 
-// predictionPolicy says who may call what on the port of predictions.
+// predictionPolicy returns the roles that may call each gRPC method on the prediction port.
 func (n *Node) predictionPolicy() rpc.Policy {
 	p := rpc.Policy{Plain: !n.cfg.Security.TLS(), Allow: map[string][]string{}}
 	for _, proto := range protocols(n.serving) {
@@ -50,7 +51,8 @@ func (n *Node) predictionPolicy() rpc.Policy {
 	return p
 }
 
-// admit refuses calls before their message is read: those of strangers, and requests for predictions that come too late.
+// admit returns a function that rejects calls before their message is read: unauthorized calls, and prediction requests
+// that admission control turns away.
 func (n *Node) admit(s *serving.Server) func(context.Context, string) (context.Context, error) {
 	authorize, predicts := n.authorize(s), map[string]bool{}
 	for _, p := range protocols(s) {
@@ -60,7 +62,7 @@ func (n *Node) admit(s *serving.Server) func(context.Context, string) (context.C
 	}
 	return func(ctx context.Context, method string) (context.Context, error) {
 		if _, known := predicts[method]; !known {
-			return ctx, nil // there is no such method, which gRPC says best
+			return ctx, nil // let gRPC report the unknown method
 		}
 		if err := authorize(ctx, method); err != nil {
 			n.auditCall(ctx, rpc.Finished{Method: method, Err: err})
@@ -73,18 +75,18 @@ func (n *Node) admit(s *serving.Server) func(context.Context, string) (context.C
 	}
 }
 
-// mayWrite decides on one blob that somebody puts into the store of this node or deletes.
+// mayWrite checks whether the caller may write or delete a blob in this node's store.
 func mayWrite(ctx context.Context, p rpc.Policy, name string) error {
 	return p.Check(ctx, fmt.Sprintf("writing %.200q", name), writers(name))
 }
 
-// mayRead decides on one blob that somebody reads from the store of this node.
+// mayRead checks whether the caller may read a blob from this node's store.
 func mayRead(ctx context.Context, p rpc.Policy, name string) error {
 	return p.Check(ctx, fmt.Sprintf("reading %.200q", name), readers(name))
 }
 
-// readers says who may read a blob: a worker the graphs that it trains, with the records beside them,
-// and nothing that training made; the node with the stream whose store it is.
+// readers returns the roles that may read a blob. Workers may read only the files under graphs/, not the results of
+// training. Role stream may read only the cluster's name.
 func readers(name string) []string {
 	all := []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}
 	if name == clusterBlob {
@@ -96,8 +98,8 @@ func readers(name string) []string {
 	return all
 }
 
-// writers says who may write a blob: a parameter server its parts of snapshots, and nothing
-// that makes them count; the node with the stream the cluster's name, and nothing else.
+// writers returns the roles that may write a blob. Parameter servers may write only their snapshot parts, not the
+// manifests that commit them. Role stream may write only the cluster's name.
 func writers(name string) []string {
 	if name == clusterBlob {
 		return []string{RoleTrainer, RoleStream}
@@ -108,8 +110,8 @@ func writers(name string) []string {
 	return []string{RoleTrainer}
 }
 
-// relay refuses to pass a command on under the name of a node that may not give commands.
-func (n *Node) relay() error {
+// checkMayForward returns an error if this node's certificate does not allow it to forward commands.
+func (n *Node) checkMayForward() error {
 	if !n.cfg.Security.TLS() || n.cfg.has(RoleTrainer) {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// probes reports whether a method is asked by whoever probes a replica, as over HTTP.
+// probes reports whether a gRPC method is a health probe, which is public like its HTTP counterpart.
 func probes(method string) bool {
 	return strings.HasPrefix(method, "/grpc.health.v1.Health/") || slices.Contains([]string{"/inference.GRPCInferenceService/ServerLive", "/inference.GRPCInferenceService/ServerReady"}, method)
 }
@@ -44,10 +44,10 @@ func methods() []string {
 	return all
 }
 
-// Services of libraries, which nobody registers here.
+// foreign lists the prefixes of gRPC services that libraries link in but that no node registers.
 var foreign = []string{"/grpc.channelz.", "/grpc.lookup.", "/google."}
 
-// Every method there is has a rule, and every rule is of a method.
+// Every gRPC method has a rule, and every rule belongs to a method.
 func TestEveryMethodHasARule(t *testing.T) {
 	n := &Node{cfg: Config{Security: secured("x", "node")}}
 	rules := map[string][]string{}
@@ -79,18 +79,18 @@ func TestEveryMethodHasARule(t *testing.T) {
 	}
 }
 
-// What the rules must never say, whatever else they say.
+// The test checks invariants that must hold for any version of the policy.
 func TestLawsOfThePolicy(t *testing.T) {
 	n := &Node{cfg: Config{Security: secured("x", "node")}}
 	between, predictions := n.policy().Allow, n.predictionPolicy().Allow
 	only := map[string][]string{
-		"/tidemill.trainer.v1.Trainer/Command": {rpc.RoleAdmin, RoleTrainer}, // a worker publishes nothing
-		"/tidemill.ps.v1.PS/Push":              {RoleWorker},                 // serving pushes nothing
+		"/tidemill.trainer.v1.Trainer/Command": {rpc.RoleAdmin, RoleTrainer}, // a worker may not publish versions
+		"/tidemill.ps.v1.PS/Push":              {RoleWorker},                 // a replica may not push gradients
 		"/tidemill.ps.v1.PS/Fence":             {RoleWorker},
-		"/tidemill.ps.v1.PS/Adopt":             {RoleTrainer}, // nobody else says who owns what
-		"/tidemill.ps.v1.PS/Copy":              {RolePS},      // whole shards leave for other servers alone
+		"/tidemill.ps.v1.PS/Adopt":             {RoleTrainer}, // only a trainer assigns shards
+		"/tidemill.ps.v1.PS/Copy":              {RolePS},      // only other parameter servers may copy whole shards
 		"/tidemill.trainer.v1.Trainer/Link":    {RoleWorker},
-		"/tidemill.store.v1.Store/Put":         {RolePS, RoleTrainer, RoleStream}, // the last one the cluster's name alone
+		"/tidemill.store.v1.Store/Put":         {RolePS, RoleTrainer, RoleStream}, // role stream may write only the cluster's name
 		"/tidemill.store.v1.Store/Delete":      {RoleTrainer},
 	}
 	for m, want := range only {
@@ -147,8 +147,7 @@ func TestWhoReadsBlobs(t *testing.T) {
 	}
 }
 
-// call calls a method with an empty message and returns how it ended. A call that is let
-// through may end in any way.
+// call calls a method with an empty message and returns its error. An authorized call may still fail for other reasons.
 func call(t *testing.T, conn *grpc.ClientConn, method string) error {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -202,7 +201,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 				t.Cleanup(func() { conn.Close() })
 				return conn
 			}
-			open := addr == n.Info().GRPC // there TLS lets in who has no certificate, and the policy does not
+			open := addr == n.Info().GRPC // on the prediction port, TLS admits clients without a certificate, and the policy refuses them
 			strangers := map[string]*grpc.ClientConn{
 				"no certificate": dial(rpc.Security{CA: secured(dir, "ca").CA}),
 				"plain text":     dial(rpc.Security{}),
@@ -220,7 +219,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 				for _, role := range rpc.Roles() {
 					err := call(t, conns[role], m)
 					if err != nil && strings.Contains(err.Error(), "give --server of") {
-						err = nil // the rule let the call in; this node may not ask the leader, or the stream
+						err = nil // the policy allowed the call, but this node may not forward it to the leader or the stream
 					}
 					if errors.Is(err, context.DeadlineExceeded) {
 						t.Errorf("%s of %s, asked by %s, is not answered", m, of, role)
@@ -239,12 +238,12 @@ func TestWhoMayCallWhat(t *testing.T) {
 					}
 				}
 				if len(admitted) == 0 {
-					continue // not served here
+					continue // this server does not offer the method
 				}
 				served[m]++
 				for name, conn := range strangers {
 					err := call(t, conn, m)
-					want := tidemill.ErrUnavailable // no connection
+					want := tidemill.ErrUnavailable // the TLS handshake fails
 					if open && name == "no certificate" {
 						if want = tidemill.ErrDenied; slices.Contains(who, rpc.Anyone) {
 							want = nil
@@ -266,7 +265,7 @@ func TestWhoMayCallWhat(t *testing.T) {
 	testHTTP(t, dir, nodes)
 }
 
-// routes lists every route over HTTP of a node, with who may use it.
+// routes lists every HTTP route of a node, with the roles that may use it.
 func routes(n *Node) map[[2]string][]string {
 	clients, admins := []string{rpc.RoleClient, rpc.RoleAdmin}, []string{rpc.RoleAdmin, RoleTrainer}
 	all := map[[2]string][]string{
@@ -286,7 +285,7 @@ func routes(n *Node) map[[2]string][]string {
 	for _, p := range protocols(n.serving) {
 		for _, r := range p.Routes {
 			if r.Path == "/" {
-				continue // whoever takes a page gets that
+				continue // a client that accepts HTML gets the web page at this path
 			}
 			who := clients
 			if r.Verb == serving.Probe {
@@ -298,7 +297,8 @@ func routes(n *Node) map[[2]string][]string {
 	return all
 }
 
-// testHTTP: what is beside gRPC has the same rules, on every node: nothing is answered without a certificate but to probes.
+// testHTTP checks that HTTP routes follow the same rules as gRPC on every node: only probes are answered without a
+// certificate.
 func testHTTP(t *testing.T, dir string, nodes map[string]*Node) {
 	tried := 0
 	for of, n := range nodes {
@@ -318,7 +318,7 @@ func testHTTP(t *testing.T, dir string, nodes map[string]*Node) {
 			client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg}, Timeout: time.Minute}
 			for route, who := range routes(n) {
 				if of != RoleServing && role != "ca" && role != rpc.RoleAdmin {
-					continue // the rules are the same ones
+					continue // all nodes share the rules, so only the serving node is tested with every role
 				}
 				req, err := http.NewRequest(route[0], "https://"+n.Info().HTTP+route[1], nil)
 				if err != nil {
@@ -347,7 +347,7 @@ func testHTTP(t *testing.T, dir string, nodes map[string]*Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// One attempt: broker.Dial would try on until its context ends.
+	// Make a single attempt, because broker.Dial would retry until its context ends.
 	if nc, err := nats.Connect(nodes[RoleStream].Info().Stream, nats.Secure(cfg), nats.Timeout(patience)); err == nil {
 		nc.Close()
 		t.Error("the stream lets in who has no certificate")

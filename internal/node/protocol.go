@@ -9,23 +9,22 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Protocol is the version of what nodes say to each other.
+// Protocol is the version of the protocol between nodes.
 const Protocol = 1
 
-// DefaultProtocols are the versions that this program speaks: its own and the one before, so
-// that a cluster can be upgraded node by node.
+// DefaultProtocols returns the protocol versions that this program supports: its own and the previous one, so that a
+// cluster can be upgraded node by node.
 func DefaultProtocols() tidemill.Protocols {
 	return tidemill.Protocols{Min: max(1, Protocol-1), Max: Protocol}
 }
 
-// checkPeers refuses to work beside a process that speaks no version of the protocol that this
-// one does. It is asked once this process holds its own lease: of two that begin at the same
-// time each sees the other, and those that were there before are not disturbed. Gossip says the
-// same earlier, where there is gossip.
+// checkPeers returns an error if a running process shares no protocol version with this one. It is called once this
+// process holds its own lease, so two processes that start together see each other, and running ones are not disturbed.
+// If gossip is on, it detects the same mismatch earlier.
 func (n *Node) checkPeers(ctx context.Context, own string) error {
 	entries, err := n.sessions.List(ctx, wire.MemberPrefix)
 	if err != nil {
-		return fmt.Errorf("the other processes are not known: %w", err)
+		return fmt.Errorf("cannot list the other processes: %w", err)
 	}
 	for _, e := range entries {
 		var s wire.Session

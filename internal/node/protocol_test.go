@@ -10,15 +10,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// TestProtocolsWithoutGossip: where nobody gossips, the session leases say who speaks what. A
-// node of the next version joins, one two versions away ends with both versions named, and
-// those that were there do not notice.
+// Without gossip, the session leases announce each node's protocol versions. A node of the next version joins. A node
+// two versions away stops with an error that names both versions, and the running nodes are unaffected.
 func TestProtocolsWithoutGossip(t *testing.T) {
 	first, _ := start(t, localConfig(t, RoleStream, RoleTrainer))
 	beside := func(p tidemill.Protocols) Config {
 		cfg := localConfig(t, RoleWorker)
 		cfg.Gossip, cfg.HTTP, cfg.StreamURL = "-", "-", first.Info().Stream
-		store := t.TempDir() // a copy: the cluster's own belongs to the first node's process
+		store := t.TempDir() // use a copy, because the first node's process owns the cluster's store
 		if err := os.CopyFS(store, os.DirFS(filepath.Join(first.cfg.DataDir, "store"))); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +38,7 @@ func TestProtocolsWithoutGossip(t *testing.T) {
 	}
 }
 
-// TestPublicNeedsCertificates: beyond the loopback nothing listens in plain text unasked.
+// A node refuses to listen in plain text on a non-loopback address, unless that is explicitly allowed.
 func TestPublicNeedsCertificates(t *testing.T) {
 	for _, set := range []func(*Config, string){
 		func(c *Config, a string) { c.GRPC = a }, func(c *Config, a string) { c.HTTP = a }, func(c *Config, a string) { c.RPC = a },

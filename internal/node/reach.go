@@ -17,30 +17,31 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// reach finds out which members this node has to call and cannot, and says so in the session lease: the leading trainer then
-// gives the work to others. A member that has died is no matter of it, since its lease ends before.
+// reach tracks the members that this node needs to call but cannot reach, and lists them in the session lease. The
+// leading trainer then assigns the work to other nodes. Dead members are not listed, because their leases expire first.
 type reach struct {
-	followed atomic.Pointer[tidemill.Member] // the leader that the serving role last asked for deltas; nil: none
+	followed atomic.Pointer[tidemill.Member] // leader from which the serving role last requested deltas; nil if there is none
 
 	mu   sync.Mutex
 	core reachCore // guarded by mu
 }
 
 const (
-	// unreachedAfter is longer than a session lease of the default length lives on after its process has died.
+	// unreachedAfter is how long a connection must be down before its member counts as unreached. It exceeds the
+	// default lease time, so a dead member's lease expires first.
 	unreachedAfter = leaseTTL + time.Second
-	// storeUnreachedAfter is longer than gossip goes on naming a node that has died.
+	// storeUnreachedAfter is the same limit for the store's host. It gives gossip time to drop a node that has died.
 	storeUnreachedAfter = forgetsWithin
-	// reachedAfter is how long a connection has to stand before a member counts as reached again.
+	// reachedAfter is how long a connection must stay up before its member counts as reached again.
 	reachedAfter = 5 * time.Second
-	// forgotten is after how long a member that was never reached again is given up.
-	forgotten = time.Hour
-	reachTick = 500 * time.Millisecond
+	// forgetAfter is how long an unreached member is still tracked when this node no longer needs it.
+	forgetAfter = time.Hour
+	reachTick   = 500 * time.Millisecond
 )
 
-// reachCore decides who is unreached. It has no clock and no connections.
+// reachCore decides which members are unreached. It has no clock and no connections.
 type reachCore struct {
-	peers map[string]*peerState // by member id
+	peers map[string]*peerState // tracked peers, by member id
 	lease time.Duration         // the cluster's lease time
 }
 
@@ -49,11 +50,11 @@ type peerState struct {
 	since     time.Time // when the connection was last made or broken
 	up        bool
 	unreached bool
-	asked     bool // the node has to call it
+	wanted    bool // whether the node currently needs to call this peer
 }
 
-// step takes who has to be called, as addresses by id, and how connections to them and to the unreached stand. It reports whether
-// unreached changed.
+// step updates the peers' states. wanted maps the id of each member that the node needs to call to its address, and up
+// reports whether a connection is established. step reports whether the set of unreached members changed.
 func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr string) bool) (changed bool) {
 	if c.peers == nil {
 		c.peers = map[string]*peerState{}
@@ -62,11 +63,11 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 		if c.peers[id] == nil {
 			c.peers[id] = &peerState{since: now, up: true}
 		}
-		c.peers[id].addr = addr // the store's may change
+		c.peers[id].addr = addr // the store's address may change
 	}
 	for id, p := range c.peers {
-		p.asked = wanted[id] != ""
-		if !p.asked && !p.unreached {
+		p.wanted = wanted[id] != ""
+		if !p.wanted && !p.unreached {
 			delete(c.peers, id)
 			continue
 		}
@@ -78,7 +79,7 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 			patience = storeUnreachedAfter
 		}
 		switch {
-		case p.unreached && (p.up && lasts >= reachedAfter || !p.asked && lasts >= forgotten):
+		case p.unreached && (p.up && lasts >= reachedAfter || !p.wanted && lasts >= forgetAfter):
 			p.unreached, changed = false, true
 		case !p.unreached && !p.up && lasts >= patience:
 			p.unreached, changed = true, true
@@ -87,7 +88,7 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 	return changed
 }
 
-// unreached lists members by id, sorted, and their addresses.
+// unreached returns the sorted ids of the unreached members, and their addresses.
 func (r *reach) unreached() (ids, addrs []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,8 +100,8 @@ func (r *reach) unreached() (ids, addrs []string) {
 	return ids, addrs
 }
 
-// calls returns whom member m has to call for the jobs of assignments: a worker the parameter servers and the
-// leader, the leader the parameter servers.
+// calls returns the addresses, by member id, that member m must call for the given jobs. A worker calls the parameter
+// servers and the leader. The leader calls the parameter servers.
 func calls(m tidemill.Member, assignments map[string]tidemill.Assignment) map[string]string {
 	out := map[string]string{}
 	for _, a := range assignments {
@@ -120,20 +121,20 @@ func calls(m tidemill.Member, assignments map[string]tidemill.Assignment) map[st
 	return out
 }
 
-// watchReach says in the session of member m whom it cannot call, until ctx ends.
+// watchReach keeps the list of unreached members in m's session lease up to date, until ctx ends.
 func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Member, in <-chan tidemill.Assignment) {
 	assignments := map[string]tidemill.Assignment{}
 	forJobs := map[string]string{}
-	look := func(wanted map[string]string) {
+	update := func(wanted map[string]string) {
 		n.reach.mu.Lock()
 		n.reach.core.lease = n.leaseTime.cluster()
 		changed := n.reach.core.step(time.Now(), wanted, n.connected)
 		n.reach.mu.Unlock()
 		if changed {
-			n.tellReach(s, m)
+			n.reportReach(s, m)
 		}
 	}
-	look(nil) // with nobody wanted: the time without a session does not count
+	update(nil) // reset the timers, so that the time without a session does not count
 	tick := time.NewTicker(reachTick)
 	defer tick.Stop()
 	for {
@@ -148,13 +149,14 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			}
 			forJobs = calls(m, assignments)
 		case <-tick.C:
-			look(n.wanted(ctx, m, forJobs))
+			update(n.wanted(ctx, m, forJobs))
 		}
 	}
 }
 
-// wanted returns whom member m has to reach: those that its jobs' records name, the store, as a replica the leader, and as the leader
-// every parameter server. A record names a server only once the leader has reached it to hand it a shard.
+// wanted returns the members that m must reach: those named in its jobs' records, the store, the leader if m is a
+// replica, and every parameter server if m is the leader. The last are added because a record names a server only after
+// the leader has reached it to assign a shard.
 func (n *Node) wanted(ctx context.Context, m tidemill.Member, forJobs map[string]string) map[string]string {
 	out := maps.Clone(forJobs)
 	if t := n.local.trainer.Load(); t != nil {
@@ -164,7 +166,8 @@ func (n *Node) wanted(ctx context.Context, m tidemill.Member, forJobs map[string
 	if addr := n.storeAddress(); addr != "" {
 		out[wire.StoreNode] = addr
 	}
-	// A parameter server that listed the leader would lose its shards, for which it is enough that the leader can call it.
+	// A parameter server that reported the leader as unreached would lose its shards, although it only needs the leader
+	// to be able to call it.
 	if !n.cfg.has(RolePS) {
 		if leader := n.reach.leader(ctx, n.sessions, n.connected); leader != nil {
 			out[leader.ID] = leader.Addr
@@ -173,8 +176,8 @@ func (n *Node) wanted(ctx context.Context, m tidemill.Member, forJobs map[string
 	return out
 }
 
-// leader returns the trainer that the serving role has to reach for deltas, or nil. While the connection is down the lease store is
-// asked, so that a leader that has died is not reported.
+// leader returns the trainer that the serving role must reach for deltas, or nil. While the connection is down it
+// checks the lease store, so that a dead leader is not reported as unreached.
 func (r *reach) leader(ctx context.Context, sessions lease.Store, up func(addr string) bool) *tidemill.Member {
 	followed := r.followed.Load()
 	if followed == nil || up(followed.Addr) {
@@ -189,16 +192,17 @@ func (r *reach) leader(ctx context.Context, sessions lease.Store, up func(addr s
 	return nil
 }
 
-// storeAddress returns where this node has to reach the object store of a living node; "": nowhere. Workers hardly use it.
+// storeAddress returns the address of the live node through which this node must reach the object store, or "" if there
+// is none. Pure workers are exempt, because they rarely use the store.
 func (n *Node) storeAddress() string {
-	if n.carried == nil || !n.cfg.has(RolePS) && !n.cfg.has(RoleTrainer) && !n.cfg.has(RoleServing) {
+	if n.storeConn == nil || !n.cfg.has(RolePS) && !n.cfg.has(RoleTrainer) && !n.cfg.has(RoleServing) {
 		return ""
 	}
-	return n.carried.living()
+	return n.storeConn.liveAddress()
 }
 
-// tellReach has others know.
-func (n *Node) tellReach(s *lease.Session, m tidemill.Member) {
+// reportReach publishes the unreached members in the metrics, the log and the session lease.
+func (n *Node) reportReach(s *lease.Session, m tidemill.Member) {
 	ids, addrs := n.reach.unreached()
 	n.metrics.unreached.Reset()
 	for i, id := range ids {
@@ -207,14 +211,15 @@ func (n *Node) tellReach(s *lease.Session, m tidemill.Member) {
 	if len(ids) > 0 {
 		n.log.Warn("cannot connect to nodes that this one works with; is a firewall between them?", "nodes", ids, "addresses", addrs)
 	} else {
-		n.log.Info("reaches all nodes that it works with again")
+		n.log.Info("can connect to all nodes that this one works with again")
 	}
 	if err := n.renewLease(s, m, false); err != nil {
-		n.log.Warn("others do not know whom this node cannot reach", "err", err)
+		n.log.Warn("could not publish which nodes this one cannot reach", "err", err)
 	}
 }
 
-// connected reports whether a connection to another node's address stands, and has one made.
+// connected reports whether a connection to another node's address is established. It starts reconnecting idle
+// connections.
 func (n *Node) connected(addr string) bool {
 	n.mu.Lock()
 	var all []*grpc.ClientConn
@@ -232,5 +237,5 @@ func (n *Node) connected(addr string) bool {
 			c.Connect()
 		}
 	}
-	return len(all) == 0 // nobody has called it yet
+	return len(all) == 0 // an address that was never dialed counts as reachable
 }

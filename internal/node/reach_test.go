@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// A member is unreached once its connection has been missing for longer than a lease outlives its process, and reached again once
-// it stands.
+// A member counts as unreached once its connection has been down for longer than a dead member's lease would last. It
+// counts as reached again once the connection is stable.
 func TestReachCore(t *testing.T) {
 	var c reachCore
 	now, up := time.Unix(0, 0), true
@@ -33,7 +33,7 @@ func TestReachCore(t *testing.T) {
 	if !step(time.Second) || !c.peers["p"].unreached {
 		t.Fatal("a member is not unreached after 4 s")
 	}
-	wanted = nil // its work was given to others
+	wanted = nil // the node's work was reassigned, so it no longer needs the peer
 	if step(time.Minute) || !c.peers["p"].unreached {
 		t.Fatal("an unreached member is forgotten with its work, which would come back")
 	}
@@ -48,7 +48,7 @@ func TestReachCore(t *testing.T) {
 	step(time.Second)
 	step(unreachedAfter)
 	wanted = nil
-	if !step(forgotten) {
+	if !step(forgetAfter) {
 		t.Error("a member that is gone for good is never given up")
 	}
 }
@@ -72,7 +72,8 @@ func TestCalls(t *testing.T) {
 	}
 }
 
-// The store counts as unreached only after gossip would have noticed that its node is dead, and is looked for where it is now.
+// The store counts as unreached only after gossip would have noticed that its node is dead. It is probed at its current
+// address.
 func TestReachOfTheStore(t *testing.T) {
 	var c reachCore
 	began := time.Unix(0, 0)
@@ -87,7 +88,7 @@ func TestReachOfTheStore(t *testing.T) {
 	}
 }
 
-// A replica has to reach the leader that it follows for as long as that one leads.
+// A replica needs to reach the leader that it follows only while that trainer still leads.
 func TestAReplicaWantsOnlyTheLeaderThatLeads(t *testing.T) {
 	followed := tidemill.Member{ID: "a", Addr: "a:1"}
 	for _, c := range []struct {

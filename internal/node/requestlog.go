@@ -17,24 +17,24 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// requestSchema is that of the topic of --log-requests, a row for each row of a request.
+// requestSchema is the schema of the --log-requests topic. The topic has one row for each row of a request.
 var requestSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "at", Type: &arrow.TimestampType{Unit: arrow.Millisecond, TimeZone: "UTC"}},
 	{Name: "model", Type: arrow.BinaryTypes.String},
-	{Name: "version", Type: arrow.PrimitiveTypes.Int64}, // 0: a constant
+	{Name: "version", Type: arrow.PrimitiveTypes.Int64}, // 0 means the constant baseline
 	{Name: "request", Type: arrow.BinaryTypes.String, Nullable: true},
 	{Name: "row", Type: arrow.PrimitiveTypes.Int64},
-	{Name: "prediction", Type: arrow.BinaryTypes.String}, // a number, or an array of them for several classes
+	{Name: "prediction", Type: arrow.BinaryTypes.String}, // a JSON number, or an array of numbers for several classes
 	{Name: "features", Type: arrow.BinaryTypes.String},   // a JSON object
 }, nil)
 
-// Bounds on what waits to be written.
+// Limits on the sampled requests that wait to be written.
 const (
-	mostLogged = 1000 // requests
-	logEvery   = time.Second
+	maxQueuedRequests = 1000 // maximum number of queued requests
+	logEvery          = time.Second
 )
 
-// requestLog adds answered requests to a topic, behind those who answer.
+// requestLog appends answered requests to a topic in the background, so that it does not delay responses.
 type requestLog struct {
 	n        *Node
 	topic    source.Topic
@@ -43,8 +43,8 @@ type requestLog struct {
 }
 
 func (n *Node) openRequestLog(ctx context.Context) (*requestLog, error) {
-	l := &requestLog{n: n, in: make(chan serving.Sampled, mostLogged)}
-	l.unlogged = prometheus.NewCounter(prometheus.CounterOpts{Name: "tidemill_serving_unlogged_total", Help: "Requests that were to be added to the topic of --log-requests, and were not."})
+	l := &requestLog{n: n, in: make(chan serving.Sampled, maxQueuedRequests)}
+	l.unlogged = prometheus.NewCounter(prometheus.CounterOpts{Name: "tidemill_serving_unlogged_total", Help: "Sampled requests that could not be appended to the topic of --log-requests."})
 	err := n.registry.Register(l.unlogged)
 	_, unknown := n.topics.Open(ctx, n.cfg.RequestLog)
 	if err == nil {
@@ -54,15 +54,15 @@ func (n *Node) openRequestLog(ctx context.Context) (*requestLog, error) {
 		return nil, fmt.Errorf("the topic %q for requests: %w", n.cfg.RequestLog, err)
 	}
 	if errors.Is(unknown, tidemill.ErrNotFound) {
-		// No job may ever read it, and data goes before a log.
+		// No job may ever read the log, so let its rows be dropped when training data needs the space.
 		if err := n.topics.SetKeep(ctx, n.cfg.RequestLog, source.Keep{Room: true}); err != nil {
-			n.log.Warn("the topic for requests keeps all rows", "topic", n.cfg.RequestLog, "err", err)
+			n.log.Warn("could not set the retention of the request log; it keeps all rows", "topic", n.cfg.RequestLog, "err", err)
 		}
 	}
 	return l, nil
 }
 
-// add takes a request, or leaves it out when too many wait.
+// add queues a request, or drops it if the queue is full.
 func (l *requestLog) add(s serving.Sampled) {
 	select {
 	case l.in <- s:
@@ -71,7 +71,7 @@ func (l *requestLog) add(s serving.Sampled) {
 	}
 }
 
-// run writes what add has taken about once a second, until ctx ends.
+// run writes the queued requests about once a second, until ctx ends.
 func (l *requestLog) run(ctx context.Context) error {
 	defer l.topic.Close()
 	tick := time.NewTicker(logEvery)
@@ -125,7 +125,7 @@ func appendRequest(b *array.RecordBuilder, s serving.Sampled) {
 		} else if s.Outputs == 1 {
 			text, err = json.Marshal(values[0])
 		}
-		if err != nil { // answers are finite
+		if err != nil { // not expected, because predictions are finite
 			text = []byte("null")
 		}
 		b.Field(5).(*array.StringBuilder).Append(string(text))

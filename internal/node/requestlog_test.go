@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// What was asked and answered is in the topic, by the id that the client gave.
+// Requests and their predictions appear in the log topic, under the id that the client gave.
 func TestRequestsAreLogged(t *testing.T) {
 	cfg := localConfig(t, RoleStream, RoleServing)
 	cfg.Models, cfg.RequestLog, cfg.RequestShare = []string{"m"}, "asked", 1

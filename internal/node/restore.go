@@ -37,7 +37,7 @@ func CheckRestorable(dir string) error {
 		return !slices.Contains([]string{fileblob.LostAndFound, "LOCK", clusterKey + ".tmp"}, e.Name())
 	}
 	if slices.ContainsFunc(entries, isData) && CheckRestore(dir) == nil {
-		return tidemill.Invalid("data directory %q is not empty", "name a new one: what is there stays", filepath.Base(dir))
+		return tidemill.Invalid("data directory %q is not empty", "name a new one: existing data is never overwritten", filepath.Base(dir))
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func FinishRestore(dir, cluster string, epoch uint64) error {
 	return syncClusterFile(dir)
 }
 
-// syncClusterFile makes the file with the cluster's name survive a power cut.
+// syncClusterFile flushes the file with the cluster's name to disk, so that it survives a power cut.
 func syncClusterFile(dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, clusterKey), os.O_RDWR, 0)
 	if err != nil {

@@ -34,7 +34,7 @@ func everythingOn(pattern string) (s rights.Set) {
 	return s
 }
 
-// naming returns a request of a method in which every name is the given one.
+// naming returns a request for a method in which every name field is set to name.
 func naming(t *testing.T, method, name string) proto.Message {
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(method[1:], "/", ".")))
 	if err != nil {
@@ -82,17 +82,17 @@ func TestEveryNeedChecksItsName(t *testing.T) {
 // Each verb that rights can allow checks its name, and needs the right to manage if it changes state.
 func TestEveryVerbChecksItsName(t *testing.T) {
 	for _, verb := range append(verbs(t), "unknown") {
-		ask := func(s rights.Set, name string) error {
+		checkVerb := func(s rights.Set, name string) error {
 			return (&limited{rights: s, method: commandMethod}).Request(&trainerpb.CommandRequest{Verb: verb, Job: name, Args: map[string]string{"model": name}})
 		}
 		e := callTable[verbKey+verb]
-		if err := ask(everythingOn("shop-*"), "shop-a"); (err == nil) != (e.need != nil) {
+		if err := checkVerb(everythingOn("shop-*"), "shop-a"); (err == nil) != (e.need != nil) {
 			t.Errorf("%s: %v", verb, err)
 		}
-		if err := ask(everythingOn("shop-*"), "bank"); verb != "jobs" && !errors.Is(err, tidemill.ErrDenied) {
+		if err := checkVerb(everythingOn("shop-*"), "bank"); verb != "jobs" && !errors.Is(err, tidemill.ErrDenied) {
 			t.Errorf("%s of another team: %v", verb, err)
 		}
-		if err := ask(rights.Set{{Verb: rights.View, Pattern: "*"}}, "shop-a"); e.effect != readOnly && !errors.Is(err, tidemill.ErrDenied) {
+		if err := checkVerb(rights.Set{{Verb: rights.View, Pattern: "*"}}, "shop-a"); e.effect != readOnly && !errors.Is(err, tidemill.ErrDenied) {
 			t.Errorf("%s with the right to view: %v", verb, err)
 		}
 	}

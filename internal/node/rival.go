@@ -13,35 +13,37 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// carriesName is the file of a data directory that says since when its stream is carried at its present address. A copy of the
-// directory is started at another one, and so begins to carry anew.
-const carriesName = "carries.json"
+// hostingFile is the file in a data directory that records since when its stream has been hosted at its current
+// address. A copy of the directory runs at another address, and so gets a new start time.
+const hostingFile = "carries.json"
 
-type carrying struct {
+type hosting struct {
 	Stream string `json:"stream"`
-	Since  int64  `json:"since"` // Unix milliseconds
+	Since  int64  `json:"since"` // start of hosting, in Unix milliseconds
 }
 
-// carriesSince returns since when a directory's stream is carried at url, and notes it.
-func carriesSince(dir, url string, now time.Time) (int64, error) {
-	var c carrying
-	if err := readJSON(dir, carriesName, &c); err != nil {
+// hostingSince returns the time since which a directory's stream has been hosted at url. For a new url it stores and
+// returns now.
+func hostingSince(dir, url string, now time.Time) (int64, error) {
+	var c hosting
+	if err := readJSON(dir, hostingFile, &c); err != nil {
 		return 0, err
 	}
 	if c.Stream == url && c.Since != 0 {
 		return c.Since, nil
 	}
-	c = carrying{Stream: url, Since: now.UnixMilli()}
-	return c.Since, writeJSON(dir, carriesName, c)
+	c = hosting{Stream: url, Since: now.UnixMilli()}
+	return c.Since, writeJSON(dir, hostingFile, c)
 }
 
-// rivalName is the file of a data directory whose stream was refused, since another node carries it.
+// rivalName is the file that marks a data directory whose stream was refused because another node hosts that stream.
 const rivalName = "rival.json"
 
-// Rival is the node that carries a cluster's stream where a data directory holds another copy of it.
+// Rival is the node that hosts a cluster's stream, as recorded in a data directory that holds another copy of that
+// stream.
 type Rival struct {
 	Node   string    `json:"node"`
-	Stream string    `json:"stream"` // URL
+	Stream string    `json:"stream"` // URL of the rival's stream
 	At     time.Time `json:"at"`     // when this copy was refused
 }
 
@@ -49,7 +51,7 @@ func noteRival(dir string, m cluster.Member) error {
 	return writeJSON(dir, rivalName, Rival{Node: m.ID, Stream: "nats://" + m.Stream, At: time.Now().UTC().Truncate(time.Second)})
 }
 
-// forgetRival is for a directory whose stream is carried after all.
+// forgetRival removes the rival file once the directory's stream has started after all.
 func forgetRival(dir string) error {
 	if err := os.Remove(filepath.Join(dir, rivalName)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return dirError(err)
@@ -57,13 +59,14 @@ func forgetRival(dir string) error {
 	return nil
 }
 
-// ReadRival returns who carries the stream of a data directory that was refused; ok: it was.
+// ReadRival returns the node in whose favour the data directory's stream was refused. ok is false if it was not
+// refused.
 func ReadRival(dir string) (r Rival, ok bool, err error) {
 	err = readJSON(dir, rivalName, &r)
 	return r, r.Stream != "", err
 }
 
-// readJSON reads a file of a data directory, if it is there.
+// readJSON decodes a file in a data directory into v. A missing file is not an error.
 func readJSON(dir, name string, v any) error {
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if errors.Is(err, os.ErrNotExist) {

@@ -22,7 +22,7 @@ const (
 	appendRoute  = "/v1/topics/{topic}/rows"
 )
 
-// routes returns the node's own HTTP handlers by their http.ServeMux patterns.
+// routes returns the node's own HTTP handlers, keyed by their http.ServeMux patterns.
 func (n *Node) routes() map[string]http.HandlerFunc {
 	all := n.page().Routes()
 	all[metricsRoute] = n.serveMetrics
@@ -43,7 +43,7 @@ func (n *Node) router(models http.Handler) http.Handler {
 		guarded := n.guard(pattern, h)
 		switch pattern {
 		case "/{$}":
-			guarded = front(guarded, models)
+			guarded = rootHandler(guarded, models)
 		case appendRoute:
 			guarded = n.crossOrigin(guarded)
 		}
@@ -52,7 +52,7 @@ func (n *Node) router(models http.Handler) http.Handler {
 	return mux
 }
 
-// guard passes on the requests that the entry of a route allows, and logs the others.
+// guard passes a request to h if the route's callTable entry allows it. It refuses and logs other requests.
 func (n *Node) guard(pattern string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := n.mayVisit(r, pattern); err != nil {
@@ -64,7 +64,7 @@ func (n *Node) guard(pattern string, h http.Handler) http.Handler {
 	})
 }
 
-// mayVisit checks a request against the entry of its route.
+// mayVisit checks a request against the callTable entry of its route.
 func (n *Node) mayVisit(r *http.Request, pattern string) error {
 	e, ok := callTable[routeKey+pattern]
 	switch {
@@ -87,7 +87,8 @@ func (n *Node) hasRole(r *http.Request, roles []string) error {
 	return rpc.Policy{Plain: !n.cfg.Security.TLS()}.CheckTLS(r.TLS, r.URL.Path, roles)
 }
 
-// watched returns a function that reports whether the sender of a request may watch a name. Only an access file limits that.
+// watched returns a function that reports whether the sender of a request may watch a job, model or topic. Only an
+// access file restricts that.
 func (n *Node) watched(r *http.Request) func(name string) bool {
 	seen := map[string]bool{}
 	return func(name string) bool {
@@ -100,7 +101,7 @@ func (n *Node) watched(r *http.Request) func(name string) bool {
 	}
 }
 
-// serveMetrics answers with the metrics, without the series of models, jobs and topics that the caller may not watch.
+// serveMetrics serves the metrics, without the series of models, jobs and topics that the caller may not watch.
 func (n *Node) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	watched := n.watched(r)
 	hidden := func(l *dto.LabelPair) bool {

@@ -5,11 +5,11 @@ import (
 	"github.com/tidemill/tidemill/internal/scorer"
 )
 
-// isolators are what computes for engines that may end their process; nil ones compute in this one.
+// isolators run the engines that may crash their process. If an isolator is nil, its engines run in this process.
 type isolators struct{ serving, trainer engine.Isolator }
 
-// isolate makes them, where the node is configured to have them. Serving has a process per version,
-// so that a swap is one of processes; the candidates of a job, of which there are many, share one.
+// isolate creates the isolators if Config.Scorer is set. Serving uses one process per version, so swapping versions
+// swaps processes. The many candidates of a job share one process.
 func (n *Node) isolate(down *closers) {
 	if len(n.cfg.Scorer) > 0 {
 		n.isolators = isolators{serving: n.isolator(RoleServing, down), trainer: n.isolator(RoleTrainer, down)}

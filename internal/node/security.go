@@ -28,15 +28,15 @@ func (n *Node) checkCertificate() error {
 	return nil
 }
 
-// What JetStream calls the streams behind the buckets.
+// Names of the JetStream streams that back the key-value buckets.
 const (
 	recordsStream  = "KV_" + RecordsBucket
 	sessionsStream = "KV_" + sessionsBucket
 )
 
-// streamPermissions says what a certificate may do on the embedded stream. Every node holds a
-// session lease and reads leases and records; only those who train read rows; only trainers,
-// and people who produce, write them.
+// streamPermissions returns the permissions of a certificate on the embedded stream. Every node may hold a session
+// lease, and read leases and records. Only workers, trainers and admins may read rows. Only trainers and admins may
+// write them.
 func streamPermissions(state tls.ConnectionState) (broker.Permissions, error) {
 	p := broker.Permissions{Subscribe: []string{"_INBOX.>"}}
 	roles := rpc.StateRoles(state)
@@ -47,25 +47,25 @@ func streamPermissions(state tls.ConnectionState) (broker.Permissions, error) {
 			return broker.Permissions{Publish: []string{">"}, Subscribe: []string{">"}}, nil
 		case RoleTrainer:
 			rulesJobs, makesTopics = true, true
-			p.Publish = append(p.Publish, reads("*")...)
+			p.Publish = append(p.Publish, readSubjects("*")...)
 			p.Publish = append(p.Publish, "$KV."+RecordsBucket+".>", "$KV."+sessionsBucket+".>")
 		case RoleWorker:
-			p.Publish = append(p.Publish, reads("*")...)
+			p.Publish = append(p.Publish, readSubjects("*")...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
 		case RolePS, RoleServing, RoleStore:
-			p.Publish = append(p.Publish, reads(recordsStream)...)
-			p.Publish = append(p.Publish, reads(sessionsStream)...)
+			p.Publish = append(p.Publish, readSubjects(recordsStream)...)
+			p.Publish = append(p.Publish, readSubjects(sessionsStream)...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
 		case rpc.RoleAdmin:
 			makesTopics = true
-			p.Publish = append(p.Publish, reads("*")...)
+			p.Publish = append(p.Publish, readSubjects("*")...)
 		}
 	}
 	if len(p.Publish) == 0 {
 		return p, fmt.Errorf("its certificate is for %q, and the stream is for nodes and for %s: %w", strings.Join(roles, ", "), rpc.RoleAdmin, tidemill.ErrDenied)
 	}
 	if makesTopics {
-		p.Publish = append(p.Publish, "$JS.API.STREAM.LIST") // which topic takes how much
+		p.Publish = append(p.Publish, "$JS.API.STREAM.LIST") // needed to list the disk usage of topics
 		p.Publish = append(p.Publish, natsource.Subjects, "$KV."+natsource.TopicsBucket+".>")
 		for _, verb := range []string{"CREATE", "UPDATE", "PURGE", "DELETE"} {
 			p.Publish = append(p.Publish, "$JS.API.STREAM."+verb+".*")
@@ -77,8 +77,8 @@ func streamPermissions(state tls.ConnectionState) (broker.Permissions, error) {
 	return p, nil
 }
 
-// reads are the requests by which a stream is read, here and by the client libraries.
-func reads(stream string) []string {
+// readSubjects returns the NATS subjects that this program and the client libraries use to read a stream.
+func readSubjects(stream string) []string {
 	return []string{
 		"$JS.API.INFO",
 		"$JS.API.STREAM.INFO." + stream,

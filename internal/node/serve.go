@@ -14,9 +14,8 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// runServing runs the serving role until ctx ends. It then stops being ready, and goes on
-// answering for the configured grace, so that whoever spreads requests has seen it before the
-// listeners close.
+// runServing runs the serving role until ctx ends. It then reports not ready, but keeps answering for ServeGrace, so
+// that load balancers notice before the listeners close.
 func (n *Node) runServing(ctx context.Context, s *serving.Server) error {
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -30,7 +29,7 @@ func (n *Node) runServing(ctx context.Context, s *serving.Server) error {
 	ready := s.Ready()
 	s.Leave()
 	if ready && n.cfg.ServeGrace > 0 {
-		n.log.Info("serving is no longer ready, and answers for a while", "grace", n.cfg.ServeGrace)
+		n.log.Info("serving is no longer ready, and keeps answering during the grace period", "grace", n.cfg.ServeGrace)
 		retry.Sleep(run, n.cfg.ServeGrace)
 	}
 	stop()
@@ -55,7 +54,8 @@ func (n *Node) predictionServer() (_ *grpc.Server, err error) {
 	return srv, nil
 }
 
-// listenGRPC opens the gRPC port for predictions, unless it is turned off. servers answers on it until ctx ends.
+// listenGRPC opens the gRPC port for predictions, unless it is turned off. The server runs in the group servers until
+// ctx ends.
 func (n *Node) listenGRPC(ctx context.Context, servers *errgroup.Group) error {
 	if n.cfg.GRPC == "-" {
 		return nil
@@ -74,7 +74,7 @@ func (n *Node) listenGRPC(ctx context.Context, servers *errgroup.Group) error {
 	return nil
 }
 
-// listenHTTP is listenGRPC for the HTTP port. routes returns the handler for the port's address.
+// listenHTTP is like listenGRPC, for the HTTP port. routes returns the handler, given the port's address.
 func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes func(net.Addr) http.Handler) error {
 	if n.cfg.HTTP == "-" {
 		return nil
@@ -84,8 +84,8 @@ func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes f
 		return err
 	}
 	n.info.HTTP = n.cfg.advertised(lis.Addr())
-	hs := webServer(n.hosted(n.identified(routes(lis.Addr())), lis.Addr()), n.cfg.Security.TLS())
-	n.aging(hs)
+	hs := webServer(n.checkHostHeader(n.withIdentity(routes(lis.Addr())), lis.Addr()), n.cfg.Security.TLS())
+	n.limitConnectionAge(hs)
 	if n.cfg.Security.TLS() {
 		tls, err := n.cfg.Security.ServerTLS(rpc.AcceptClientCerts)
 		if err != nil {
@@ -97,8 +97,8 @@ func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes f
 	return nil
 }
 
-// serveHTTP answers on lis until ctx ends. It returns when the requests that were under way then are answered,
-// or have been cut off after grace.
+// serveHTTP serves on lis until ctx ends. It returns once the requests in progress have finished, or have been cut off
+// after grace.
 func serveHTTP(ctx context.Context, hs *http.Server, lis net.Listener, grace time.Duration) error {
 	done := make(chan error, 1)
 	go func() {

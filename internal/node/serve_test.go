@@ -27,8 +27,8 @@ import (
 const oneRow = `{"inputs":[{"name":"price","shape":[1],"datatype":"FP64","data":[1.5]},{"name":"count","shape":[1],"datatype":"INT64","data":[3]},` +
 	`{"name":"city","shape":[1],"datatype":"BYTES","data":["x"]},{"name":"flag","shape":[1],"datatype":"BOOL","data":[true]}]}`
 
-// TestServingLeavesInOrder: a node that is told to end is no longer ready, over every protocol, while
-// it still answers; clients that look before they ask lose nothing, and what is under way is finished.
+// A node that is shutting down reports not ready over every protocol while it still answers. Clients that check
+// readiness first lose no request, and requests in progress complete.
 func TestServingLeavesInOrder(t *testing.T) {
 	cfg := localConfig(t, RoleStream, RoleServing)
 	cfg.ServeGrace, cfg.Models = 3*time.Second, []string{"m"}
@@ -67,7 +67,7 @@ func TestServingLeavesInOrder(t *testing.T) {
 		{Name: "city", Datatype: "BYTES", Shape: []int64{1}, Contents: &pb.InferTensorContents{BytesContents: [][]byte{[]byte("x")}}},
 		{Name: "flag", Datatype: "BOOL", Shape: []int64{1}, Contents: &pb.InferTensorContents{BoolContents: []bool{true}}},
 	}}
-	// Each kind of client: is it ready, and does it answer?
+	// Each kind of client has a readiness check and a prediction call.
 	kinds := []struct {
 		name   string
 		ready  func() bool
@@ -103,7 +103,8 @@ func TestServingLeavesInOrder(t *testing.T) {
 		go func() {
 			defer clients.Done()
 			for {
-				// Ready at this moment or later, so it answers for the grace from now at least.
+				// If the node is ready at or after this time, it must keep answering for at least the grace period from
+				// now.
 				asked := time.Now()
 				if !k.ready() {
 					return
@@ -116,7 +117,7 @@ func TestServingLeavesInOrder(t *testing.T) {
 			}
 		}()
 	}
-	// A request that has begun long before, and ends after the node was told to.
+	// This request starts well before the shutdown and ends after the shutdown has begun.
 	body, half := io.Pipe()
 	slow := make(chan error, 1)
 	go func() {
@@ -133,7 +134,7 @@ func TestServingLeavesInOrder(t *testing.T) {
 	told := time.Now()
 	ended := make(chan struct{})
 	go func() { defer close(ended); stop() }()
-	clients.Wait() // all have seen that it is not ready
+	clients.Wait() // every client has now seen that the node is not ready
 	if err := kinds[0].answer(); err != nil && time.Since(told) < cfg.ServeGrace {
 		t.Errorf("it does not answer in its grace: %v", err)
 	}
@@ -169,7 +170,7 @@ func until(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// TestServeHTTPFinishes: whoever ends the server may end the process when it returns.
+// serveHTTP returns only after its requests have finished, so that the caller can then exit the process.
 func TestServeHTTPFinishes(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

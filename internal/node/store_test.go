@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// A node with role store carries what the others write, and the one with role stream does not.
+// A node with role store holds the blobs that other nodes write, and the node with role stream does not.
 func TestStoreApart(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -20,7 +20,7 @@ func TestStoreApart(t *testing.T) {
 	}
 	join := []string{lis.Addr().String()}
 	lis.Close()
-	// The stream waits for the store as the store does for the stream.
+	// The stream node and the store node wait for each other.
 	cfg := localConfig(t, RoleStore)
 	cfg.Join = join
 	folder := filepath.Join(cfg.DataDir, "store")

@@ -21,7 +21,7 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// openStream starts the embedded stream, or finds and connects to another one.
+// openStream starts the embedded stream, or finds and connects to a remote one.
 func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error) {
 	if n.cfg.StreamURL != "" {
 		n.info.Stream = n.cfg.StreamURL
@@ -34,7 +34,7 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 	var nc *nats.Conn
 	var err error
 	if n.cfg.embeds() {
-		if err := n.confirmed(ctx); err != nil {
+		if err := n.checkSoleHost(ctx); err != nil {
 			return nil, err
 		}
 		nc, err = n.startBroker(ctx, down)
@@ -57,17 +57,17 @@ func (n *Node) openStream(ctx context.Context, down *closers) (*nats.Conn, error
 	return nc, nil
 }
 
-// embeds reports whether this node carries the stream.
+// embeds reports whether this node hosts the embedded stream.
 func (c *Config) embeds() bool { return c.has(RoleStream) && c.StreamURL == "" }
 
-// startBroker starts the embedded stream, and tells the others where it is.
+// startBroker starts the embedded stream, and announces its address by gossip.
 func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, error) {
 	listen := n.cfg.Stream
 	switch listen {
 	case "-":
 		listen = ""
 	case "":
-		// A default port in use becomes a free one.
+		// If the default port is in use, pick a free one.
 		lis, err := rpc.Listen(n.cfg.orDefault("", DefaultStream), true)
 		if err != nil {
 			return nil, err
@@ -84,13 +84,13 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		cfg.TLS, cfg.Allow = tls, streamPermissions
 	}
 	if diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give(); diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
-		if err := n.clear(ctx, cfg); err != nil {
+		if err := n.freeSpaceAtStart(ctx, cfg); err != nil {
 			n.log.Warn("the disk is nearly full, and old rows could not be dropped", "err", err)
 		}
 	}
 	b, err := broker.Start(cfg)
 	if n.cfg.Stream == "" && errors.Is(err, tidemill.ErrInvalid) {
-		// Another node that starts now has been quicker to take the port.
+		// Another node that is starting at the same time has taken the port.
 		host, _, _ := net.SplitHostPort(listen)
 		cfg.Listen = net.JoinHostPort(host, "0")
 		b, err = broker.Start(cfg)
@@ -109,7 +109,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 	if n.cfg.AdvertiseStream != "" {
 		n.info.Stream = "nats://" + n.cfg.AdvertiseStream
 	}
-	n.again = b.Conn
+	n.newStreamConn = b.Conn
 	nc, err := b.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -117,22 +117,22 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 	if err := forgetRival(n.cfg.DataDir); err != nil {
 		return nil, err
 	}
-	since, err := carriesSince(n.cfg.DataDir, n.info.Stream, time.Now())
+	since, err := hostingSince(n.cfg.DataDir, n.info.Stream, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	// Those who follow learn that it ends before it does.
-	down.add(func() { _ = n.describe(func(m *cluster.Member) { m.Stream = "" }) })
-	return nc, n.describe(func(m *cluster.Member) { m.Stream, m.Began = toldStream(n.info.Stream), since })
+	// On shutdown, withdraw the stream's address from gossip before the stream stops.
+	down.add(func() { _ = n.updateGossip(func(m *cluster.Member) { m.Stream = "" }) })
+	return nc, n.updateGossip(func(m *cluster.Member) { m.Stream, m.Began = gossipStreamAddress(n.info.Stream), since })
 }
 
-// dialStream connects to the stream that another node carries, or that is somebody's own.
+// dialStream connects to the stream that another node hosts, or to an external stream.
 func (n *Node) dialStream(ctx context.Context) (*nats.Conn, error) {
 	cfg := broker.DialConfig{Logger: n.log, Access: n.cfg.StreamAccess}
 	if n.cfg.Security.TLS() {
 		var roles []string
 		if n.cfg.StreamURL == "" {
-			roles = []string{RoleStream} // an outside stream has no role
+			roles = []string{RoleStream} // only an embedded stream's certificate has a role
 		}
 		tls, err := n.cfg.Security.ClientTLS(roles...)
 		if err != nil {
@@ -141,28 +141,28 @@ func (n *Node) dialStream(ctx context.Context) (*nats.Conn, error) {
 		cfg.TLS = tls
 	}
 	if n.cfg.StreamURL == "" {
-		n.again = func(ctx context.Context) (*nats.Conn, error) { return n.dialCarrier(ctx, cfg) }
-		return n.again(ctx)
+		n.newStreamConn = func(ctx context.Context) (*nats.Conn, error) { return n.dialStreamHost(ctx, cfg) }
+		return n.newStreamConn(ctx)
 	}
 	addr, _, err := broker.Address(n.cfg.StreamURL, broker.Access{})
 	if err != nil {
 		return nil, err
 	}
 	n.info.Stream = addr
-	n.again = func(ctx context.Context) (*nats.Conn, error) { return broker.Dial(ctx, addr, cfg) }
-	return n.again(ctx)
+	n.newStreamConn = func(ctx context.Context) (*nats.Conn, error) { return broker.Dial(ctx, addr, cfg) }
+	return n.newStreamConn(ctx)
 }
 
-// toldStream is what others are told of the stream's addresses: one, from which a client learns the
-// cluster's others.
-func toldStream(addresses string) string {
+// gossipStreamAddress returns the stream address that is announced by gossip. One address is enough, because a client
+// learns the other NATS servers from it.
+func gossipStreamAddress(addresses string) string {
 	first, _, _ := strings.Cut(addresses, ",")
 	u, err := url.Parse(first)
 	switch {
 	case err != nil || u.Host == "":
-		return "" // none for others
+		return "" // there is no address that other nodes could use
 	case u.Port() == "":
-		return net.JoinHostPort(u.Hostname(), "4222") // NATS' own
+		return net.JoinHostPort(u.Hostname(), "4222") // the default port of NATS
 	}
 	return u.Host
 }
@@ -172,13 +172,13 @@ type tcpAddr string
 func (tcpAddr) Network() string  { return "tcp" }
 func (a tcpAddr) String() string { return string(a) }
 
-// describe changes what gossip says of this node.
-func (n *Node) describe(change func(*cluster.Member)) error {
+// updateGossip changes this node's gossip metadata.
+func (n *Node) updateGossip(change func(*cluster.Member)) error {
 	if n.cluster == nil {
 		return nil
 	}
-	n.telling.Lock()
-	defer n.telling.Unlock()
+	n.gossipMu.Lock()
+	defer n.gossipMu.Unlock()
 	m := n.cluster.Self()
 	was := m
 	if change(&m); reflect.DeepEqual(m, was) {

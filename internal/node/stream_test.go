@@ -34,7 +34,7 @@ func streamAs(t *testing.T, url string, sec rpc.Security) (*nats.Conn, error) {
 	return nc, err
 }
 
-// TestWhoMayWriteToTheStream: each role of a certificate, each kind of subject.
+// TestWhoMayWriteToTheStream checks the publish permission of each certificate role on each kind of subject.
 func TestWhoMayWriteToTheStream(t *testing.T) {
 	dir := t.TempDir()
 	if err := rpc.DevCA(dir, nil); err != nil {
@@ -53,11 +53,11 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 	makers := []string{RoleStream, RoleTrainer, rpc.RoleAdmin}
 	nodes := []string{RoleStream, RoleWorker, RolePS, RoleTrainer, RoleServing}
 	publish := map[string][]string{
-		"$KV.TIDEMILL_RECORDS.jobs.x":                    rulers, // assignments
+		"$KV.TIDEMILL_RECORDS.jobs.x":                    rulers, // job records
 		"$KV.TIDEMILL_SESSIONS.leader":                   rulers,
 		"$KV.TIDEMILL_SESSIONS.members.x":                nodes,
 		"$KV.TIDEMILL_TOPICS.t.x":                        makers,
-		"tm.x.identity.0.-":                              makers, // rows
+		"tm.x.identity.0.-":                              makers, // a topic's rows
 		"$JS.API.STREAM.CREATE.TIDEMILL_x_0":             makers,
 		"$JS.API.STREAM.DELETE.TIDEMILL_x_0":             makers,
 		"$JS.API.STREAM.PURGE.TIDEMILL_x_0":              makers,
@@ -74,7 +74,7 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 	}
 	subscribe := map[string][]string{"_INBOX.x": all, "tm.>": {RoleStream}, "$KV.>": {RoleStream}}
 	for _, role := range all {
-		// Each question has a connection of its own: a refusal is the last error of one.
+		// Each check uses its own connection, because a refusal shows up only as a connection's last error.
 		refused := func(ask func(*nats.Conn) error) bool {
 			nc, err := streamAs(t, url, secured(dir, role))
 			if err != nil {
@@ -84,14 +84,14 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 			if err := ask(nc); err != nil {
 				t.Fatal(err)
 			}
-			// The refusal comes before the answer to a ping.
+			// The server sends the refusal before it answers the ping.
 			if err := nc.FlushTimeout(time.Minute); err != nil {
 				t.Fatal(err)
 			}
 			return nc.LastError() != nil && strings.Contains(strings.ToLower(nc.LastError().Error()), "permissions violation")
 		}
 		for subject, who := range publish {
-			// No stream takes such a request seriously: it has no reply and no body.
+			// The request has no reply subject and no body, so it has no effect if it is permitted.
 			if got := refused(func(nc *nats.Conn) error { return nc.Publish(subject, nil) }); got == slices.Contains(who, role) {
 				t.Errorf("%s publishes to %s: refused %v", role, subject, got)
 			}
@@ -105,8 +105,8 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 	}
 }
 
-// TestStreamTakesNewCertificates: a connection to the stream is made again with the files as
-// they are then, on both sides, after the authority was replaced too.
+// A reconnect to the stream uses the current certificate files on both sides, even after the certificate authority was
+// replaced.
 func TestStreamTakesNewCertificates(t *testing.T) {
 	first, second, live := t.TempDir(), t.TempDir(), t.TempDir()
 	for _, d := range []string{first, second} {
@@ -150,8 +150,7 @@ func TestStreamTakesNewCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// shown waits until a connection is made again with a server that shows a directory's
-	// certificate.
+	// shown waits until the client has reconnected to a server that presents the certificate from dir.
 	shown := func(dir string) {
 		t.Helper()
 		want, ok, err := secured(dir, RoleStream).Own()
@@ -181,7 +180,7 @@ func TestStreamTakesNewCertificates(t *testing.T) {
 	}
 	shown(first)
 	put("ca.pem", secured(first, "ca").CA, secured(second, "ca").CA)
-	// Until both sides believe both authorities, certificates of the second would not do.
+	// Certificates from the second authority work only once both sides trust both authorities.
 	for _, sec := range []rpc.Security{secured(live, RoleWorker)} {
 		sec.Cert, sec.Key = secured(second, RoleWorker).Cert, secured(second, RoleWorker).Key
 		if _, err := streamAs(t, b.URL(), sec); err != nil {
@@ -198,7 +197,7 @@ func TestToldStream(t *testing.T) {
 	for addresses, want := range map[string]string{
 		"": "", "nats://h:1": "h:1", "nats://h1,nats://h2:4": "h1:4222", "tls://[::1]:7": "[::1]:7",
 	} {
-		if got := toldStream(addresses); got != want {
+		if got := gossipStreamAddress(addresses); got != want {
 			t.Errorf("%q: others are told %q", addresses, got)
 		}
 	}

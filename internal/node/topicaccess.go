@@ -12,8 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// offeredStream returns the stream as callers of this node get it. What the node's own certificate may not do there
-// (streamPermissions) is refused at once: the server would not answer, and the caller would wait.
+// offeredStream returns the stream that this node exposes to its callers. It immediately refuses operations that the
+// node's own certificate does not permit (streamPermissions). The NATS server would not respond to them, and the caller
+// would wait.
 func (n *Node) offeredStream() source.Stream {
 	own, ok, err := n.cfg.Security.Own()
 	has := func(role string) bool { return slices.Contains(own.Roles, role) }
@@ -25,7 +26,7 @@ func (n *Node) offeredStream() source.Stream {
 
 var errOtherNode = fmt.Errorf("this node's certificate does not allow that with topics; give --server of a node with role stream or trainer, or send the request to one: %w", tidemill.ErrDenied)
 
-// limitedStream is a stream that cannot be changed, and perhaps not be read.
+// limitedStream is a stream that refuses changes. It also refuses reads unless reads is set.
 type limitedStream struct {
 	source.Stream
 	reads bool
@@ -55,7 +56,7 @@ func (s limitedStream) Open(ctx context.Context, name string) (source.Topic, err
 	return readOnlyTopic{t}, nil
 }
 
-// readOnlyTopic refuses the changes that callers can ask for.
+// readOnlyTopic refuses all changes that callers can request.
 type readOnlyTopic struct{ source.Topic }
 
 func (readOnlyTopic) Evolve(context.Context, *arrow.Schema) error { return errOtherNode }

@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Under TLS a worker shows topics to its callers, and refuses at once the changes that the stream would not take from it.
+// With TLS, a worker lets its callers read topics, and immediately refuses the changes that the stream would not accept
+// from it.
 func TestAWorkerChangesNoTopic(t *testing.T) {
 	dir := t.TempDir()
 	if err := rpc.DevCA(dir, nil); err != nil {

@@ -21,12 +21,13 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// One process at a time carries a cluster's stream. A copy of its directory that is started elsewhere carries the same name, so
-// gossip says of each carrier since when it carries, and of every other node whom it follows: the carrier that more nodes follow is
-// the cluster's, and of two that as many follow the one that has carried for longer. The other one ends, and deletes nothing.
+// Only one process at a time may host a cluster's stream. A copy of its directory that is started elsewhere has the
+// same cluster name. Gossip therefore records since when each host has been hosting, and which host every other node
+// follows. The host with more followers wins; on a tie, the one that has been hosting for longer. The other host stops,
+// and deletes nothing.
 
-// carriersOf returns the members that carry the stream of cluster id.
-func carriersOf(members []cluster.Member, id string) []cluster.Member {
+// streamHosts returns the members that host the stream of cluster id.
+func streamHosts(members []cluster.Member, id string) []cluster.Member {
 	var out []cluster.Member
 	for _, m := range members {
 		if m.Stream != "" && m.Cluster == id && id != "" {
@@ -36,8 +37,9 @@ func carriersOf(members []cluster.Member, id string) []cluster.Member {
 	return out
 }
 
-// preferred returns the one of carriers that is the cluster's, as members follow them.
-func preferred(carriers, members []cluster.Member) cluster.Member {
+// preferred returns the host with the most followers among members. On a tie, it returns the host that has been hosting
+// for longer.
+func preferred(hosts, members []cluster.Member) cluster.Member {
 	followers := func(c cluster.Member) (n int) {
 		for _, m := range members {
 			if m.Follows != 0 && m.Follows == c.Began {
@@ -46,7 +48,7 @@ func preferred(carriers, members []cluster.Member) cluster.Member {
 		}
 		return n
 	}
-	return slices.MaxFunc(carriers, func(a, b cluster.Member) int {
+	return slices.MaxFunc(hosts, func(a, b cluster.Member) int {
 		if x, y := followers(a), followers(b); x != y {
 			return x - y
 		}
@@ -58,32 +60,33 @@ func preferred(carriers, members []cluster.Member) cluster.Member {
 }
 
 const (
-	// aloneAfter is how long a node with the stream looks for the members that it is to join before it serves without them: they may
-	// all be waiting for it.
+	// aloneAfter is how long the stream's host tries to join other members before it starts without them. They may all
+	// be waiting for it.
 	aloneAfter = 5 * time.Second
-	// answerLimit bounds how long a carrier takes to greet, if it lives.
-	answerLimit = 2 * time.Second
-	lookEvery   = 500 * time.Millisecond
+	// greetingTimeout is how long a live stream host may take to send its NATS greeting.
+	greetingTimeout = 2 * time.Second
+	recheckEvery    = 500 * time.Millisecond
 )
 
-// greets reports whether a NATS server answers at an address: one that was killed or paused does not, whatever gossip still says.
-func greets(ctx context.Context, addr string) bool {
-	d := net.Dialer{Timeout: answerLimit}
+// natsResponds reports whether a NATS server responds at an address. A killed or paused server does not, even if gossip
+// still lists it.
+func natsResponds(ctx context.Context, addr string) bool {
+	d := net.Dialer{Timeout: greetingTimeout}
 	c, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return false
 	}
 	defer c.Close()
-	_ = c.SetReadDeadline(time.Now().Add(answerLimit))
+	_ = c.SetReadDeadline(time.Now().Add(greetingTimeout))
 	head := make([]byte, 4)
 	_, err = c.Read(head)
 	return err == nil && bytes.Equal(head, []byte("INFO"))
 }
 
-// confirmed waits until no other member carries the stream that is in this node's directory. One that lives is an error, and so is a
-// directory that is empty where the members belong to a cluster. A node that joins nobody is confirmed unless its directory is empty and
-// such members call it.
-func (n *Node) confirmed(ctx context.Context) error {
+// checkSoleHost waits until no other member hosts the stream that is in this node's directory. It returns an error if
+// such a member is alive, or if the directory is empty while the other members belong to a cluster. A node without
+// --join passes, unless its directory is empty and such members contact it.
+func (n *Node) checkSoleHost(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
 	}
@@ -93,18 +96,18 @@ func (n *Node) confirmed(ctx context.Context) error {
 	}
 	empty := own.ID == "" && n.cfg.BeginAnew == ""
 	if len(n.cfg.Join) == 0 {
-		// A directory of a program from before clusters had names has a stream.
+		// A directory from a release without cluster names has no name but does have a stream, so it is not empty.
 		if _, err := os.Stat(filepath.Join(n.cfg.DataDir, "stream")); err == nil || !empty || !n.cfg.mayBeSeed() {
 			return nil
 		}
 		retry.Sleep(ctx, calledWithin)
-		return strange(n.others())
+		return checkNoExistingCluster(n.others())
 	}
-	for began, greeted := time.Now(), 0; ; retry.Sleep(ctx, lookEvery) {
+	for began, greeted := time.Now(), 0; ; retry.Sleep(ctx, recheckEvery) {
 		members := n.cluster.Members()
-		others := slices.DeleteFunc(carriersOf(members, own.ID), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() || m.RPC == n.info.RPC })
+		others := slices.DeleteFunc(streamHosts(members, own.ID), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() || m.RPC == n.info.RPC })
 		if empty {
-			if err := strange(n.others()); err != nil {
+			if err := checkNoExistingCluster(n.others()); err != nil {
 				return err
 			}
 		}
@@ -115,22 +118,23 @@ func (n *Node) confirmed(ctx context.Context) error {
 			return ctx.Err()
 		}
 		there := preferred(others, members)
-		if greeted++; !greets(ctx, there.Stream) {
+		if greeted++; !natsResponds(ctx, there.Stream) {
 			greeted = 0
 		}
-		if greeted > 2 || time.Since(began) > forgetsWithin { // gossip would have forgotten one that has died
-			return errors.Join(noteRival(n.cfg.DataDir, there), taken(own.ID, there))
+		if greeted > 2 || time.Since(began) > forgetsWithin { // by now gossip would have dropped a dead host
+			return errors.Join(noteRival(n.cfg.DataDir, there), errStreamTaken(own.ID, there))
 		}
 	}
 }
 
-// others returns the members at other addresses than this node's. Its predecessor may still be listed.
+// others returns the members whose gossip address differs from this node's. That also excludes this node's previous
+// process, which may still be listed.
 func (n *Node) others() []cluster.Member {
 	return slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return m.Gossip == n.cluster.Addr() })
 }
 
-// mayBeSeed reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port that the system picks,
-// and a node with all roles and no address flags is taken to be alone.
+// mayBeSeed reports whether members of an earlier cluster may know this node's gossip address. They cannot know a port
+// that the system picks, and a node with all roles and no address flags is assumed to be alone.
 func (c *Config) mayBeSeed() bool {
 	if c.Gossip != "" {
 		_, port, _ := net.SplitHostPort(c.Gossip)
@@ -139,15 +143,16 @@ func (c *Config) mayBeSeed() bool {
 	return c.Host != "" || len(c.Roles) < len(AllRoles())
 }
 
-// While the stream is away, a few members call its node's gossip address. A node that starts there on an empty directory waits for such a
-// call before it accepts rows.
+// While the stream is down, a few members keep contacting its host's gossip address. A node that starts there on an
+// empty directory waits for such a contact before it accepts rows.
 const (
 	callers      = 3
 	callEvery    = 200 * time.Millisecond
 	calledWithin = 4 * callEvery
 )
 
-// isCaller reports whether member self is one of the callers: the first members, by ID, that follow a stream.
+// isCaller reports whether member self should contact a missing stream host. The callers are the first few members, by
+// ID, that follow a stream.
 func isCaller(members []cluster.Member, self string) bool {
 	before := 0
 	for _, m := range members {
@@ -158,7 +163,7 @@ func isCaller(members []cluster.Member, self string) bool {
 	return before < callers
 }
 
-// callStream calls the gossip address of the stream's node whenever the stream is not connected, until ctx ends.
+// callStream contacts the gossip address of the stream's host whenever the stream is disconnected, until ctx ends.
 func (n *Node) callStream(ctx context.Context, nc *nats.Conn) error {
 	lost := nc.StatusChanged(nats.DISCONNECTED, nats.RECONNECTING)
 	defer nc.RemoveStatusListener(lost)
@@ -175,8 +180,9 @@ func (n *Node) callStream(ctx context.Context, nc *nats.Conn) error {
 	return nil
 }
 
-// strange refuses an empty directory for a stream where members are of a cluster that has one.
-func strange(members []cluster.Member) error {
+// checkNoExistingCluster returns an error if any member already belongs to a cluster. It keeps a node from starting a
+// new stream in an empty directory.
+func checkNoExistingCluster(members []cluster.Member) error {
 	var names []string
 	of := ""
 	for _, m := range members {
@@ -187,33 +193,35 @@ func strange(members []cluster.Member) error {
 	if len(names) == 0 {
 		return nil
 	}
-	if c := carriersOf(members, of); len(c) > 0 {
+	if c := streamHosts(members, of); len(c) > 0 {
 		return fmt.Errorf("cluster %s has its stream on node %s (%s), and this node would begin another one: leave role stream out, such as --role trainer,ps,worker,serving: %w", of, c[0].ID, c[0].Stream, tidemill.ErrConflict)
 	}
-	return lostStream(of, names)
+	return errLostStream(of, names)
 }
 
-// lostStream is the error of a node whose directory is empty while members of a cluster look for theirs.
-func lostStream(of string, names []string) error {
-	return fmt.Errorf("members of cluster %s look for its stream here (%s), and this data directory was empty: is the right volume mounted? Where what was there is lost for good, begin anew with: tidemill start --begin-anew %s. Where this is to be another cluster, stop those members first: %w",
+// errLostStream returns the error for a node whose directory is empty while members of a cluster look for their stream
+// at its address.
+func errLostStream(of string, names []string) error {
+	return fmt.Errorf("members of cluster %s look for its stream here (%s), and this data directory was empty: is the right volume mounted? If its data is permanently lost, begin anew with: tidemill start --begin-anew %s. For a separate cluster, stop those members first: %w",
 		of, strings.Join(names, ", "), of, tidemill.ErrConflict)
 }
 
-// taken is the error of a node whose stream another one carries.
-func taken(id string, by cluster.Member) error {
-	return fmt.Errorf("node %s at %s carries the stream of cluster %s, and this data directory is another copy of it: two would each take rows that the other lacks. Nothing of it is deleted. `tidemill doctor` names rows that only this copy has. If it is to take the other's place, stop that node first: %w",
+// errStreamTaken returns the error for a node whose stream is already hosted by another node.
+func errStreamTaken(id string, by cluster.Member) error {
+	return fmt.Errorf("node %s at %s carries the stream of cluster %s, and this data directory is another copy of it. If both ran, each would accept rows that the other lacks. Nothing in this copy is deleted. `tidemill doctor` lists the rows that only this copy has. To replace the other node with this one, stop that node first: %w",
 		by.ID, by.Stream, id, tidemill.ErrConflict)
 }
 
-// unrivalled ends a node whose stream another one carries as well, and more nodes follow. It returns nil when ctx ends.
-func (n *Node) unrivalled(ctx context.Context) error {
+// watchForRivalHost returns an error, which stops the node, if another node hosts the same stream and is the preferred
+// host. It returns nil when ctx ends.
+func (n *Node) watchForRivalHost(ctx context.Context) error {
 	if n.cluster == nil {
 		return nil
 	}
-	said := ""
-	for lost := 0; ctx.Err() == nil; retry.Sleep(ctx, lookEvery) {
+	reported := ""
+	for lost := 0; ctx.Err() == nil; retry.Sleep(ctx, recheckEvery) {
 		members := n.cluster.Members()
-		all := carriersOf(members, n.identity.ID)
+		all := streamHosts(members, n.identity.ID)
 		if len(all) < 2 {
 			lost = 0
 			continue
@@ -222,18 +230,18 @@ func (n *Node) unrivalled(ctx context.Context) error {
 		if first.Gossip == n.cluster.Addr() {
 			lost = 0
 			for _, m := range all {
-				if m.Gossip != first.Gossip && m.ID != said && greets(ctx, m.Stream) {
-					said = m.ID
-					n.log.Error("another node carries a copy of this node's stream; nobody follows it, and it has to end", "node", m.ID, "address", m.Stream)
+				if m.Gossip != first.Gossip && m.ID != reported && natsResponds(ctx, m.Stream) {
+					reported = m.ID
+					n.log.Error("another node hosts a copy of this node's stream; this node is preferred, so the other must stop", "node", m.ID, "address", m.Stream)
 				}
 			}
 			continue
 		}
-		if lost++; !greets(ctx, first.Stream) {
+		if lost++; !natsResponds(ctx, first.Stream) {
 			lost = 0
 		}
 		if lost > 4 {
-			return errors.Join(noteRival(n.cfg.DataDir, first), taken(n.identity.ID, first))
+			return errors.Join(noteRival(n.cfg.DataDir, first), errStreamTaken(n.identity.ID, first))
 		}
 	}
 	return nil
@@ -242,33 +250,36 @@ func (n *Node) unrivalled(ctx context.Context) error {
 // upstream is the stream that this node follows.
 type upstream struct {
 	mu    sync.Mutex
-	at    cluster.Member // guarded by mu
-	conns []*nats.Conn   // guarded by mu
-	gone  time.Time      // since when at is missing; of followStream
+	at    cluster.Member // the member that hosts the stream; guarded by mu
+	conns []*nats.Conn   // open connections to the stream; guarded by mu
+	gone  time.Time      // time since which the host has been missing; used only by followStream
 }
 
-// followed returns the member whose stream is followed; the zero Member if the stream is this node's own or an external one.
+// followed returns the member whose stream this node follows. It returns the zero Member if the stream is this node's
+// own or an external one.
 func (u *upstream) followed() cluster.Member {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.at
 }
 
-// restarts is how long a carrier may be away before another one at another address is followed: it may only be restarted.
-const restarts = 5 * time.Second
+// restartGrace is how long the stream's host may be away before a host at another address is followed. The old host may
+// only be restarting.
+const restartGrace = 5 * time.Second
 
-// carrier returns who carries the stream for this node, and waits until somebody does.
-func (n *Node) carrier(ctx context.Context) (cluster.Member, error) {
+// findStreamHost returns the member that hosts this node's stream, and waits until there is one.
+func (n *Node) findStreamHost(ctx context.Context) (cluster.Member, error) {
 	own, err := readIdentity(n.cfg.DataDir)
 	if err != nil {
 		return cluster.Member{}, err
 	}
-	// Nodes of earlier programs do not say of which cluster they are.
+	// Nodes of earlier releases do not announce their cluster.
 	fits := func(m cluster.Member) bool {
 		return m.Stream != "" && (own.ID == "" || m.Cluster == "" || m.Cluster == own.ID)
 	}
 	if own.ID != "" && n.cfg.BeginAnew == "" {
-		// One of another cluster is refused with the reason, once nobody carries this one's.
+		// If this cluster's host does not appear in time, accept any host, so that the identity check can report the
+		// mismatch.
 		wait, cancel := context.WithTimeout(ctx, forgetsWithin)
 		_, err = n.find(wait, "the stream", fits)
 		cancel()
@@ -282,15 +293,15 @@ func (n *Node) carrier(ctx context.Context) (cluster.Member, error) {
 	members := n.cluster.Members()
 	fit := slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return !fits(m) })
 	if len(fit) == 0 {
-		return n.carrier(ctx) // it has just gone
+		return n.findStreamHost(ctx) // the host has just left
 	}
 	return preferred(fit, members), nil
 }
 
-// dialCarrier connects to the stream that another node carries, wherever that is by then.
-func (n *Node) dialCarrier(ctx context.Context, cfg broker.DialConfig) (*nats.Conn, error) {
+// dialStreamHost connects to the stream that another node hosts. It retries with the current host until it succeeds.
+func (n *Node) dialStreamHost(ctx context.Context, cfg broker.DialConfig) (*nats.Conn, error) {
 	for {
-		m, err := n.carrier(ctx)
+		m, err := n.findStreamHost(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -308,23 +319,23 @@ func (n *Node) dialCarrier(ctx context.Context, cfg broker.DialConfig) (*nats.Co
 		u.at, u.conns = m, append(u.conns, nc)
 		u.mu.Unlock()
 		n.setStream("nats://" + m.Stream)
-		return nc, n.describe(func(self *cluster.Member) { self.Follows = m.Began })
+		return nc, n.updateGossip(func(self *cluster.Member) { self.Follows = m.Began })
 	}
 }
 
-// followStream has this node's connections go where the stream is, until ctx ends: its machine may be replaced by another one.
+// followStream redirects this node's connections when the stream moves to another host, until ctx ends.
 func (n *Node) followStream(ctx context.Context) error {
 	for ctx.Err() == nil {
 		changed := n.cluster.Watch()
 		members := n.cluster.Members()
 		var again <-chan time.Time
-		if all := carriersOf(members, n.identity.ID); len(all) > 0 {
-			later, err := n.turnTo(preferred(all, members), all)
+		if all := streamHosts(members, n.identity.ID); len(all) > 0 {
+			later, err := n.switchHost(preferred(all, members), all)
 			if err != nil {
 				n.log.Warn("the stream has moved, and cannot be followed", "err", err)
 			}
 			if later || err != nil {
-				again = time.After(lookEvery)
+				again = time.After(recheckEvery)
 			}
 		}
 		select {
@@ -336,8 +347,9 @@ func (n *Node) followStream(ctx context.Context) error {
 	return nil
 }
 
-// turnTo goes on with carrier m of all, unless the one before is still there; later: it may only be restarted.
-func (n *Node) turnTo(m cluster.Member, all []cluster.Member) (later bool, err error) {
+// switchHost switches to the host m, unless the current host is still in all. later means that the caller should try
+// again, because the current host may only be restarting.
+func (n *Node) switchHost(m cluster.Member, all []cluster.Member) (later bool, err error) {
 	u := &n.upstream
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -349,7 +361,7 @@ func (n *Node) turnTo(m cluster.Member, all []cluster.Member) (later bool, err e
 	if u.gone.IsZero() {
 		u.gone = time.Now()
 	}
-	if moved && time.Since(u.gone) < restarts {
+	if moved && time.Since(u.gone) < restartGrace {
 		return true, nil
 	}
 	u.at, u.gone = m, time.Time{}
@@ -363,7 +375,7 @@ func (n *Node) turnTo(m cluster.Member, all []cluster.Member) (later bool, err e
 				return false, err
 			}
 		}
-		// The file comes first: once the node reports the new address, commands find it too.
+		// Write the file first, so that commands find the new address as soon as the node reports it.
 		info := n.Info()
 		info.Stream = "nats://" + m.Stream
 		err := writeInfo(n.cfg.DataDir, info)
@@ -371,10 +383,10 @@ func (n *Node) turnTo(m cluster.Member, all []cluster.Member) (later bool, err e
 			return false, err
 		}
 	}
-	return false, n.describe(func(self *cluster.Member) { self.Follows = m.Began })
+	return false, n.updateGossip(func(self *cluster.Member) { self.Follows = m.Began })
 }
 
-// setStream notes where the stream is.
+// setStream records the stream's URL in the node's Info.
 func (n *Node) setStream(url string) {
 	n.mu.Lock()
 	n.info.Stream = url

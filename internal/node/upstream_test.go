@@ -32,15 +32,15 @@ func TestPreferred(t *testing.T) {
 		{"one of an earlier program, which says nothing", []cluster.Member{carrier("b", 5), carrier("old", 0)}, "old"},
 		{"all is equal", []cluster.Member{carrier("b", 5), carrier("a", 5)}, "a"},
 	} {
-		all := carriersOf(append(c.members, cluster.Member{ID: "other", Cluster: "d", Stream: "other:1"}, cluster.Member{ID: "unnamed", Stream: "x:1"}), "c")
+		all := streamHosts(append(c.members, cluster.Member{ID: "other", Cluster: "d", Stream: "other:1"}, cluster.Member{ID: "unnamed", Stream: "x:1"}), "c")
 		if got := preferred(all, c.members); got.ID != c.want {
 			t.Errorf("%s: %s", c.what, got.ID)
 		}
 	}
 }
 
-// ends runs a node until it ends by itself, and returns why.
-func ends(t *testing.T, cfg Config) error {
+// runUntilError runs a node until it stops by itself, and returns its error.
+func runUntilError(t *testing.T, cfg Config) error {
 	t.Helper()
 	n, err := New(cfg)
 	if err != nil {
@@ -55,13 +55,13 @@ func ends(t *testing.T, cfg Config) error {
 	return err
 }
 
-// A copy of the stream's directory is refused where the stream is carried, whether it joins the cluster or is found by it, and says
-// by whom; the node that was there stays, and nothing of the copy is deleted. Once that node is gone the copy takes its place, and the others
-// follow it to its address.
+// A copy of the stream's directory is refused while the original is running, whether the copy joins the cluster or the
+// cluster finds it. The error names the original, which keeps running, and nothing in the copy is deleted. Once the
+// original is gone, the copy takes its place and the other nodes follow it to its address.
 func TestOneStreamOfAName(t *testing.T) {
 	testrun.Slow(t, "nodes wait for gossip to take a stream for dead")
 	cfg := localConfig(t, RoleStream)
-	cfg.Gossip = brokertest.Address(t) // it comes back there
+	cfg.Gossip = brokertest.Address(t) // use a fixed address, because the node restarts there
 	first, stopFirst := start(t, cfg)
 	worker := localConfig(t, RoleWorker)
 	worker.Join = []string{first.Info().Gossip}
@@ -72,7 +72,7 @@ func TestOneStreamOfAName(t *testing.T) {
 		t.Fatal(err)
 	}
 	copied.Join = []string{w.Info().Gossip}
-	if err := ends(t, copied); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), strings.TrimPrefix(first.Info().Stream, "nats://")) {
+	if err := runUntilError(t, copied); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), strings.TrimPrefix(first.Info().Stream, "nats://")) {
 		t.Fatalf("a copy that joins: %v", err)
 	}
 	if r, ok, err := ReadRival(copied.DataDir); err != nil || !ok || r.Stream != first.Info().Stream {
@@ -97,8 +97,8 @@ func TestOneStreamOfAName(t *testing.T) {
 	if _, err := w.Stream().Topics(t.Context()); err != nil {
 		t.Error(err)
 	}
-	// The machine that was away comes back: it joins nobody, and is found.
-	if err := ends(t, cfg); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "another copy") {
+	// The original node comes back without --join, and the cluster finds it.
+	if err := runUntilError(t, cfg); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "another copy") {
 		t.Errorf("the former node: %v", err)
 	}
 }

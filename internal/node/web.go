@@ -14,20 +14,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// checkOrigins refuses what a browser would never send as the origin of a page.
+// checkOrigins rejects values that a browser would never send as a page's origin.
 func checkOrigins(origins []string) error {
 	for _, o := range origins {
 		u, err := url.Parse(o)
 		if o == "*" || err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && o == u.Scheme+"://"+u.Host {
 			continue
 		}
-		return tidemill.Invalid("%.80q is no origin of a page", "write https://HOST or https://HOST:PORT, without a path, or * for all", o)
+		return tidemill.Invalid("%.80q is not a valid origin", "write https://HOST or https://HOST:PORT, without a path, or * for all", o)
 	}
 	return nil
 }
 
-// crossOrigin lets pages of the configured origins use h from a browser. What a browser asks beforehand is answered to everybody: it
-// comes without credentials, and tells no more than the operator has opened. No cookie is ever accepted.
+// crossOrigin lets web pages from the configured origins use h. Preflight requests are answered for everyone: they
+// carry no credentials, and reveal only the operator's CORS settings. Cookies are never accepted.
 func (n *Node) crossOrigin(h http.Handler) http.Handler {
 	if len(n.cfg.Origins) == 0 {
 		return h
@@ -38,8 +38,8 @@ func (n *Node) crossOrigin(h http.Handler) http.Handler {
 	}).Handler(h)
 }
 
-// front answers at / with the page, and clients of models that take no page as their protocols do.
-func front(page, models http.Handler) http.Handler {
+// rootHandler serves the web page at /. Requests that do not accept HTML go to the prediction protocols instead.
+func rootHandler(page, models http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if accept := r.Header.Get("Accept"); models != nil && accept != "" && !strings.Contains(accept, "text/html") {
 			models.ServeHTTP(w, r)
@@ -49,37 +49,38 @@ func front(page, models http.Handler) http.Handler {
 	})
 }
 
-// connected is the key of when a connection is to end.
-type connected struct{}
+// connDeadlineKey is the context key for the time after which a connection should be closed.
+type connDeadlineKey struct{}
 
-// aging has clients connect anew once their connection is as old as configured, give or take a tenth, so that they find new replicas
-// behind a balancer of connections.
-func (n *Node) aging(hs *http.Server) {
+// limitConnectionAge makes clients reconnect once their connection reaches MaxConnectionAge, plus or minus 10 %.
+// Clients behind a connection-level load balancer then find new replicas.
+func (n *Node) limitConnectionAge(hs *http.Server) {
 	age := n.cfg.MaxConnectionAge
 	if age <= 0 {
 		return
 	}
 	hs.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
-		return context.WithValue(ctx, connected{}, time.Now().Add(time.Duration(float64(age)*(0.9+rand.Float64()/5))))
+		return context.WithValue(ctx, connDeadlineKey{}, time.Now().Add(time.Duration(float64(age)*(0.9+rand.Float64()/5))))
 	}
 	next := hs.Handler
 	hs.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if end, ok := r.Context().Value(connected{}).(time.Time); ok && time.Now().After(end) {
-			w.Header().Set("Connection", "close") // HTTP/2 says it in its own way
+		if end, ok := r.Context().Value(connDeadlineKey{}).(time.Time); ok && time.Now().After(end) {
+			w.Header().Set("Connection", "close") // for HTTP/2, net/http turns this into a GOAWAY frame
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// webServer answers by h, and waits neither for a head without end nor for one that never comes.
+// webServer returns an HTTP server for h, with limits on the size of request headers and on the wait for them.
 func webServer(h http.Handler, secure bool) *http.Server {
-	// A client may open a connection in reserve and send its first request much later: until then it may wait as long as
-	// between requests, or what is sent just when it is closed fails.
+	// A client may open a spare connection and send its first request much later. The header timeout therefore equals
+	// the idle timeout; a shorter one would fail requests that are sent just as the connection is closed.
 	const idle = 2 * time.Minute
 	return &http.Server{Handler: h, ReadHeaderTimeout: idle, IdleTimeout: idle, MaxHeaderBytes: 1 << 16, Protocols: protocolsOf(secure)}
 }
 
-// protocolsOf are the versions of HTTP that a port speaks: without TLS a client has to know that it may use the second.
+// protocolsOf returns the HTTP versions that a port supports. Without TLS, HTTP/2 works only for clients with prior
+// knowledge.
 func protocolsOf(secure bool) *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)

@@ -15,14 +15,14 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// heard is what counts of a response.
-type heard struct {
-	code, version int // version: of HTTP
+// response holds the parts of an HTTP response that the tests check.
+type response struct {
+	code, version int // status code and major HTTP version
 	header        http.Header
-	last          bool // the connection ends
+	last          bool // whether the server closes the connection
 }
 
-func ask(t *testing.T, c *http.Client, method, url string, header map[string]string) heard {
+func doRequest(t *testing.T, c *http.Client, method, url string, header map[string]string) response {
 	t.Helper()
 	req, err := http.NewRequest(method, url, nil)
 	if err != nil {
@@ -39,10 +39,10 @@ func ask(t *testing.T, c *http.Client, method, url string, header map[string]str
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 		t.Fatal(err)
 	}
-	return heard{resp.StatusCode, resp.ProtoMajor, resp.Header, resp.Close}
+	return response{resp.StatusCode, resp.ProtoMajor, resp.Header, resp.Close}
 }
 
-// Browsers let pages of other origins read an answer where it says so: those that the operator names, and none by default.
+// Responses carry CORS headers only for the origins that the operator has listed, and for none by default.
 func TestPagesOfOtherOrigins(t *testing.T) {
 	const shop, other = "https://shop.example", "https://other.example"
 	preflight := map[string]string{"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "authorization,content-type"}
@@ -55,16 +55,16 @@ func TestPagesOfOtherOrigins(t *testing.T) {
 		for _, origin := range []string{shop, other} {
 			allowed := len(origins) > 0 && (origins[0] == "*" || origins[0] == origin)
 			preflight["Origin"] = origin
-			for _, r := range []heard{
-				ask(t, client, http.MethodGet, url+"/v2/health/live", map[string]string{"Origin": origin}),
-				ask(t, client, http.MethodOptions, url+"/v2/models/m/infer", preflight),
+			for _, r := range []response{
+				doRequest(t, client, http.MethodGet, url+"/v2/health/live", map[string]string{"Origin": origin}),
+				doRequest(t, client, http.MethodOptions, url+"/v2/models/m/infer", preflight),
 			} {
 				if got := r.header.Get("Access-Control-Allow-Origin"); (got == origin || got == "*") != allowed || r.header.Get("Access-Control-Allow-Credentials") != "" {
 					t.Errorf("origins %v, a page of %s: %v", origins, origin, r)
 				}
 			}
 		}
-		if r := ask(t, client, http.MethodGet, url+"/metrics", map[string]string{"Origin": shop}); r.header.Get("Access-Control-Allow-Origin") != "" {
+		if r := doRequest(t, client, http.MethodGet, url+"/metrics", map[string]string{"Origin": shop}); r.header.Get("Access-Control-Allow-Origin") != "" {
 			t.Error("other pages may read the metrics")
 		}
 		client.CloseIdleConnections()
@@ -76,7 +76,8 @@ func TestPagesOfOtherOrigins(t *testing.T) {
 	}
 }
 
-// Without TLS the port speaks HTTP/1.1, and HTTP/2 to clients that know it. Connections that are old enough end after an answer.
+// Without TLS the port speaks HTTP/1.1, and HTTP/2 to clients with prior knowledge. A connection past its maximum age
+// is closed after the next response.
 func TestVersionsOfHTTPAndAge(t *testing.T) {
 	for _, age := range []time.Duration{0, time.Nanosecond} {
 		cfg := localConfig(t)
@@ -87,7 +88,7 @@ func TestVersionsOfHTTPAndAge(t *testing.T) {
 			p.SetHTTP1(!second)
 			p.SetUnencryptedHTTP2(second)
 			client := &http.Client{Transport: &http.Transport{Protocols: p}}
-			r := ask(t, client, http.MethodGet, "http://"+n.Info().HTTP+"/v2/health/live", nil)
+			r := doRequest(t, client, http.MethodGet, "http://"+n.Info().HTTP+"/v2/health/live", nil)
 			if r.code != http.StatusOK || (r.version == 2) != second {
 				t.Errorf("%d by HTTP/%d", r.code, r.version)
 			}
@@ -99,7 +100,7 @@ func TestVersionsOfHTTPAndAge(t *testing.T) {
 	}
 }
 
-// At / browsers get the page, and KServe's client what it asks for.
+// At /, browsers get the web page and KServe's client gets its protocol's response.
 func TestFront(t *testing.T) {
 	n, _ := start(t, localConfig(t))
 	client := &http.Client{Transport: &http.Transport{}}
@@ -109,7 +110,7 @@ func TestFront(t *testing.T) {
 		if accept != "" {
 			header["Accept"] = accept
 		}
-		r := ask(t, client, http.MethodGet, "http://"+n.Info().HTTP+"/", header)
+		r := doRequest(t, client, http.MethodGet, "http://"+n.Info().HTTP+"/", header)
 		if got := r.header.Get("Content-Type"); r.code != http.StatusOK || !strings.HasPrefix(got, want) {
 			t.Errorf("Accept %q: %d, %s", accept, r.code, got)
 		}
@@ -132,12 +133,12 @@ func (l *oneConn) Accept() (net.Conn, error) {
 func (l *oneConn) Close() error   { l.once.Do(func() { close(l.conns) }); return nil }
 func (l *oneConn) Addr() net.Addr { return &net.UnixAddr{Name: "test", Net: "pipe"} }
 
-// A head that comes letter by letter, or has no end, is given up.
+// The server abandons a request whose header arrives byte by byte or never ends.
 func TestHeadsWithoutEnd(t *testing.T) {
 	for name, c := range map[string]struct {
-		header string // sent again and again
+		header string // header text that is sent repeatedly
 		pause  time.Duration
-		want   string // what the answer begins with
+		want   string // expected prefix of the response
 	}{
 		"slow": {"x", 10 * time.Second, ""},
 		"long": {"X-More: " + strings.Repeat("x", 1000) + "\r\n", 0, "HTTP/1.1 431"},
@@ -152,7 +153,7 @@ func TestHeadsWithoutEnd(t *testing.T) {
 				go func() { served <- hs.Serve(lis) }()
 				answer := make(chan string)
 				go func() {
-					b, _ := io.ReadAll(client) // until it is closed
+					b, _ := io.ReadAll(client) // read until the server closes the connection
 					answer <- string(b)
 				}()
 				began := time.Now()

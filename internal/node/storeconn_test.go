@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cluster"
 )
 
-// The store is that of the stream which a node follows, and never that of a copy.
+// A node uses the store of the stream host that it follows, and never the store of a copy.
 func TestNextCarrier(t *testing.T) {
 	stream := func(id, addr string) cluster.Member {
 		return cluster.Member{ID: id, Roles: []string{RoleStream}, Stream: addr}
@@ -24,13 +24,13 @@ func TestNextCarrier(t *testing.T) {
 		{"the stream is external", "", "next", []cluster.Member{stream("next", "nats:4222")}},
 		{"a node with role store takes over", "a:1", "store", []cluster.Member{{ID: "store", Roles: []string{RoleStore}}}},
 	} {
-		if got := nextCarrier(c.members, last, c.follows); got.ID != c.want {
+		if got := nextStoreHost(c.members, last, c.follows); got.ID != c.want {
 			t.Errorf("%s: %s", c.what, got.ID)
 		}
 	}
 }
 
-// However many members follow a stream, the same few call it.
+// The same few members contact a missing stream host, regardless of how many follow it.
 func TestCallers(t *testing.T) {
 	members := []cluster.Member{{ID: "a-stream"}}
 	for i := range 9 {
@@ -43,7 +43,7 @@ func TestCallers(t *testing.T) {
 	}
 }
 
-// Only a node whose gossip address others can know waits for their call.
+// A node waits to be contacted only if other members can know its gossip address.
 func TestMayBeSeed(t *testing.T) {
 	for _, c := range []struct {
 		cfg  Config

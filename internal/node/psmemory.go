@@ -18,9 +18,9 @@ const (
 	memoryStep = 16 << 20
 )
 
-// watchRoom keeps the memory of a parameter server in its lease until ctx ends.
-func (n *Node) watchRoom(ctx context.Context, s *lease.Session, m tidemill.Member, p *ps.Server) {
-	defer n.room.Store(nil)
+// watchMemory keeps the parameter server's memory figures in the session lease up to date, until ctx ends.
+func (n *Node) watchMemory(ctx context.Context, s *lease.Session, m tidemill.Member, p *ps.Server) {
+	defer n.psMemory.Store(nil)
 	tick := time.NewTicker(memoryEvery)
 	defer tick.Stop()
 	for {
@@ -39,10 +39,10 @@ func (n *Node) watchRoom(ctx context.Context, s *lease.Session, m tidemill.Membe
 				now.Tables[job] = bytes / memoryStep * memoryStep
 			}
 		}
-		if was := n.room.Load(); was != nil && maps.Equal(was.Tables, now.Tables) && max(was.Free-now.Free, now.Free-was.Free) <= was.Free/16 {
+		if was := n.psMemory.Load(); was != nil && maps.Equal(was.Tables, now.Tables) && max(was.Free-now.Free, now.Free-was.Free) <= was.Free/16 {
 			continue
 		}
-		n.room.Store(now)
+		n.psMemory.Store(now)
 		if err := n.renewLease(s, m, false); err != nil {
 			n.log.Warn("the server's free memory could not be reported", "err", err)
 		}

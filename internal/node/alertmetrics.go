@@ -12,14 +12,14 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// standingCollector reads when asked what those on call want to be woken for.
-type standingCollector struct{ n *Node }
+// alertCollector reads the metrics that operators alert on, such as job states, drift and loss, on each scrape.
+type alertCollector struct{ n *Node }
 
 var (
-	jobState   = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Told by the trainer that leads.", []string{"job", "state"}, nil)
-	certExpiry = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf: it shows none.", nil, nil)
-	drift      = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values are unlike those before; without a column: predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
-	loss       = prometheus.NewDesc("tidemill_judge_loss", "Log loss, of a regression the RMSE, on the newest rows: of imported and labelled versions, of rivals and of the job beside them.", contenderLabels, nil)
+	jobState   = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Reported by the leading trainer.", []string{"job", "state"}, nil)
+	certExpiry = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf if it has none.", nil, nil)
+	drift      = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values have drifted; an empty column label means that predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
+	loss       = prometheus.NewDesc("tidemill_judge_loss", "Log loss (RMSE for a regression) on the newest rows, for imported and labelled versions, for rivals, and for the model's own job.", contenderLabels, nil)
 	accuracy   = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	auc        = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
 	served     = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
@@ -28,11 +28,12 @@ var (
 	unreached  = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
 
-// contenderLabels tell the contenders of a model apart: a single version by its number, the newest versions of a job by its name.
+// contenderLabels distinguish the contenders of a model. A single version is identified by its number, and a job's
+// newest versions by the job's name.
 var contenderLabels = []string{"model", "version", "trained_by"}
 
 // Describe implements prometheus.Collector.
-func (standingCollector) Describe(c chan<- *prometheus.Desc) {
+func (alertCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- jobState
 	c <- certExpiry
 	c <- drift
@@ -46,7 +47,7 @@ func (standingCollector) Describe(c chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (k standingCollector) Collect(c chan<- prometheus.Metric) {
+func (k alertCollector) Collect(c chan<- prometheus.Metric) {
 	if t := k.n.local.trainer.Load(); t != nil {
 		for job, is := range t.States() {
 			for _, state := range []string{tidemill.JobRunning, tidemill.JobPaused, tidemill.JobFailed} {
@@ -75,7 +76,7 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 			collectServed(c, model, s)
 		}
 	}
-	if !drifts { // so that "no drift" differs from "no such metric"
+	if !drifts { // emit a 0, so that "no drift" differs from "no such metric"
 		c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 0, "", "")
 	}
 	ids, _ := k.n.reach.unreached()
@@ -89,7 +90,7 @@ func (k standingCollector) Collect(c chan<- prometheus.Metric) {
 	c <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, expires)
 }
 
-// servedWithin bounds the time that a scrape spends on reading the figures of finished jobs from the store.
+// servedWithin limits the time that a scrape spends reading the losses of finished jobs from the store.
 const servedWithin = time.Second
 
 func collectServed(c chan<- prometheus.Metric, model string, s *tidemill.ServedLoss) {

@@ -1,0 +1,95 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"gocloud.dev/gcerrors"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
+)
+
+// A read-only request fails within seconds if the stream or the store is down, and the error names the failed part.
+// Internal calls wait until these are back, so without this limit a user who is investigating an outage would wait too.
+const (
+	probeEvery         = time.Second      // interval between probes; most requests finish before the first one
+	streamProbeTimeout = leaseTTL         // if the stream is silent for longer, all leases have expired too
+	storeProbeTimeout  = 10 * time.Second // a cloud service may be slow, or ask for retries
+)
+
+// outageError names the component that does not respond, and gives a remedy.
+type outageError string
+
+func (s outageError) Error() string { return string(s) }
+
+// Unwrap returns tidemill.ErrUnavailable.
+func (outageError) Unwrap() error { return tidemill.ErrUnavailable }
+
+const (
+	errNoStream outageError = "the stream does not answer; start the node with role stream again, or the servers that --stream names. Acknowledged rows are safe on their disks, and replicas keep serving predictions"
+	errNoStore  outageError = "the object store does not answer; start the node that hosts it again, or check that this machine can reach the service that --store names. Replicas keep serving predictions"
+)
+
+// attend implements rpc.ServerConfig.Attend. It applies failOnOutage to read-only methods.
+func (n *Node) attend(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
+	if callTable[method].effect != readOnly {
+		return answer(ctx)
+	}
+	return failOnOutage(ctx, n, answer)
+}
+
+// failOnOutage returns the result of f. If the stream or the store stops responding meanwhile, it cancels f and returns
+// an outageError.
+func failOnOutage[T any](ctx context.Context, n *Node, f func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go n.watchOutage(ctx, cancel)
+	v, err := f(ctx)
+	switch gone := outageError(""); {
+	case err == nil:
+	case errors.As(context.Cause(ctx), &gone):
+		err = gone
+	case errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil:
+		err = cmp.Or(n.probeOutage(ctx), err) // prefer the error that includes a remedy
+	}
+	return v, err
+}
+
+// watchOutage probes the stream and the store until ctx ends, and calls giveUp if one of them does not respond.
+func (n *Node) watchOutage(ctx context.Context, giveUp context.CancelCauseFunc) {
+	for retry.Sleep(ctx, probeEvery); ctx.Err() == nil; retry.Sleep(ctx, probeEvery) {
+		if err := n.probeOutage(ctx); err != nil {
+			giveUp(err)
+			return
+		}
+	}
+}
+
+// probeOutage returns an outageError if the stream or the store does not respond, and nil if both do.
+func (n *Node) probeOutage(ctx context.Context) error {
+	if !responds(ctx, streamProbeTimeout, func(ctx context.Context) error { _, err := n.records.Incarnation(ctx); return err }) {
+		return errNoStream
+	}
+	if !responds(ctx, storeProbeTimeout, func(ctx context.Context) error { _, err := n.bucket.Exists(ctx, clusterBlob); return err }) {
+		return errNoStore
+	}
+	return nil
+}
+
+// responds reports whether f gets a response within the time limit; a refusal counts as a response. It also returns
+// true if ctx ends first.
+func responds(ctx context.Context, most time.Duration, f func(context.Context) error) bool {
+	in, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	for in.Err() == nil {
+		err := f(in)
+		if err == nil || errors.Is(err, tidemill.ErrDenied) || errors.Is(err, tidemill.ErrInvalid) || gcerrors.Code(err) == gcerrors.PermissionDenied {
+			return true
+		}
+		retry.Sleep(in, 200*time.Millisecond)
+	}
+	return ctx.Err() != nil
+}
