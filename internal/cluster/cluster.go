@@ -17,40 +17,40 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Config says who a node is and how it finds the others.
+// Config describes a node and how it finds the other nodes.
 type Config struct {
-	// ID is unique in the cluster; a node that restarts may keep its ID, also at another address.
+	// ID is unique in the cluster. A node that restarts may keep its ID, even at another address.
 	ID string
-	// Bind is the "host:port" to gossip on, over UDP and TCP. Port 0 takes a free one.
+	// Bind is the "host:port" to gossip on, over UDP and TCP. Port 0 selects a free port.
 	Bind string
-	// BindDefault says that Bind is only a default: with its port in use a free one is taken.
+	// BindDefault marks Bind as only a default: if its port is in use, a free port is used instead.
 	BindDefault bool
-	// Advertise is the "host:port" that others reach Bind at, where it differs (several
-	// interfaces, address translation). Port 0 is the one of Bind.
+	// Advertise is the "host:port" at which other nodes reach this one, if that differs from Bind, as with several
+	// interfaces or address translation. Port 0 means the port of Bind.
 	Advertise string
-	// Join are gossip addresses, "host:port", of any members; none for the first node. A name
-	// with several addresses stands for all of them, and one's own is skipped.
+	// Join lists the gossip addresses, as "host:port", of any existing members. It is empty for the first node. A name
+	// that resolves to several addresses stands for all of them. The node's own address is skipped.
 	Join []string
-	// Key encrypts gossip: 16, 24 or 32 random bytes, the same on all nodes. Without one, who
-	// reaches Bind can read and join.
+	// Key encrypts gossip. It is 16, 24 or 32 random bytes, the same on all nodes. Without a key, any host that can
+	// reach Bind can read the gossip and join.
 	Key []byte
-	// Member is what this node says of itself. ID and Gossip are filled in, and Host, when
-	// empty, by the address that others gossip with.
+	// Member is the metadata that this node publishes. ID and Gossip are filled in automatically. An empty Host
+	// defaults to the host of the gossip address.
 	Member Member
-	// RejoinEvery is how often seeds and lost members are called again; default 10 s.
+	// RejoinEvery is how often missing seeds and lost members are contacted again. The default is 10 s.
 	RejoinEvery time.Duration
-	// Label is the cluster's name; nodes of another name are not heard. Default "tidemill".
+	// Label is the cluster's gossip label. Nodes with another label are ignored. The default is "tidemill".
 	Label string
-	// Logger receives joins, losses and trouble; the library's own messages at debug level.
-	// Default: discard.
+	// Logger receives joins, losses and errors, and memberlist's own messages at debug level. By default, logs are
+	// discarded.
 	Logger *slog.Logger
 }
 
 const (
-	leaveWait = 2 * time.Second // for the word of our leaving to get out
-	// How long and how many of the members that are gone are called again.
-	lostFor  = time.Hour
-	lostMost = 256
+	leaveWait = 2 * time.Second // how long to wait for the leave message to be sent
+	// Lost members are contacted again for lostFor. At most maxLost of them are remembered.
+	lostFor = time.Hour
+	maxLost = 256
 )
 
 // Cluster is a node's view of the cluster. Its methods are safe for concurrent use.
@@ -59,21 +59,21 @@ type Cluster struct {
 	logger    *slog.Logger
 	transport *transport
 	ml        *memberlist.Config
-	addr      string // what others gossip with
+	addr      string // this node's advertised gossip address
 	joined    chan struct{}
-	calls     chan string // addresses that Run is to call; capacity 1
+	calls     chan string // addresses that Run should contact; has a buffer of one
 
-	// mu is taken inside memberlist's callbacks, so memberlist is never called under it.
+	// mu is taken inside memberlist's callbacks, so memberlist must never be called while it is held.
 	mu       sync.Mutex
 	self     Member
 	meta     []byte
-	list     *memberlist.Memberlist // while Run runs
+	list     *memberlist.Memberlist // set only while Run is running
 	others   map[string]Member
 	lost     map[string]lostMember
-	accepted map[string]string // ID → metadata of each of others, as it came
-	refused  map[string]string // ID → metadata that was complained about
-	apart    error             // why the last merge with others was refused; nil when none was
-	changed  chan struct{}     // closed at the next change
+	accepted map[string]string // raw metadata of each accepted member, by ID
+	refused  map[string]string // raw metadata that was already logged as refused, by ID
+	mergeErr error             // error of the last refused merge with other members; nil if there was none
+	changed  chan struct{}     // closed at the next change of membership
 }
 
 type lostMember struct {
@@ -81,7 +81,7 @@ type lostMember struct {
 	at   time.Time
 }
 
-// New checks the configuration and opens the sockets. Call Run, or Close.
+// New validates the configuration and opens the sockets. The caller must then call Run or Close.
 func New(cfg Config) (*Cluster, error) {
 	cfg.Label = cmp.Or(cfg.Label, "tidemill")
 	if cfg.RejoinEvery <= 0 {
@@ -141,23 +141,24 @@ func New(cfg Config) (*Cluster, error) {
 	ml.Alive = (*delegate)(c)
 	ml.Merge = (*delegate)(c)
 	ml.Conflict = (*delegate)(c)
-	// A member that stopped answering is given up after two to three seconds in a small cluster
-	// (the library's own settings take six). A ping that UDP loses is tried over TCP.
+	// With these settings, an unresponsive member is declared dead after two to three seconds in a small cluster;
+	// memberlist's defaults take six. A ping that is lost over UDP is retried over TCP.
 	ml.ProbeInterval = 500 * time.Millisecond
 	ml.ProbeTimeout = 300 * time.Millisecond
 	ml.SuspicionMult = 4
 	ml.DisableTcpPings = false
 	ml.TCPTimeout = 3 * time.Second
 	ml.PushPullInterval = 10 * time.Second
-	// The library makes a new compressor for each packet, which nearly doubles the cost of gossip. Every release reads both forms.
+	// memberlist creates a new compressor for each packet, which nearly doubles the cost of gossip. Every release reads
+	// both compressed and uncompressed packets.
 	ml.EnableCompression = false
-	// A node that died may come back at another address at once.
+	// A node that died may return immediately at another address.
 	ml.DeadNodeReclaimTime = time.Millisecond
 	c.ml = ml
 	return c, nil
 }
 
-// describe sets what this node says of itself.
+// describe sets this node's own metadata.
 func (c *Cluster) describe(m Member) error {
 	m = m.clone()
 	m.ID, m.Gossip = c.cfg.ID, c.addr
@@ -175,18 +176,19 @@ func (c *Cluster) describe(m Member) error {
 	return nil
 }
 
-// Addr is the "host:port" that others gossip with and that Join takes.
+// Addr returns this node's gossip address as "host:port". Other nodes use it in Config.Join.
 func (c *Cluster) Addr() string { return c.addr }
 
-// Self returns this node's own description. Members may also list an earlier process at the same address, until that one is found dead.
+// Self returns this node's own metadata. Members may also list an earlier process at the same address, until that
+// process is declared dead.
 func (c *Cluster) Self() Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.self.clone()
 }
 
-// Call exchanges members with whichever node gossips at addr, without waiting for the next rejoin. It returns at once, and does nothing
-// while an earlier call is pending.
+// Call exchanges member lists with the node at the gossip address addr, without waiting for the next rejoin. It returns
+// immediately, and does nothing while an earlier call is pending.
 func (c *Cluster) Call(addr string) {
 	select {
 	case c.calls <- addr:
@@ -207,19 +209,19 @@ func (c *Cluster) Members() []Member {
 	return out
 }
 
-// Watch returns a channel that is closed at the next change of Members. Take it before
-// Members, and take a new one after it was closed: then no change is missed.
+// Watch returns a channel that is closed at the next change of Members. To miss no change, call Watch before Members,
+// and call it again after the channel is closed.
 func (c *Cluster) Watch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.changed
 }
 
-// Joined is closed once another member has been reached, or at once when there is none to
+// Joined returns a channel that is closed once another member has been reached, or immediately if there is none to
 // join.
 func (c *Cluster) Joined() <-chan struct{} { return c.joined }
 
-// Update replaces what this node says of itself, here at once and elsewhere within moments.
+// Update replaces this node's metadata. The change is visible locally at once, and on other nodes shortly afterwards.
 func (c *Cluster) Update(m Member) error {
 	if err := c.describe(m); err != nil {
 		return err
@@ -228,19 +230,18 @@ func (c *Cluster) Update(m Member) error {
 	list := c.list
 	c.mu.Unlock()
 	if list != nil {
-		// What this does not deliver in time comes with the next exchange of state.
+		// If this broadcast times out, the next periodic state exchange delivers the update.
 		if err := list.UpdateNode(time.Second); err != nil {
-			c.logger.Debug("the new description is not out yet", "error", err)
+			c.logger.Debug("the new metadata has not been broadcast yet", "error", err)
 		}
 	}
 	return nil
 }
 
-// Run joins the cluster, trying until a seed answers, stays in it until ctx ends, then says
-// goodbye and closes the sockets. It returns nil when ctx ended, and an error wrapping
-// tidemill.ErrDenied when every seed that answered has another gossip key, or
-// tidemill.ErrInvalid when a member speaks no version of the protocol that this node does. It is
-// called once.
+// Run joins the cluster, retrying until a seed answers, and stays a member until ctx ends. It then announces that it
+// leaves, closes the sockets, and returns nil. It returns an error that wraps tidemill.ErrDenied if every seed that
+// answered has another gossip key, or tidemill.ErrInvalid if a member shares no protocol version with this node. Run
+// may be called only once.
 func (c *Cluster) Run(ctx context.Context) error {
 	list, err := memberlist.Create(c.ml)
 	if err != nil {
@@ -250,14 +251,14 @@ func (c *Cluster) Run(ctx context.Context) error {
 	c.mu.Lock()
 	c.list = list
 	c.mu.Unlock()
-	// Connections being made end with ctx, or the end would wait for them.
+	// Abort outgoing connections when ctx ends, so that shutdown does not wait for them.
 	unhook := context.AfterFunc(ctx, c.transport.hangUp)
 	defer unhook()
 
-	err = c.stay(ctx, list)
+	err = c.runJoined(ctx, list)
 
 	if lerr := list.Leave(leaveWait); lerr != nil {
-		c.logger.Debug("the others were not told of our leaving; they will notice", "error", lerr)
+		c.logger.Debug("could not announce leaving the cluster; other nodes will detect it", "error", lerr)
 	}
 	c.mu.Lock()
 	c.list = nil
@@ -271,7 +272,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return err
 }
 
-func (c *Cluster) stay(ctx context.Context, list *memberlist.Memberlist) error {
+func (c *Cluster) runJoined(ctx context.Context, list *memberlist.Memberlist) error {
 	if err := c.join(ctx, list); err != nil {
 		return err
 	}
@@ -284,7 +285,7 @@ func (c *Cluster) stay(ctx context.Context, list *memberlist.Memberlist) error {
 		case <-tick.C:
 			c.rejoin(ctx, list)
 		case addr := <-c.calls:
-			_, _ = c.call(ctx, list, []string{addr}) // rejoin reports refusals
+			_, _ = c.call(ctx, list, []string{addr}) // errors are ignored here, because rejoin logs refusals
 		}
 	}
 }

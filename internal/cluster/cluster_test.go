@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 
 const patience = 30 * time.Second
 
-// node is a Cluster that runs.
+// node is a running Cluster.
 type node struct {
 	*Cluster
 	cancel context.CancelFunc
@@ -51,7 +51,7 @@ func start(t *testing.T, cfg Config) *node {
 	return n
 }
 
-// stop leaves the cluster and waits for it; again it does nothing.
+// stop leaves the cluster and waits for Run to return. Further calls do nothing.
 func (n *node) stop() {
 	n.cancel()
 	if err, ok := <-n.done; ok && err != nil {
@@ -61,7 +61,7 @@ func (n *node) stop() {
 	}
 }
 
-// startFragile starts a node that can crash: it does what Run does, without the goodbye.
+// startFragile starts a node that can crash: it behaves like Run, but crash stops it without announcing that it leaves.
 func startFragile(t *testing.T, cfg Config) (c *Cluster, crash func()) {
 	t.Helper()
 	c, err := New(cfg)
@@ -74,7 +74,7 @@ func startFragile(t *testing.T, cfg Config) (c *Cluster, crash func()) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- c.stay(ctx, list) }()
+	go func() { done <- c.runJoined(ctx, list) }()
 	crashed := false
 	crash = func() {
 		if crashed {
@@ -101,7 +101,7 @@ func ids(c *Cluster) string {
 	return strings.Join(out, " ")
 }
 
-// until waits for a condition on what c sees.
+// until waits until cond holds, checking it after each change of c's members.
 func until(t *testing.T, c *Cluster, what string, cond func() bool) {
 	t.Helper()
 	late := time.NewTimer(patience)
@@ -133,7 +133,7 @@ func TestConvergeUpdateLeave(t *testing.T) {
 	<-a.Joined()
 	nodes := []*node{a}
 	for _, id := range []string{"b", "c"} {
-		cfg := config(id, nodes[len(nodes)-1].Addr()) // each knows only the one before
+		cfg := config(id, nodes[len(nodes)-1].Addr()) // each node has only the previous node as its seed
 		cfg.Key = key
 		nodes = append(nodes, start(t, cfg))
 	}
@@ -171,8 +171,7 @@ func TestConvergeUpdateLeave(t *testing.T) {
 	sees(t, nodes[3].Cluster, "a b c")
 }
 
-// TestCrash: a node that stops without a word is noticed, and may come back under its name at
-// another address, also when it does not know whom to join.
+// A node that crashes is detected. It may return under the same ID at another address, or without any seeds.
 func TestCrash(t *testing.T) {
 	testrun.Slow(t, "gossip has to take a node for dead")
 	t.Parallel()
@@ -190,7 +189,7 @@ func TestCrash(t *testing.T) {
 	sees(t, moved, "a b c")
 	crash()
 	sees(t, a.Cluster, "a b")
-	// The others call it: it has no seeds.
+	// This node has no seeds, so the other nodes must contact it.
 	cfg := config("c")
 	cfg.Bind = moved.Addr()
 	again := start(t, cfg)
@@ -198,8 +197,7 @@ func TestCrash(t *testing.T) {
 	sees(t, a.Cluster, "a b c")
 }
 
-// TestCut: the network between two nodes is cut until each believes that the other is gone,
-// and mended.
+// TestCut partitions two nodes until each considers the other gone, and then heals the partition.
 func TestCut(t *testing.T) {
 	testrun.Slow(t, "gossip has to take a node for dead")
 	t.Parallel()
@@ -257,8 +255,7 @@ func TestWrongKey(t *testing.T) {
 	}
 }
 
-// TestPatience: nodes of another cluster's name do not mix, and a node waits for a seed that
-// is not there yet.
+// Nodes with different cluster labels do not join each other, and a node keeps waiting for a seed that is not up yet.
 func TestPatience(t *testing.T) {
 	t.Parallel()
 	cfg := config("other")
@@ -271,7 +268,7 @@ func TestPatience(t *testing.T) {
 	addr := lis.Addr().String()
 	lis.Close()
 	b := start(t, config("b", addr, other.Addr()))
-	cfg = config("a", addr) // its only seed is itself
+	cfg = config("a", addr) // the node's only seed is itself
 	cfg.Bind = addr
 	a := start(t, cfg)
 	<-a.Joined()
@@ -285,7 +282,7 @@ func TestPatience(t *testing.T) {
 
 func TestStopWhileJoining(t *testing.T) {
 	t.Parallel()
-	// A seed that accepts and says nothing.
+	// This seed accepts connections but never responds.
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -316,7 +313,7 @@ func TestMissing(t *testing.T) {
 	c.others["b"] = Member{ID: "b", Gossip: "10.0.0.2:1"}
 	c.lost["c"] = lostMember{"10.0.0.3:1", now.Add(-time.Minute)}
 	c.lost["d"] = lostMember{"10.0.0.4:1", now.Add(-2 * lostFor)}
-	c.lost["e"] = lostMember{"10.0.0.2:1", now} // its address is b's now
+	c.lost["e"] = lostMember{"10.0.0.2:1", now} // member b has taken over the address of e
 	got := c.missing([]string{"10.0.0.3:1", "10.0.0.2:1", "10.0.0.1:1", c.Addr()}, now)
 	if want := "[10.0.0.1:1 10.0.0.3:1]"; fmt.Sprint(got) != want {
 		t.Errorf("calls %v, want %v", got, want)
@@ -324,13 +321,13 @@ func TestMissing(t *testing.T) {
 	if _, ok := c.lost["d"]; ok {
 		t.Error("a node lost long ago is not forgotten")
 	}
-	for i := range 2 * lostMost {
+	for i := range 2 * maxLost {
 		(*delegate)(c).NotifyLeave(&memberlist.Node{Name: fmt.Sprint("x", i), Addr: net.IPv4(10, 1, byte(i>>8), byte(i)), Port: 1})
 	}
-	if len(c.lost) > lostMost {
+	if len(c.lost) > maxLost {
 		t.Errorf("%d lost members are kept", len(c.lost))
 	}
-	if _, ok := c.lost[fmt.Sprint("x", 2*lostMost-1)]; !ok {
+	if _, ok := c.lost[fmt.Sprint("x", 2*maxLost-1)]; !ok {
 		t.Error("the last one lost is not kept")
 	}
 }
@@ -374,7 +371,8 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// However large the cluster is, a missing node is called by about as many members. In a small one all call it.
+// A missing node is contacted by about the same number of members in a cluster of any size. In a small cluster, all
+// members contact it.
 func TestCallsAreShared(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	const rounds = 200

@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate is what memberlist calls. It holds its own locks meanwhile, and does not keep what
-// it passes, so these methods copy and return.
+// delegate implements memberlist's callbacks. memberlist holds its own locks during them and may reuse their arguments,
+// so these methods copy the data and return quickly.
 type delegate Cluster
 
 // NodeMeta implements memberlist.Delegate.
 func (d *delegate) NodeMeta(int) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.meta // replaced as a whole, never written to
+	return d.meta // safe to share: the slice is replaced, never modified
 }
 
-// NotifyMsg implements memberlist.Delegate; nobody sends any.
+// NotifyMsg implements memberlist.Delegate. Tidemill sends no user messages.
 func (d *delegate) NotifyMsg([]byte) {}
 
 // GetBroadcasts implements memberlist.Delegate.
@@ -31,26 +31,26 @@ func (d *delegate) LocalState(bool) []byte { return nil }
 // MergeRemoteState implements memberlist.Delegate.
 func (d *delegate) MergeRemoteState([]byte, bool) {}
 
-// NotifyAlive implements memberlist.AliveDelegate: a node whose description cannot be read, or
-// that speaks no version of the protocol that this one does, is no member.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects a node whose metadata cannot be parsed, or that shares no
+// protocol version with this node.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	d.mu.Lock()
 	accepted, ok := d.accepted[n.Name]
 	d.mu.Unlock()
-	if n.Name == d.cfg.ID || ok && accepted == string(n.Meta) { // most gossip repeats what is known
+	if n.Name == d.cfg.ID || ok && accepted == string(n.Meta) { // fast path: most gossip repeats known metadata
 		return nil
 	}
 	m, err := decode(n.Name, n.Meta)
 	if err == nil {
-		err = d.meet(m)
+		err = d.checkProtocols(m)
 	}
 	if err == nil {
 		return nil
 	}
 	d.mu.Lock()
 	known, complained := d.refused[n.Name]
-	if len(d.refused) >= lostMost {
-		clear(d.refused) // better complain twice than grow
+	if len(d.refused) >= maxLost {
+		clear(d.refused) // bound the map's size, at the cost of logging a refusal twice
 	}
 	d.refused[n.Name] = string(n.Meta)
 	d.mu.Unlock()
@@ -60,8 +60,8 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	return err
 }
 
-// NotifyMerge implements memberlist.MergeDelegate, called when this node joins others or others
-// join it: one member that does not understand this node is enough to stay apart.
+// NotifyMerge implements memberlist.MergeDelegate. It is called when this node joins others or others join it. A single
+// member with an incompatible protocol prevents the merge.
 func (d *delegate) NotifyMerge(peers []*memberlist.Node) error {
 	for _, n := range peers {
 		if n.State != memberlist.StateAlive || n.Name == d.cfg.ID {
@@ -69,11 +69,11 @@ func (d *delegate) NotifyMerge(peers []*memberlist.Node) error {
 		}
 		m, err := decode(n.Name, n.Meta)
 		if err != nil {
-			continue // NotifyAlive says so
+			continue // NotifyAlive reports unreadable metadata
 		}
-		if err := d.meet(m); err != nil {
+		if err := d.checkProtocols(m); err != nil {
 			d.mu.Lock()
-			d.apart = err
+			d.mergeErr = err
 			d.mu.Unlock()
 			return err
 		}
@@ -81,8 +81,8 @@ func (d *delegate) NotifyMerge(peers []*memberlist.Node) error {
 	return nil
 }
 
-// meet refuses a member with which no version of the protocol is common.
-func (d *delegate) meet(m Member) error {
+// checkProtocols returns an error if a member shares no protocol version with this node.
+func (d *delegate) checkProtocols(m Member) error {
 	d.mu.Lock()
 	own := d.self.Protocols
 	d.mu.Unlock()
@@ -103,19 +103,19 @@ func (d *delegate) NotifyJoin(n *memberlist.Node) {
 	if n.Name != d.cfg.ID {
 		d.logger.Info("node joined", "node", n.Name, "address", n.Address())
 	}
-	d.see(n)
+	d.recordMember(n)
 }
 
 // NotifyUpdate implements memberlist.EventDelegate.
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.see(n) }
+func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.recordMember(n) }
 
-func (d *delegate) see(n *memberlist.Node) {
+func (d *delegate) recordMember(n *memberlist.Node) {
 	if n.Name == d.cfg.ID {
 		return
 	}
 	m, err := decode(n.Name, n.Meta)
 	if err != nil {
-		return // NotifyAlive refused it
+		return // NotifyAlive has already rejected this node
 	}
 	m.Gossip = n.Address()
 	d.mu.Lock()
@@ -125,8 +125,8 @@ func (d *delegate) see(n *memberlist.Node) {
 	(*Cluster)(d).signal()
 }
 
-// NotifyLeave implements memberlist.EventDelegate. It does not say whether the node said
-// goodbye, so even one that did is called again for a while.
+// NotifyLeave implements memberlist.EventDelegate. The callback does not distinguish a graceful leave from a failure,
+// so every departed node is contacted again for a while.
 func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	if n.Name == d.cfg.ID {
 		return
@@ -136,7 +136,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	defer d.mu.Unlock()
 	delete(d.others, n.Name)
 	delete(d.accepted, n.Name)
-	if len(d.lost) >= lostMost {
+	if len(d.lost) >= maxLost {
 		oldest := n.Name
 		for id, l := range d.lost {
 			if o, ok := d.lost[oldest]; !ok || l.at.Before(o.at) {
@@ -149,7 +149,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	(*Cluster)(d).signal()
 }
 
-// debugWriter passes the library's log on, at debug level.
+// debugWriter forwards memberlist's log output at debug level.
 type debugWriter struct{ logger *slog.Logger }
 
 func (w debugWriter) Write(p []byte) (int, error) {

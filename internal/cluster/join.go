@@ -20,22 +20,22 @@ import (
 
 const (
 	retryFirst = 200 * time.Millisecond
-	retryMost  = 5 * time.Second
-	callAtOnce = 8 // calls in parallel; each takes at most the TCP timeout
+	retryMax   = 5 * time.Second
+	callAtOnce = 8 // maximum parallel calls; each takes at most the TCP timeout
 )
 
-// join calls the seeds until one answers. It returns nil as well when ctx ends, and an error
-// when the only answers are refusals that will not change by themselves.
+// join contacts the seeds until one answers. It also returns nil when ctx ends. It returns an error if the seeds refuse
+// this node for a permanent reason.
 func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 	if len(c.cfg.Join) == 0 {
 		close(c.joined)
 		return nil
 	}
-	wait := retry.Backoff{First: retryFirst, Most: retryMost}
+	wait := retry.Backoff{First: retryFirst, Most: retryMax}
 	for try := 1; ctx.Err() == nil; try++ {
 		targets, err := c.seeds(ctx)
 		if err == nil && len(targets) == 0 {
-			c.logger.Info("the only seed is this node itself; it is the first")
+			c.logger.Info("the only seed is this node itself, so it is the first member")
 			close(c.joined)
 			return nil
 		}
@@ -54,16 +54,16 @@ func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		// Each line means twice the waiting of the one before.
+		// Log only attempts 1, 2, 4, 8 and so on.
 		if try&(try-1) == 0 {
-			c.logger.Info("no seed answers yet; trying on", "seeds", strings.Join(c.cfg.Join, " "), "attempts", try, "error", err)
+			c.logger.Info("no seed answers yet; retrying", "seeds", strings.Join(c.cfg.Join, " "), "attempts", try, "error", err)
 		}
 		wait.Wait(ctx)
 	}
 	return nil
 }
 
-// rejoin calls the seeds and lost members that are not members now.
+// rejoin contacts the seeds and lost members that are not currently members.
 func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	seeds, err := c.seeds(ctx)
 	if err != nil {
@@ -84,17 +84,19 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// callers is about how many members call each missing node in one round. A call exchanges the whole list of members: if all called,
-// a busy node that was taken for dead would be buried, and others with it.
+// callers is the approximate number of members that contact each missing node in one round. A call exchanges the whole
+// member list. If all members called, they would overload a busy node that was wrongly declared dead, and other nodes
+// with it.
 const callers = 8
 
-// share returns those of targets that one of so many members calls this time. It reuses targets.
+// share returns the random subset of targets that this member contacts in this round, given the number of members. It
+// reuses the storage of targets.
 func share(targets []string, members int, intN func(int) int) []string {
 	return slices.DeleteFunc(targets, func(string) bool { return intN(members) >= callers })
 }
 
-// missing returns which of seeds and of the lost members to call, sorted, and forgets those
-// lost for long.
+// missing returns the sorted addresses of the seeds and lost members that are not currently members. It forgets members
+// that were lost more than lostFor ago.
 func (c *Cluster) missing(seeds []string, now time.Time) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,17 +121,17 @@ func (c *Cluster) missing(seeds []string, now time.Time) []string {
 	return slices.Compact(out)
 }
 
-// seeds resolves Join to "ip:port", without this node itself. With an error for some there may
-// still be others.
+// seeds resolves Config.Join to "ip:port" addresses, excluding this node. If some names do not resolve, it returns the
+// other addresses together with an error.
 func (c *Cluster) seeds(ctx context.Context) ([]string, error) {
 	var out []string
 	var errs error
 	for _, seed := range c.cfg.Join {
 		host, port, err := net.SplitHostPort(seed)
 		if err != nil {
-			return nil, err // New checked them
+			return nil, err // cannot happen, because New validated the addresses
 		}
-		rctx, cancel := context.WithTimeout(ctx, retryMost)
+		rctx, cancel := context.WithTimeout(ctx, retryMax)
 		ips, err := net.DefaultResolver.LookupIPAddr(rctx, host)
 		cancel()
 		if err != nil {
@@ -146,8 +148,8 @@ func (c *Cluster) seeds(ctx context.Context) ([]string, error) {
 	return out, errs
 }
 
-// call exchanges state with each address and returns how many answered. The error is of one
-// that did not: a refusal, if there was one.
+// call exchanges state with each address and returns how many answered. The error comes from a failed call; a refusal
+// takes precedence over other failures.
 func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs []string) (int, error) {
 	errs := make([]error, len(addrs))
 	var g errgroup.Group
@@ -162,7 +164,7 @@ func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs [
 			return nil
 		})
 	}
-	_ = g.Wait() // each error has its place
+	_ = g.Wait() // the errors are collected in errs
 	reached := 0
 	var worst error
 	for _, err := range errs {
@@ -170,9 +172,10 @@ func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs [
 			reached++
 			continue
 		}
-		// The library passes on the text of our own refusal alone.
+		// memberlist returns only the text of our own merge refusal, so recover the original error by matching that
+		// text.
 		c.mu.Lock()
-		apart := c.apart
+		apart := c.mergeErr
 		c.mu.Unlock()
 		if apart != nil && strings.Contains(err.Error(), apart.Error()) {
 			err = apart
@@ -186,8 +189,8 @@ func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs [
 	return reached, worst
 }
 
-// explain turns what the library says of a failed call, which is text only, into an error with
-// a kind and a remedy. Addresses stay out of it.
+// explain converts memberlist's text-only error for a failed call into an error with a kind and a remedy. The result
+// contains no addresses.
 func explain(err error) error {
 	text := err.Error()
 	has := func(s string) bool { return strings.Contains(text, s) }

@@ -11,38 +11,38 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Member is one process as the others see it. Addresses are "host:port"; empty where the role
-// that would listen is absent.
+// Member is one process as other nodes see it. Addresses are "host:port", and are empty if the process lacks the role
+// that would listen there.
 type Member struct {
 	ID      string
 	Roles   []string
-	Host    string // what others dial, and the host of every address that names none
-	RPC     string // cluster RPC
+	Host    string // host that other nodes dial; also the default for addresses without a host
+	RPC     string // address of the cluster's internal RPC server
 	GRPC    string
 	HTTP    string
 	Stream  string
-	NoStore bool // with role stream: another node carries the object store
+	NoStore bool // set with role stream if another node hosts the object store
 	Slots   int
 	Version string
-	// Protocols are the versions of the cluster's protocol that it speaks; zero: it does not say.
+	// Protocols are the versions of the cluster protocol that the member supports. The zero value means unknown.
 	Protocols tidemill.Protocols
-	// Cluster is the name of the cluster that the node belongs to, once it knows.
+	// Cluster is the name of the cluster that the node belongs to. It is empty until the node has determined it.
 	Cluster string
-	// Began is since when a member carries the stream at its address, in Unix milliseconds; Follows is the Began of the one whose
-	// stream the member uses. 0: it does not say.
+	// Began is the time, in Unix milliseconds, since which the member has hosted the stream at its address. Follows is
+	// the Began value of the host whose stream the member uses. Both are 0 if unset.
 	Began, Follows int64
-	Gossip         string // where it gossips; filled in by this package, ignored in what is given to it
+	Gossip         string // gossip address; set by this package, and ignored on input
 }
 
 // Has reports whether the member has a role.
 func (m Member) Has(role string) bool { return slices.Contains(m.Roles, role) }
 
-// maxMeta is memberlist's limit, which a UDP packet shares with the rest of the message.
+// maxMeta is memberlist's size limit for metadata, which must fit in a UDP packet with the rest of the message.
 const maxMeta = 512
 
-// meta is Member on the wire. Addresses at Host are written as ":port".
+// meta is the wire format of Member. Addresses on Host are written as ":port".
 type meta struct {
-	Roles    string `json:"r,omitempty"` // joined by commas
+	Roles    string `json:"r,omitempty"` // comma-separated roles
 	Host     string `json:"h,omitempty"`
 	RPC      string `json:"c,omitempty"`
 	GRPC     string `json:"g,omitempty"`
@@ -51,14 +51,14 @@ type meta struct {
 	NoStore  bool   `json:"e,omitempty"`
 	Slots    int    `json:"n,omitempty"`
 	Version  string `json:"v,omitempty"`
-	Protocol int    `json:"p,omitempty"` // the highest it speaks
-	Lowest   int    `json:"l,omitempty"` // the lowest, where that is another
+	Protocol int    `json:"p,omitempty"` // highest supported protocol version
+	Lowest   int    `json:"l,omitempty"` // lowest supported protocol version; omitted if it equals the highest
 	Cluster  string `json:"k,omitempty"`
 	Began    int64  `json:"b,omitempty"`
 	Follows  int64  `json:"f,omitempty"`
 }
 
-// encode returns the metadata of m, or says why m cannot be described to others.
+// encode returns the wire metadata of m. It returns an error if m is invalid or too large.
 func encode(m Member) ([]byte, error) {
 	if err := check(m); err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func encode(m Member) ([]byte, error) {
 	return b, nil
 }
 
-// decode reads what encode wrote, here or in another version.
+// decode parses metadata that was written by encode, in this release or another.
 func decode(id string, b []byte) (Member, error) {
 	var w meta
 	if len(b) > maxMeta {

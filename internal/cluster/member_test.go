@@ -26,7 +26,7 @@ func TestDescriptions(t *testing.T) {
 	if got, err := decode("node-1", b); err != nil || !reflect.DeepEqual(got, full()) {
 		t.Fatalf("%s became %+v, %v", b, got, err)
 	}
-	// Five roles on a host with a name as long as names get.
+	// The metadata must fit even with five roles and a very long host name.
 	m := full()
 	m.Host = strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + ".example.internal"
 	m.RPC, m.GRPC, m.HTTP, m.Stream = m.Host+":7947", m.Host+":8500", m.Host+":8501", m.Host+":4222"
@@ -56,11 +56,11 @@ func TestDescriptions(t *testing.T) {
 			t.Errorf("%q became %+v, %v", other, m, err)
 		}
 	}
-	// Earlier versions say one number.
+	// Earlier releases publish a single protocol version.
 	if m, err := decode("x", []byte(`{"r":"ps","p":1}`)); err != nil || m.Protocols != (tidemill.Protocols{Min: 1, Max: 1}) {
 		t.Errorf("got %+v, %v", m, err)
 	}
-	// A later version may say more.
+	// A later release may publish unknown keys.
 	if m, err := decode("x", []byte(`{"r":"ps","z":{"new":1}}`)); err != nil || !m.Has("ps") || m.Has("p") {
 		t.Errorf("got %+v, %v", m, err)
 	}
@@ -113,7 +113,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, err := encode(m)
 		if errors.Is(err, tidemill.ErrInvalid) && strings.Contains(err.Error(), "gossip carries") {
-			return // a longer spelling of the same
+			return // re-encoding may spell the same metadata with more bytes than the limit
 		}
 		if err != nil {
 			t.Fatalf("%s was read as %+v, which is not written: %v", b, m, err)

@@ -14,15 +14,15 @@ func speaking(cfg Config, low, high int) Config {
 	return cfg
 }
 
-// Neighbours one protocol version apart are one cluster. A node that some member does not
-// understand ends with an error that names both versions, and nobody takes it for a member.
+// Nodes one protocol version apart form a cluster. A node that is incompatible with any member stops with an error that
+// names both versions, and never appears as a member.
 func TestProtocolsAtJoin(t *testing.T) {
 	old := start(t, speaking(config("old"), 1, 1))
 	next := start(t, speaking(config("next", old.Addr()), 1, 2))
 	sees(t, old.Cluster, "next old")
 	sees(t, next.Cluster, "next old")
 
-	// The seed understands it, the other member does not.
+	// The new node is compatible with the seed, but not with the other member.
 	c, err := New(speaking(config("newest", next.Addr()), 2, 3))
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestProtocolsAtJoin(t *testing.T) {
 		t.Errorf("it ended with: %v", err)
 	}
 
-	// Once the last of the old ones has gone, there is nothing against it.
+	// Once the last old node has left, the new node can join.
 	old.stop()
 	sees(t, next.Cluster, "next")
 	newest := start(t, speaking(config("newest-2", next.Addr()), 2, 3))

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// proxy stands before one node's sockets, UDP and TCP on one port, and can be cut. What the
-// node sends goes out directly: it arrives at another node's proxy.
+// proxy forwards UDP and TCP traffic on one port to a node's sockets, and can be cut. The node's outgoing traffic
+// bypasses its own proxy and goes to the other node's proxy.
 type proxy struct {
 	udp *net.UDPConn
 	tcp *net.TCPListener
@@ -33,7 +33,7 @@ func newProxy(t *testing.T) *proxy {
 		if err == nil {
 			break
 		}
-		p.tcp.Close() // the port is another's for UDP
+		p.tcp.Close() // the same UDP port is taken, so try another
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func (p *proxy) forward(to string) {
 	p.backend = to
 }
 
-// cut stops, or lets through, everything; connections that exist are ended.
+// cut blocks or unblocks all traffic, and closes existing connections.
 func (p *proxy) cut(severed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,7 +67,7 @@ func (p *proxy) cut(severed bool) {
 	}
 }
 
-// to returns where to send, "" for nowhere.
+// to returns the address to forward to, or "" while the proxy is cut.
 func (p *proxy) to() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

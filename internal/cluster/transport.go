@@ -15,24 +15,24 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// transport is the library's, with outgoing connections that end when told to.
+// transport is memberlist's network transport, extended so that outgoing connections can be aborted.
 type transport struct {
 	*memberlist.NetTransport
-	bound string // "ip:port" of the sockets
+	bound string // local "ip:port" of the sockets
 	ended chan struct{}
 	once  sync.Once
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
-// listen opens the sockets of bind and returns the IP and port it got.
+// listen opens the sockets for the address bind, and returns the IP address and port that it got.
 func listen(bind string, isDefault bool, logger *log.Logger) (*transport, string, int, error) {
 	host, portText, err := net.SplitHostPort(bind)
 	port, perr := strconv.ParseUint(portText, 10, 16)
 	if err != nil || perr != nil {
 		return nil, "", 0, tidemill.Invalid("%.80q is not an address to gossip on", "give HOST:PORT, or port 0 for any free one", bind)
 	}
-	// The library would take a name for all interfaces.
+	// Resolve the host here, because memberlist would treat a host name as "all interfaces".
 	ip := "0.0.0.0"
 	if host != "" {
 		found, err := resolve(host)
@@ -45,7 +45,7 @@ func listen(bind string, isDefault bool, logger *log.Logger) (*transport, string
 		return memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{ip}, BindPort: port, Logger: logger})
 	}
 	nt, err := open(int(port))
-	// A free port is found for TCP first, and UDP may not have the same one.
+	// memberlist picks a free TCP port first, and the same UDP port may be taken, so retry.
 	for try := 0; err != nil && inUse(err) && (port == 0 || isDefault) && try < 10; try++ {
 		nt, err = open(0)
 	}
@@ -59,10 +59,11 @@ func listen(bind string, isDefault bool, logger *log.Logger) (*transport, string
 	return &transport{NetTransport: nt, bound: net.JoinHostPort(ip, strconv.Itoa(got)), ended: make(chan struct{})}, ip, got, nil
 }
 
-// inUse: the library hands on only the text.
+// inUse reports whether err means that the address is in use. It matches the text, because memberlist does not wrap the
+// error.
 func inUse(err error) bool { return strings.Contains(err.Error(), "address already in use") }
 
-// resolve returns an address of host, of IPv4 if it has one.
+// resolve returns an IP address of host, preferring IPv4.
 func resolve(host string) (net.IP, error) {
 	ips, err := net.LookupIP(host)
 	if err != nil {
@@ -76,7 +77,7 @@ func resolve(host string) (net.IP, error) {
 	return ips[0], nil
 }
 
-// advertised returns what others are told to reach the sockets at.
+// advertised returns the IP address and port that other nodes should use to reach the sockets.
 func advertised(tr *transport, host string, port int, advertise string) (net.IP, int, error) {
 	if advertise != "" {
 		h, p, err := net.SplitHostPort(advertise)
@@ -97,16 +98,16 @@ func advertised(tr *transport, host string, port int, advertise string) (net.IP,
 	if !ip.IsUnspecified() {
 		return ip, port, nil
 	}
-	// All interfaces: the library picks a private address of this machine.
+	// When listening on all interfaces, let memberlist pick a private address of this machine.
 	if host == "0.0.0.0" {
 		if ip, _, err := tr.FinalAdvertiseAddr("", 0); err == nil {
 			return ip, port, nil
 		}
 	}
-	return nil, 0, tidemill.Invalid("it is not clear which address of this machine other nodes can reach", "say it with --advertise")
+	return nil, 0, tidemill.Invalid("it is not clear which address of this machine other nodes can reach", "set it with --advertise")
 }
 
-// hangUp ends outgoing connections, present and future.
+// hangUp aborts all current and future outgoing connections.
 func (t *transport) hangUp() { t.once.Do(func() { close(t.ended) }) }
 
 // Shutdown implements memberlist.Transport.

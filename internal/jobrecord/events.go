@@ -13,14 +13,16 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Event is something that happened to a job.
+// Event is an entry in a job's history.
 type Event struct {
-	At   time.Time `json:"at"`
-	Kind string    `json:"kind"` // submitted, generation, running, paused, finished, failed, cancelled, savepoint, snapshot, version, champion or room
-	What string    `json:"what"`
+	At time.Time `json:"at"`
+	// Kind is the type of event, such as submitted, generation, running, paused, finished, failed, cancelled,
+	// savepoint, snapshot, version, champion or room.
+	Kind string `json:"kind"`
+	What string `json:"what"`
 }
 
-// keptEvents is how many are kept of a job.
+// keptEvents is the number of events that are retained per job.
 const keptEvents = 200
 
 func events(b *blob.Bucket, job string) (*snapshot.Chain, error) {
@@ -30,7 +32,7 @@ func events(b *blob.Bucket, job string) (*snapshot.Chain, error) {
 	return snapshot.NewChain(b, "jobs/"+job+"/event/", ".json"), nil
 }
 
-// Note stores what happened to a job.
+// Note appends an event to a job's history.
 func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
 	chain, err := events(b, job)
 	if err != nil {
@@ -46,7 +48,7 @@ func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
 			return err
 		}
 		if err = chain.Append(ctx, last+1, record); errors.Is(err, tidemill.ErrExists) {
-			continue // somebody else had something to say
+			continue // another writer took this event number first
 		}
 		if old := last + 1 - keptEvents; err == nil && old > 0 {
 			err = b.Delete(ctx, chain.Name(old))
@@ -55,7 +57,7 @@ func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
 	}
 }
 
-// Log logs what happened to a job, and stores it as far as the store lets it.
+// Log logs an event of a job, and appends it to the job's history on a best-effort basis.
 func Log(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what string) {
 	log.Info("job: "+kind, "job", job, "what", what)
 	if err := Note(ctx, b, job, kind, what); err != nil && ctx.Err() == nil {
@@ -63,7 +65,7 @@ func Log(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what 
 	}
 }
 
-// Events returns what was stored of a job, oldest first.
+// Events returns a job's stored events, oldest first.
 func Events(ctx context.Context, b *blob.Bucket, job string) ([]Event, error) {
 	chain, err := events(b, job)
 	if err != nil {
@@ -83,7 +85,7 @@ func Events(ctx context.Context, b *blob.Bucket, job string) ([]Event, error) {
 		switch {
 		case err == nil:
 			out = append(out, e)
-		case !retry.Lost(err): // damaged, or has just become too old
+		case !retry.Lost(err): // skip an event that is damaged, or was just deleted for its age
 			return nil, err
 		}
 	}

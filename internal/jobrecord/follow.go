@@ -13,10 +13,10 @@ import (
 // Follow decodes the job records that a watch delivers, and sends each to all channels, until the watch or ctx ends.
 //
 // Unless all is set, it skips a job's records until one of them names member. In a large cluster most jobs run on other
-// nodes, and decoding their records would cost nodes × jobs. A parameter server needs all of them: it is asked to adopt a shard
-// before the record names it.
+// nodes, and decoding their records would cost nodes × jobs. A parameter server needs all records, because it is asked
+// to adopt a shard before the record names it.
 func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all bool, log *slog.Logger, to ...chan<- tidemill.Assignment) {
-	name := []byte(member) // part of a lease's key, so JSON escapes none of its characters
+	name := []byte(member) // a member id is part of a lease key, so JSON escapes none of its characters
 	named := map[string]bool{}
 	for {
 		var e lease.Entry

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/lease"
 )
 
-// A member sees a job's records from the first that names it until the job is over.
+// A member receives a job's records from the first one that names it until the job ends.
 func TestFollow(t *testing.T) {
 	owners := []string{"other", "me", "me", "other", "other", "other"}
 	for all, want := range map[bool][]uint64{false: {1, 2, 3, 4}, true: {0, 1, 2, 3, 4, 5}} {

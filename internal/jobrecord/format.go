@@ -5,13 +5,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// A job keeps the formats that it began with. Its edition of the rules decides them, with one exception: windowed sums became fractional
-// within edition 1. The record's Program tells the two kinds of job apart. A new field would not do, because commit abc007f does not run a
-// job whose record has a field that it does not know.
+// A job keeps the formats that it started with. Its edition of the rules determines them, with one exception: windowed
+// sums became fractional within edition 1. The record's Program field distinguishes the two kinds of job. A new field
+// would not work, because a binary built from commit abc007f refuses to run a job whose record has an unknown field.
 
-// Values of tidemill.Assignment.Program. Commit fa0ba31 and older programs write 0, and drop the fields that they do not know.
+// Values of tidemill.Assignment.Program. Binaries from commit fa0ba31 and older write 0, and drop unknown fields.
 const (
-	// FirstProgram marks a job that keeps the formats of those programs.
+	// FirstProgram marks a job that keeps the formats of those older binaries.
 	FirstProgram = 1
 	// Program marks any other job.
 	Program = 2
@@ -32,8 +32,9 @@ func WholeSums(a *tidemill.Assignment) bool {
 	return true
 }
 
-// ProgramFrom returns the Program of a job that continues from snapshot m (nil: from nothing), given the value in its record. A snapshot
-// with windows decides, because an older program may have rewritten the record.
+// ProgramFrom returns the Program of a job that continues from snapshot m, given the value in its record. m is nil if
+// the job has no snapshot. A snapshot with windows takes precedence, because an older binary may have rewritten the
+// record.
 func ProgramFrom(recorded int, m *snapshot.Manifest) int {
 	switch {
 	case m == nil || m.Format < snapshot.WholeSumsFormat:

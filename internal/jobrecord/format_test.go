@@ -7,13 +7,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// A job has whole sums only if it began with them, whichever program wrote its record last.
+// A job has whole-number sums only if it started with them, regardless of which binary wrote its record last.
 func TestWholeSums(t *testing.T) {
 	sum, most := tidemill.MemorySpec{Sum: "amount"}, tidemill.MemorySpec{Max: "amount"}
 	mixed := Oldest{Rules: tidemill.RulesStart, Members: []string{"old"}}
 	for _, c := range []struct {
 		what                   string
-		program, format, rules int // format 0: the job has no snapshot
+		program, format, rules int // format is 0 if the job has no snapshot
 		column                 tidemill.MemorySpec
 		want                   bool
 	}{

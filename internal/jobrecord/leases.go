@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Leader returns the leading trainer as the lease store knows it, or tidemill.ErrNotReady.
+// Leader returns the trainer that holds the leader lease, or tidemill.ErrNotReady.
 func Leader(ctx context.Context, sessions lease.Store) (tidemill.Member, error) {
 	var m tidemill.Member
 	e, err := sessions.Get(ctx, wire.LeaderKey)
@@ -26,7 +26,7 @@ func Leader(ctx context.Context, sessions lease.Store) (tidemill.Member, error) 
 	return m, err
 }
 
-// Members lists the processes that hold a session, by name.
+// Members lists the processes that hold a session, sorted by name.
 func Members(ctx context.Context, sessions lease.Store) ([]wire.Session, error) {
 	entries, err := sessions.List(ctx, wire.MemberPrefix)
 	if err != nil {
@@ -44,7 +44,7 @@ func Members(ctx context.Context, sessions lease.Store) ([]wire.Session, error) 
 	return out, nil
 }
 
-// Blocked lists who of members cannot call whom.
+// Blocked lists the pairs of members in which the first cannot reach the second.
 func Blocked(members []wire.Session) []wire.Blocked {
 	var out []wire.Blocked
 	for _, m := range members {
@@ -59,7 +59,8 @@ func Blocked(members []wire.Session) []wire.Blocked {
 	return out
 }
 
-// Judging returns how judging a model stands, as the process that judges it says; nil: nobody does at present, or there are no sessions.
+// Judging returns the state that a model's judge has published in its lease. It returns nil if the model currently has
+// no judge, or if sessions is nil.
 func Judging(ctx context.Context, sessions lease.Store, model string) (*wire.Judging, error) {
 	if sessions == nil {
 		return nil, nil
@@ -73,12 +74,12 @@ func Judging(ctx context.Context, sessions lease.Store, model string) (*wire.Jud
 	}
 	s := new(wire.Judging)
 	if err := json.Unmarshal(e.Value, s); err != nil {
-		return nil, fmt.Errorf("the lease of who judges model %q: %w: %w", model, tidemill.ErrCorrupt, err)
+		return nil, fmt.Errorf("the judge's lease for model %q: %w: %w", model, tidemill.ErrCorrupt, err)
 	}
 	return s, nil
 }
 
-// Judges returns Judging for all models that have a judge, by model. A damaged lease is left out.
+// Judges returns the result of Judging for every model that has a judge, keyed by model. It skips damaged leases.
 func Judges(ctx context.Context, sessions lease.Store) (map[string]*wire.Judging, error) {
 	if sessions == nil {
 		return nil, nil
@@ -93,13 +94,14 @@ func Judges(ctx context.Context, sessions lease.Store) (map[string]*wire.Judging
 	return all, err
 }
 
-// Oldest names the members with the oldest programs.
+// Oldest identifies the members that run the oldest release.
 type Oldest struct {
-	Rules   int      // the newest edition of the rules that every member knows
-	Members []string // those that know no newer one, sorted; none if all know tidemill.RulesNow
+	Rules   int      // the newest edition of the rules that every member supports
+	Members []string // sorted members that support no newer edition; empty if all support tidemill.RulesNow
 }
 
-// OldestMembers returns which edition of the rules all processes that hold a session know.
+// OldestMembers returns the newest edition of the rules that all processes with a session support, and the members that
+// limit it.
 func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
 	o := Oldest{Rules: tidemill.RulesNow}
 	entries, err := sessions.List(ctx, wire.MemberPrefix)

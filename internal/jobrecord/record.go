@@ -85,7 +85,7 @@ func Names(ctx context.Context, records lease.Store) ([]string, error) {
 	return names, err
 }
 
-// Delete removes a job's record with its copy.
+// Delete removes a job's record and the copy made by KeepWhole.
 func Delete(ctx context.Context, records lease.Store, job string) error {
 	for _, key := range []string{wire.JobPrefix + job, wholePrefix + job} {
 		e, err := records.Get(ctx, key)
@@ -102,7 +102,7 @@ func Delete(ctx context.Context, records lease.Store, job string) error {
 	return nil
 }
 
-// Unknown says what of a job's record this program does not know; nil: it knows all.
+// Unknown returns an error if a job's record has a field that this release does not support, and otherwise nil.
 func Unknown(record []byte) error {
 	d := json.NewDecoder(bytes.NewReader(record))
 	d.DisallowUnknownFields()

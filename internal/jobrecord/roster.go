@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Roster holds the members as a watch of their leases reports them, for the judges and pipes that share work among the trainer nodes.
-// It is not safe for concurrent use.
+// Roster is the set of members, kept up to date from a watch of their leases. Judges and pipes use it to share work
+// among the trainer nodes. It is not safe for concurrent use.
 type Roster map[string]wire.Session
 
-// Set takes an entry of the watch. A member whose lease cannot be decoded is alive all the same.
+// Set applies an entry of the watch. A member whose lease cannot be decoded still counts as alive.
 func (r Roster) Set(e lease.Entry) {
 	id := strings.TrimPrefix(e.Key, wire.MemberPrefix)
 	if e.Deleted {

@@ -13,14 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file is about clusters whose nodes run different programs. A released program up to 1 writes a job's record without what it
-// does not know of, and fails the job then. So later ones keep each record whole under another key, take it from there, and let such
-// a job go on. They themselves leave alone what they do not know.
+// This file supports clusters whose nodes run different releases. An old binary (Program 0) drops unknown fields when
+// it rewrites a job's record, and may then fail the job. Newer binaries therefore keep a complete copy of each record
+// under another key, restore the dropped fields from it, and resume such a job. They do not touch records that have
+// fields unknown to them.
 
-// wholePrefix is that of the records that hold jobs whole.
+// wholePrefix is the key prefix of the complete copies of job records.
 const wholePrefix = "whole."
 
-// whole returns a job's record as a program wrote it that knew all of it; nil where there is none of its lineage.
+// whole returns the complete copy of a job's record, or nil if there is none for the job's lineage.
 func whole(ctx context.Context, records lease.Store, a *tidemill.Assignment) (*tidemill.Assignment, error) {
 	e, err := records.Get(ctx, wholePrefix+a.Job)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -31,12 +32,12 @@ func whole(ctx context.Context, records lease.Store, a *tidemill.Assignment) (*t
 	}
 	var w tidemill.Assignment
 	if err := json.Unmarshal(e.Value, &w); err != nil || w.Lineage != a.Lineage {
-		return nil, nil // of another job of this name
+		return nil, nil // the copy belongs to an earlier job of this name
 	}
 	return &w, nil
 }
 
-// KeepWhole keeps a copy of a job's record that older programs do not write to, unless there is one.
+// KeepWhole stores a complete copy of a job's record, unless one exists. Older binaries never write to the copy.
 func KeepWhole(ctx context.Context, records lease.Store, a *tidemill.Assignment) error {
 	w, err := whole(ctx, records, a)
 	if err != nil || w != nil {
@@ -56,8 +57,8 @@ func KeepWhole(ctx context.Context, records lease.Store, a *tidemill.Assignment)
 	return err
 }
 
-// Complete gives a record that an older program wrote last what that one left out. Where that program had failed the job for what it did not
-// know, the job goes on: revived is then true.
+// Complete restores the fields that an older binary dropped from a record. If that binary had failed the job because of
+// them, Complete sets the job running again and returns true.
 func Complete(ctx context.Context, records lease.Store, b *blob.Bucket, a *tidemill.Assignment) (revived bool, err error) {
 	failed := a.State == tidemill.JobFailed
 	if a.Program != 0 || tidemill.JobOver(a.State) && !failed {
@@ -70,7 +71,7 @@ func Complete(ctx context.Context, records lease.Store, b *blob.Bucket, a *tidem
 	switch {
 	case w != nil:
 		a.Spec, a.Schema, a.Proof, a.Proofs, a.RivalOf = w.Spec, w.Schema, w.Proof, w.Proofs, w.RivalOf
-	case failed && unknownTo(a.Reason):
+	case failed && failedAsUnsupported(a.Reason):
 		chain, err := snapshot.Snapshots(b, a.Job)
 		if err != nil {
 			return false, err
@@ -89,7 +90,8 @@ func Complete(ctx context.Context, records lease.Store, b *blob.Bucket, a *tidem
 	return failed, nil
 }
 
-// unknownTo reports whether a job failed because the program did not know what it or its snapshots say.
-func unknownTo(reason string) bool {
+// failedAsUnsupported reports whether a failure reason means that the binary did not support the job's spec or snapshot
+// format.
+func failedAsUnsupported(reason string) bool {
 	return strings.HasPrefix(reason, "unknown ") || strings.Contains(reason, "this program reads format") || strings.Contains(reason, "this program knows formats")
 }

@@ -17,8 +17,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// A released program writes a job's record without what it does not know, and fails the job: a newer one goes on with all of it.
-// What the job itself has failed by stays so.
+// An old binary drops unknown fields from a job's record and fails the job. A newer binary restores the fields and
+// resumes it. A job that failed for its own reasons stays failed.
 func TestComplete(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -35,7 +35,7 @@ func TestComplete(t *testing.T) {
 		what    string
 		change  func(a *tidemill.Assignment)
 		revived bool
-		spec    bool // has what was left out
+		spec    bool // whether the dropped spec fields must be restored
 	}{
 		{"failed by the older program", func(a *tidemill.Assignment) { a.State, a.Reason = tidemill.JobFailed, "no column n" }, true, true},
 		{"led by the older program", func(*tidemill.Assignment) {}, false, true},

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// NoTime stands for the time of a row that has none.
+// NoTime is the time of a row that has no event time.
 const NoTime = feature.NoTime
 
 const (
@@ -16,13 +16,13 @@ const (
 	hour   = 60 * minute
 	day    = 24 * hour
 
-	// farthest bounds the times that are computed with, so that no sum or difference overflows. It is about a million years.
+	// farthest limits all times in computations, so that no sum or difference overflows. It is about a million years.
 	farthest = 1 << 55
 
-	// ClockRows is how many rows give the event time at a place in a partition. It is small because, in a topic with little traffic,
-	// half of these rows are old.
+	// ClockRows is the number of rows whose median gives the event time at a position in a partition. It is small
+	// because, in a topic with little traffic, half of these rows are old.
 	ClockRows = 15
-	// Lookahead is how many of the following rows show whether a row's time is wrong.
+	// Lookahead is the number of following rows that are examined to decide whether a row's time is wrong.
 	Lookahead = 32
 )
 
@@ -61,12 +61,12 @@ func outlier(t int64, following []int64, tolerance int64) bool {
 }
 
 // newest collects the latest distinct times of two topics.
-type newest struct{ times []int64 } // ascending
+type newest struct{ times []int64 } // distinct times, in ascending order
 
 const (
 	newestKept  = 128
-	newestWrong = 32  // so many of the latest times may be wrong
-	newestJump  = 100 // a wrong time is later than the one before it by so many usual distances
+	newestWrong = 32  // maximum number of the latest times that may be wrong
+	newestJump  = 100 // a time counts as wrong if its distance from the previous time exceeds this multiple of the median distance
 )
 
 func (n *newest) add(t int64) {
@@ -79,7 +79,8 @@ func (n *newest) add(t int64) {
 	}
 }
 
-// time returns the latest time, except for a few that lie far beyond all others. A distance up to tolerance is never far.
+// time returns the latest time, ignoring a few that lie far beyond all others. A distance up to tolerance never counts
+// as far.
 func (n *newest) time(tolerance int64) int64 {
 	if len(n.times) == 0 {
 		return math.MinInt64
@@ -88,9 +89,9 @@ func (n *newest) time(tolerance int64) int64 {
 	for i := range distances {
 		distances[i] = n.times[i+1] - n.times[i]
 	}
-	usual, _ := Median(distances)
+	medianDistance, _ := Median(distances)
 	for i := max(len(distances)/2, len(distances)-newestWrong); i < len(distances); i++ {
-		if distances[i] > tolerance && distances[i]/newestJump > usual {
+		if distances[i] > tolerance && distances[i]/newestJump > medianDistance {
 			return n.times[i]
 		}
 	}

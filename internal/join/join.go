@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// A Verdict says whether an event waits, is written or is left out.
+// A Verdict determines whether an event waits, is written or is left out.
 type Verdict uint8
 
-// The verdicts. With any but Wait and Write the event is left out.
+// The verdicts. With any verdict other than Wait and Write, the event is left out.
 const (
-	Wait    Verdict = iota // its label may still come
-	Write                  // its label is final
-	Outage                 // its label may have fallen into an outage
-	Young                  // its window ends after the end of a bounded join
-	Ahead                  // its time is so far ahead that it would hold up the other events
-	Late                   // it arrived after the labels of its time were forgotten
-	Untimed                // it has no time
+	Wait    Verdict = iota // the event's label may still arrive
+	Write                  // the event's label is final
+	Outage                 // the event's label may have been lost in an outage
+	Young                  // the event's window ends after the end of a bounded join
+	Ahead                  // the event's time is so far ahead that it would hold up the other events
+	Late                   // the event arrived after the labels for its time were dropped
+	Untimed                // the event has no time
 )
 
 // String returns the name under which events with the verdict are counted.
@@ -24,13 +24,14 @@ func (v Verdict) String() string {
 	return [...]string{"wait", "write", "outage", "young", "ahead", "late", "untimed"}[v]
 }
 
-// Config of a Join. Durations are in milliseconds.
+// Config configures a Join. Durations are in milliseconds.
 type Config struct {
-	Within   int64 // the length of the window
-	Slack    int64 // by how much events and labels may be out of order
-	Silence  int64 // a longer gap between labels is an outage; 0 derives the length from the labels
+	Within   int64 // length of the window after an event in which its labels count
+	Slack    int64 // maximum time by which events and labels may be out of order
+	Silence  int64 // a longer gap between labels is an outage; 0 derives this limit from the labels
 	Function Function
-	// Bounded means that no more events or labels come. Advance is then called once, and no event waits after it.
+	// Bounded means that no more events or labels will arrive. Advance is then called once, and no event waits after
+	// it.
 	Bounded bool
 }
 
@@ -40,39 +41,39 @@ type Join struct {
 
 	cfg     Config
 	line    timeline
-	sources []source // the partitions of the events
-	feeds   []feed   // the partitions of the labels
-	newest  newest   // finds the end of a bounded join
+	sources []source // state of each partition of the event topic
+	feeds   []feed   // state of each partition of the label topic
+	newest  newest   // latest times, used to find the end of a bounded join
 
-	advances int   // calls of Advance
-	now      int64 // the wall clock at the last one
-	clock    int64 // event time; of a bounded join, the time of the newest event or label
-	origin   int64 // the time of the first events; farthest if unknown
-	horizon  int64 // labels from this time on may be on their way
-	frequent bool  // events wait for labels that follow their window
-	silent   bool  // the label topic is out at present
+	advances int   // number of calls to Advance
+	now      int64 // wall clock time at the last call to Advance
+	clock    int64 // current event time; for a bounded join, the time of the newest event or label
+	origin   int64 // time of the first events; farthest if unknown
+	horizon  int64 // labels from this time on may still be in transit
+	frequent bool  // whether labels are so frequent that an event waits for a label after its window
+	silent   bool  // whether the label topic is currently in an outage
 
-	passed  int64 // the latest time of an event that was written
-	started int64 // the clock at the first call of Advance
+	passed  int64 // latest time of any event that was written
+	started int64 // event time at the first call to Advance
 	resumed bool
 }
 
-// A source is a partition of the events.
+// A source is a partition of the event topic.
 type source struct {
-	added  []int64 // the tail, until Advance takes it in
-	tail   int64   // the median time of its last rows
-	recent []int64 // the times of the last rows that were decided
-	oldest int64   // the earliest time that its next rows are likely to have; -farthest if unknown
+	added  []int64 // times from AddTail that Advance has not processed yet
+	tail   int64   // median time of the partition's last rows
+	recent []int64 // times of the most recently decided rows
+	oldest int64   // earliest time that the partition's next rows are likely to have; -farthest if unknown
 }
 
-// patience is for how many calls of Advance a partition of the labels counts as receiving rows.
+// patience is the number of Advance calls for which a label partition still counts as active after its last rows.
 const patience = 3
 
-// A feed is a partition of the labels.
+// A feed is a partition of the label topic.
 type feed struct {
-	time    int64           // the median time of the last labels that were read
-	earlier [patience]int64 // time at the last calls of Advance, oldest first
-	idle    int             // calls of Advance since labels were read
+	time    int64           // median time of the last labels that were read
+	earlier [patience]int64 // values of time at the most recent calls to Advance, oldest first
+	idle    int             // number of calls to Advance since labels were last read
 }
 
 // New returns a Join without labels, in which all events wait.
@@ -90,20 +91,22 @@ func (j *Join) source(p int) *source {
 	return &j.sources[p]
 }
 
-// Resume says that another process has decided earlier events. Their labels are read again, and are not counted as odd.
+// Resume records that another process has decided earlier events. Their labels are read again, but are not counted as
+// unused.
 func (j *Join) Resume() { j.resumed = true }
 
-// Begin says that the events begin at time t or earlier. A label topic that begins much later was out until then.
+// Begin records that the events begin at time t or earlier. If the label topic begins much later, the time in between
+// counts as an outage.
 func (j *Join) Begin(t int64) { j.origin = min(j.origin, clamp(t)) }
 
 // Origin returns the earliest time given to Begin; ok is false if there was none.
 func (j *Join) Origin() (t int64, ok bool) { return j.origin, j.origin < farthest }
 
-// AddTail takes the times of the last events of a partition: at least ClockRows, if there are so many. It is called for every
-// partition, also an empty one, and again when a partition has grown.
+// AddTail adds the times of a partition's last events: at least ClockRows of them, if that many exist. Call it for
+// every partition, even an empty one, and again whenever a partition has grown.
 func (j *Join) AddTail(p int, times []int64) { j.source(p).added = times }
 
-// AddLabels takes the next labels of a partition. now is the wall clock.
+// AddLabels adds the next labels of a partition. now is the wall clock time.
 func (j *Join) AddLabels(p int, labels []Label, now int64) {
 	if len(labels) == 0 {
 		return
@@ -134,7 +137,8 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 	}
 }
 
-// limit returns the time above which the time of a row is wrong, in a bounded join. All events may be ahead of the wall clock.
+// limit returns the time above which a row's time counts as wrong in a bounded join. It allows for all events being
+// ahead of the wall clock.
 func (j *Join) limit(now int64) int64 {
 	for i := range j.sources {
 		if t, n := Median(j.sources[i].added); n > 2 {
@@ -144,15 +148,16 @@ func (j *Join) limit(now int64) int64 {
 	return now + day
 }
 
-// Advance says that the label topic was read to its end after the last call of AddTail. now is the wall clock. A pipe calls it
-// once a second.
+// Advance records that the label topic was read to its end after the last call to AddTail. now is the wall clock time.
+// A pipe calls it once a second.
 func (j *Join) Advance(now int64) {
 	j.now = now
 	j.advanceClock()
 	if j.advances++; j.advances == 1 {
 		j.started = j.clock
 	}
-	// After an outage the partitions of the labels catch up at different speeds, and the fastest must not close the gap for all.
+	// After an outage the label partitions catch up at different speeds. The fastest one must not make the outage look
+	// over for all.
 	j.horizon = farthest
 	for i := range j.feeds {
 		f := &j.feeds[i]
@@ -184,7 +189,7 @@ func (j *Join) advanceClock() {
 				}
 			}
 		}
-		if t, n := Median(s.added[max(0, len(s.added)-ClockRows):]); n > 1 { // one time alone may be wrong
+		if t, n := Median(s.added[max(0, len(s.added)-ClockRows):]); n > 1 { // require two times, because a single one may be wrong
 			s.tail = t
 		}
 		s.added = nil
@@ -213,7 +218,7 @@ func (j *Join) forget() {
 	j.line.forget(t)
 }
 
-// Verdict returns the verdict on an event of time t, without regard to the events around it. It is never Ahead.
+// Verdict returns the verdict on an event with time t, without regard to the events around it. It never returns Ahead.
 func (j *Join) Verdict(t int64) Verdict {
 	if j.advances == 0 {
 		return Wait
@@ -233,7 +238,7 @@ func (j *Join) Verdict(t int64) Verdict {
 	if j.Labels.lost(t) {
 		return Late
 	}
-	// One more gap counts on each side, because the label next to the window may be a stray in an outage.
+	// Include one more gap on each side, because the label next to the window may be a stray one within an outage.
 	l := &j.line
 	first, last := l.gapAt(l.tickOf(t)-1)-1, l.gapAt(l.tickOf(end))+1
 	k, out := l.firstOutage(first, last, l.tickOf(t))
@@ -242,7 +247,7 @@ func (j *Join) Verdict(t int64) Verdict {
 		return Outage
 	case j.cfg.Bounded:
 		return Write
-	case out && k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon): // the outage is over, and the missing labels have not come
+	case out && k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon): // the outage is over, and the missing labels have not arrived
 		return Outage
 	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.undecided(first, last):
 		return Wait
@@ -250,9 +255,9 @@ func (j *Join) Verdict(t int64) Verdict {
 	return Write
 }
 
-// Decide returns the verdicts on the next events of a partition, up to the first that has to wait, and for at most n events. times
-// has their times, followed by those of up to Lookahead later events. atEnd says that the partition has no further events.
-// A call may be repeated.
+// Decide returns the verdicts on the next events of a partition. It stops before the first event that has to wait, or
+// after n events. times holds their times, followed by the times of up to Lookahead later events. atEnd reports that
+// the partition has no further events. A call may be repeated.
 func (j *Join) Decide(p int, times []int64, n int, atEnd bool) []Verdict {
 	s := j.source(p)
 	if all := sorted(slices.Concat(s.recent, times)); len(all) > 1 {
@@ -284,14 +289,15 @@ func (j *Join) ahead(s *source, t int64, following []int64) bool {
 	if outlier(t, following, j.cfg.Slack+tolerance) {
 		return true
 	}
-	// All times may be hours ahead of the wall clock, if they lack their zone. The tail shows that, except after a pause of the topic.
+	// Times that lack their time zone may all be hours ahead of the wall clock. The partition's tail reveals that
+	// offset, except after a pause in the topic.
 	if tolerance = min(tolerance, hour); len(following) < ClockRows {
 		tolerance = day
 	}
 	return s.tail > -farthest && t > max(j.now, s.tail)+j.cfg.Slack+tolerance
 }
 
-// Silence reports whether the label topic is out at present. since is the time of its last label, or NoTime.
+// Silence reports whether the label topic is currently in an outage. since is the time of its last label, or NoTime.
 func (j *Join) Silence() (since int64, out bool) {
 	l := &j.line
 	if j.cfg.Bounded || j.clock == -farthest {

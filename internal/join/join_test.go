@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-const monday = 20_514 * day // 2026-03-02
+const monday = 20_514 * day // Monday, 2026-03-02
 
 // poisson returns the times of labels from 0 to end. rate gives the labels per hour, and is at most peak.
 func poisson(r *rand.Rand, end int64, peak float64, rate func(t int64) float64) (times []int64) {
@@ -23,7 +23,7 @@ func poisson(r *rand.Rand, end int64, peak float64, rate func(t int64) float64) 
 	}
 }
 
-// loaded returns a Join that has read the labels, and events from 0 to end. Times count from monday.
+// loaded returns a Join that has read the given labels, and events from time 0 to end. Times are relative to monday.
 func loaded(cfg Config, labels []int64, end int64) *Join {
 	j := New(cfg)
 	j.Begin(monday)
@@ -37,7 +37,7 @@ func loaded(cfg Config, labels []int64, end int64) *Join {
 	return j
 }
 
-// share returns the part of the events from one time to another that get a verdict.
+// share returns the fraction of the events between from and to that get the verdict v.
 func share(j *Join, from, to int64, v Verdict) float64 {
 	n := 0
 	for i := range int64(1000) {
@@ -48,7 +48,8 @@ func share(j *Join, from, to int64, v Verdict) float64 {
 	return float64(n) / 1000
 }
 
-// Topics whose gaps are normal for them keep working. Chance may still make a rare gap look like an outage, so the mean is checked.
+// Gaps that are normal for a topic do not count as outages. Chance may still make a rare gap look like one, so the test
+// checks the mean.
 func TestNormalGapsAreNoOutages(t *testing.T) {
 	const end, runs = 28 * day, 8
 	seed := testrun.Seed(t)
@@ -94,7 +95,7 @@ func TestNormalGapsAreNoOutages(t *testing.T) {
 	}
 }
 
-// A gap of 40 mean gaps is detected wherever it lies, at any rate.
+// A gap of 40 times the mean gap is detected at any position and any label rate.
 func TestLengthOfGapThatIsDetected(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -121,7 +122,7 @@ func TestSilence(t *testing.T) {
 		labels  []int64
 		silence int64
 		end     int64
-		want    Verdict // on an event at 7 hours
+		want    Verdict // expected verdict on an event at hour 7
 		out     bool
 	}{
 		{"frequent labels stop", labels, 0, 12 * hour, Wait, true},
@@ -156,7 +157,7 @@ func TestEventsThatAreLeftOut(t *testing.T) {
 	}
 }
 
-// The end of a bounded join is the newest time of both topics that is not far beyond all others.
+// The end of a bounded join is the newest time in either topic, ignoring times that lie far beyond all others.
 func TestEndOfBoundedJoin(t *testing.T) {
 	var labels []int64
 	for i := range int64(200) {

@@ -10,17 +10,17 @@ import (
 type Label struct {
 	Key   uint64
 	Time  int64
-	Value float64 // NaN stands for null
+	Value float64 // NaN represents null
 	// Match is false if the row has no key or fails the query's condition. Such a row only shows that the topic was receiving rows.
 	Match bool
 }
 
 // Odd counts labels that no event has used.
 type Odd struct {
-	Early   int64 // before their event
-	Outside int64 // after the end of their event's window
-	Late    int64 // read after their event was decided
-	Lone    int64 // without an event
+	Early   int64 // labels with a time before their event's
+	Outside int64 // labels with a time after the end of their event's window
+	Late    int64 // labels that were read after their event was decided
+	Lone    int64 // labels without a matching event
 }
 
 // A Set holds labels by key. Within and Function must be set before the first call.
@@ -28,8 +28,8 @@ type Set struct {
 	Within   int64
 	Function Function
 
-	byKey     map[uint64][]held // in the order of time, then of value
-	forgotten int64             // labels before this time are gone, if hasForgot
+	byKey     map[uint64][]held // labels of each key, sorted by time and then by value
+	forgotten int64             // if hasForgot is set, labels before this time have been dropped
 	hasForgot bool
 	odd       Odd
 }
@@ -38,10 +38,10 @@ type held struct {
 	time           int64
 	value          float64
 	early, outside bool
-	accounted      bool // it was used, or must not be counted as odd
+	accounted      bool // the label was used, or must not be counted as unused
 }
 
-// Add stores a label, if it matches.
+// Add stores a label if its Match field is set.
 func (s *Set) Add(l Label) { s.add(l, false) }
 
 func (s *Set) add(l Label, accounted bool) {
@@ -56,11 +56,11 @@ func (s *Set) add(l Label, accounted bool) {
 	s.byKey[l.Key] = slices.Insert(all, at, h)
 }
 
-// lost reports whether labels of time t have been forgotten.
+// lost reports whether the labels with time t have been dropped.
 func (s *Set) lost(t int64) bool { return s.hasForgot && t < s.forgotten }
 
-// Of returns the Function of the labels in the window of an event. Exists gives 0 or 1, and NaN stands for null. The result does not
-// depend on the order in which labels were added.
+// Of applies s.Function to the labels in an event's window. Exists gives 0 or 1, and NaN represents null. The result
+// does not depend on the order in which labels were added.
 func (s *Set) Of(key uint64, t int64) float64 {
 	result, n := math.NaN(), 0
 	all := s.byKey[key]
@@ -104,7 +104,7 @@ func (s *Set) Of(key uint64, t int64) float64 {
 // a sixteenth of the window.
 func (s *Set) Forget(t int64) { s.forget(t, math.MinInt64) }
 
-// forget is Forget, but does not count labels up to the time uncounted.
+// forget is like Forget, but does not count unused labels up to the time uncounted.
 func (s *Set) forget(t, uncounted int64) {
 	if s.hasForgot && t < s.forgotten+s.Within/16 {
 		return

@@ -39,13 +39,14 @@ func (f Function) Type() arrow.DataType {
 	return arrow.PrimitiveTypes.Float64
 }
 
-// A Query says which rows of the label topic count, and what is computed from them. The zero Query is a plain EXISTS.
+// A Query specifies which rows of the label topic count, and how the label is computed from them. The zero Query is a
+// plain EXISTS.
 type Query struct {
 	Where    string // a condition on the label's columns; "" accepts all rows
 	Function Function
-	Value    string // an expression of the label's columns; "" for Exists and for a Count of rows
+	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
 
-	Default    float64 // replaces a null result, if HasDefault
+	Default    float64 // value that replaces a null result if HasDefault is set
 	HasDefault bool
 }
 
@@ -74,7 +75,8 @@ func (q *Query) Column(results []float64) arrow.Array {
 	return b.NewArray()
 }
 
-// Results returns the labels of the first events of a key column, whose times are given. A null key equals no other key.
+// Results returns the labels of the first len(times) events, given their key column and their times. A null key matches
+// no label.
 func (s *Set) Results(key arrow.Array, times []int64) ([]float64, error) {
 	key = array.NewSlice(key, 0, int64(len(times)))
 	defer key.Release()
@@ -91,10 +93,10 @@ func (s *Set) Results(key arrow.Array, times []int64) ([]float64, error) {
 	return results, nil
 }
 
-// A Reader makes Labels of the rows of a label topic. It belongs to one goroutine.
+// A Reader converts the rows of a label topic into Labels. It belongs to one goroutine.
 type Reader struct {
-	where, value *expr.Evaluator // nil if the query has none
-	numeric      bool            // the value is needed, and not only whether it is null
+	where, value *expr.Evaluator // the query's condition and value; each is nil if the query has none
+	numeric      bool            // whether the value itself is needed, rather than only whether it is null
 	columns      feature.Reader
 }
 
@@ -158,7 +160,7 @@ func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) 
 	return labels, nil
 }
 
-// numbers evaluates e, with NaN for null. If e is nil or numeric is false, the other results are 0.
+// numbers evaluates e for each row, with NaN for null. If e is nil or numeric is false, all non-null results are 0.
 func (r *Reader) numbers(e *expr.Evaluator, rows arrow.RecordBatch, numeric bool) ([]float64, error) {
 	out := make([]float64, rows.NumRows())
 	if e == nil {

@@ -6,45 +6,47 @@ import (
 	"sort"
 )
 
-// The rules for outages. docs/guide/sql.md states them, and has to change with them.
+// The constants below define outages. docs/guide/sql.md documents them, and must be updated when they change.
 const (
 	// A gap up to a 24th of the window, or up to 10 seconds, is never an outage.
 	shortestShare, shortestGap = 24, 10 * second
-	// resolution is the number of ticks in that shortest gap.
+	// resolution is the number of ticks in the shortest gap that can be an outage.
 	resolution = 24
-	// fewLabels is the number of gaps from which a topic has a known rate.
+	// fewLabels is the minimum number of gaps from which a topic's label rate counts as known.
 	fewLabels = 20
-	// A gap is compared with the time around it: so many of its own lengths on each side.
+	// A gap is compared with the period around it, which extends surroundings times the gap's length on each side.
 	surroundings = 16
-	// An outage is longer than the gaps in a quarter of that time by this factor.
+	// An outage must be outageFactor times as long as the gaps that cover at least a quarter of the surrounding period.
 	outageFactor = 20
-	// An outage is also longer than the median of the neighbours on each side by neighbourFactor.
+	// An outage must also be neighbourFactor times as long as the median of the 15 neighbouring gaps on each side.
 	neighbours, neighbourFactor = 15, 15
-	// Labels are frequent if most gaps are no longer than this, or than the shortest outage.
+	// Labels count as frequent if most gaps are no longer than frequentGap, or than the shortest possible outage.
 	frequentGap = 10 * minute
-	// fewLabelsSilence is the least silence that holds events back if the rate is unknown.
+	// fewLabelsSilence is the shortest silence that holds events back while the label rate is unknown.
 	fewLabelsSilence = day
 
-	// The timeline keeps this much history before the events that wait, but no fewer and no more ticks than given.
-	history, fewestKept, mostKept = 15 * day, 256, 1 << 20
+	// The timeline keeps the duration history before the waiting events, but at least minKept and at most maxKept
+	// ticks.
+	history, minKept, maxKept = 15 * day, 256, 1 << 20
 )
 
 // A timeline records when the label topic had rows. Its unit is the tick, so its size does not grow with the rate of labels.
 //
 // Gap k lies between ticks[k-1] and ticks[k]. Gap 0 begins with the first event, and gap n ends at the present.
 type timeline struct {
-	tick     int64 // in milliseconds
-	shortest int64 // gaps up to so many ticks are no outages
-	fixed    bool  // every longer gap is one
+	tick     int64 // length of a tick, in milliseconds
+	shortest int64 // gaps of up to this many ticks are never outages
+	fixed    bool  // whether every gap longer than shortest is an outage
 
-	ticks []int64 // those with a label, ascending
-	added []int64 // since the last call of advance
+	ticks []int64 // ticks that have a label, in ascending order
+	added []int64 // ticks added since the last call to advance
 
-	begin, end int64 // the ticks of the first event and of the present
-	n          int   // ticks[:n] are not in the future
-	long       []gap // the gaps 1 to n that are longer than shortest
+	begin, end int64 // ticks of the first event and of the current event time
+	n          int   // number of ticks that are not in the future
+	long       []gap // gaps from 1 to n that are longer than shortest
 
-	// The longest gap 0 that was found plausible, and the shortest that was found to be an outage.
+	// Cached results for gap 0: the longest length that was found plausible, and the shortest that was found to be an
+	// outage.
 	plausibleStart, lateStart int64
 }
 
@@ -76,7 +78,7 @@ func (l *timeline) add(t int64) {
 	}
 }
 
-// advance takes in the added labels, and sets the times of the first event and of the present.
+// advance merges the added ticks into the timeline, and sets the times of the first event and of the present.
 func (l *timeline) advance(begin, end int64) {
 	if len(l.added) > 0 {
 		from, _ := slices.BinarySearch(l.ticks, slices.Min(l.added))
@@ -94,14 +96,14 @@ func (l *timeline) advance(begin, end int64) {
 	}
 }
 
-// forget drops history that no event from time t on needs. A call of advance must follow.
+// forget drops the history that no event from time t on needs. The caller must call advance afterwards.
 func (l *timeline) forget(t int64) {
 	at, _ := slices.BinarySearch(l.ticks, l.tickOf(t))
 	old, _ := slices.BinarySearch(l.ticks, l.tickOf(t-history))
-	l.ticks = l.ticks[max(0, at-mostKept, min(old, at-fewestKept)):]
+	l.ticks = l.ticks[max(0, at-maxKept, min(old, at-minKept)):]
 }
 
-// span returns the ends of gap k, for k from 1 to n.
+// span returns the first and last tick of gap k, for k from 1 to n.
 func (l *timeline) span(k int) (from, to int64) {
 	if k == l.n {
 		return l.ticks[k-1], l.end
@@ -152,7 +154,7 @@ func (l *timeline) startsLate(from int64) bool {
 	return true
 }
 
-// isOutage reports whether gap k, which has the given ends, is far longer than the rate of labels makes plausible.
+// isOutage reports whether gap k, which spans the ticks from and to, is far longer than the label rate makes plausible.
 func (l *timeline) isOutage(k int, from, to int64) bool {
 	length := to - from
 	if length <= l.shortest {
@@ -161,7 +163,7 @@ func (l *timeline) isOutage(k int, from, to int64) bool {
 	return l.fixed || !l.likeNeighbours(k, length) && l.busyAround(k, from, to) && !l.recurs(from, to)
 }
 
-// lengths returns the lengths of the gaps between labels from lo to hi, in ascending order.
+// lengths returns the lengths of the gaps numbered lo to hi, in ascending order.
 func (l *timeline) lengths(lo, hi int) []int64 {
 	var out []int64
 	for k := max(lo, 1); k <= min(hi, len(l.ticks)-1); k++ {
@@ -171,7 +173,7 @@ func (l *timeline) lengths(lo, hi int) []int64 {
 	return out
 }
 
-// likeNeighbours reports whether labels are slow on either side of gap k, as they are at night.
+// likeNeighbours reports whether labels are also infrequent on at least one side of gap k, as they are at night.
 func (l *timeline) likeNeighbours(k int, length int64) bool {
 	for _, side := range [][]int64{l.lengths(k-neighbours, k-1), l.lengths(k+1, k+neighbours)} {
 		if len(side) > neighbours/2 && length/neighbourFactor <= side[(len(side)-1)/2] {
@@ -197,7 +199,7 @@ func (l *timeline) busyAround(gap int, from, to int64) bool {
 	gaps := 0
 	l.overlapping(from-surroundings*own, to+surroundings*own, func(k int, length, overlap int64) {
 		switch outside := l.ticks[k-1] < l.begin || l.ticks[k] > l.end; {
-		case k == gap, outside && length > own/outageFactor: // a label beyond the events may have a wrong time
+		case k == gap, outside && length > own/outageFactor: // a label outside the events' time range may have a wrong time
 			return
 		case length <= own/outageFactor:
 			busy += overlap
@@ -207,7 +209,7 @@ func (l *timeline) busyAround(gap int, from, to int64) bool {
 		all += overlap
 		gaps++
 	})
-	return gaps >= fewLabels && 4*busy >= all-longest // the longest may be another outage
+	return gaps >= fewLabels && 4*busy >= all-longest // ignore the longest gap, which may be another outage
 }
 
 // recurs reports whether the topic was also quiet at the same time on two nearby days, or in a nearby week.
@@ -235,15 +237,15 @@ func (l *timeline) recurs(from, to int64) bool {
 	return votes >= 2
 }
 
-// undecided reports whether one of the gaps lo to hi has only just ended, and the labels since then are fast enough that it may yet
-// prove to be an outage. A topic that starts late has no rate before then.
+// undecided reports whether one of the gaps lo to hi has only just ended, and the labels since then are frequent enough
+// that it may still prove to be an outage. A topic that starts late has no earlier rate to compare with.
 func (l *timeline) undecided(lo, hi int) bool {
 	for k := max(lo, 0, l.n-fewLabels-1); !l.fixed && k <= min(hi, l.n-1); k++ {
 		length := l.ticks[k] - l.begin
 		if k > 0 {
 			length = l.ticks[k] - l.ticks[k-1]
 		}
-		const spare = 3 // labels that chance may have delayed
+		const spare = 3 // allowance for labels that are delayed by chance
 		if length > l.shortest && l.end-l.ticks[k] < int64(l.n-k+spare)*min(length/outageFactor, l.soon()) {
 			return true
 		}
@@ -251,15 +253,15 @@ func (l *timeline) undecided(lo, hi int) bool {
 	return false
 }
 
-// soon returns the longest gap of frequent labels.
+// soon returns the longest gap, in ticks, at which labels still count as frequent.
 func (l *timeline) soon() int64 { return max(l.shortest, frequentGap/l.tick) }
 
-// frequent reports whether the next label can be expected soon, going by the latest ones.
+// frequent reports whether the next label can be expected soon, based on the latest labels.
 func (l *timeline) frequent() bool {
 	return l.n > fewLabels && l.lengths(l.n-neighbours, l.n-1)[neighbours*3/4] <= l.soon()
 }
 
-// silent reports whether the topic is out at present.
+// silent reports whether the topic is currently in an outage.
 func (l *timeline) silent() bool {
 	if len(l.ticks) == 0 || l.n == 0 && !l.fixed {
 		return true
@@ -271,6 +273,6 @@ func (l *timeline) silent() bool {
 		return false
 	}
 	from, to := l.span(l.n)
-	usual, _ := Median(l.lengths(1, l.n-1))
-	return to-from > fewLabelsSilence/l.tick && (to-from)/neighbourFactor > usual
+	medianGap, _ := Median(l.lengths(1, l.n-1))
+	return to-from > fewLabelsSilence/l.tick && (to-from)/neighbourFactor > medianGap
 }

@@ -16,52 +16,52 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// SmallBody is how many bytes a message or body has room for however large the others are, and BodyRate how many bytes of a larger
-// one have to come in a second, after BodyGrace.
+// SmallBody is the size in bytes up to which a message or body is always accepted, however much memory other requests
+// use. After BodyGrace, a larger one must arrive at BodyRate bytes per second or more.
 const (
 	SmallBody = 64 << 10
 	BodyRate  = 64 << 10
 	BodyGrace = 10 * time.Second
 )
 
-// Bodies bounds what requests take in memory, from their first byte until they are answered: gRPC's messages on the connections of
-// Listen, and what others count by Add. gRPC reads a message whole before anybody sees it, and says its length to nobody; so the
-// bytes are counted where they come in.
+// Bodies limits the memory that requests use, from their first byte until they are answered. It counts gRPC messages on
+// the connections of Listen, and any bytes reported through Add. gRPC reads a whole message before a handler sees it,
+// and does not expose its length, so the bytes are counted as they arrive on the connection.
 type Bodies struct {
-	most int64
-	held atomic.Int64
+	limit int64
+	held  atomic.Int64
 
 	mu    sync.Mutex
 	conns map[*bodyConn]struct{}
 }
 
-// NewBodies returns an account of at most so many bytes.
-func NewBodies(most int64) *Bodies { return &Bodies{most: most, conns: map[*bodyConn]struct{}{}} }
+// NewBodies returns a Bodies with a limit of most bytes.
+func NewBodies(most int64) *Bodies { return &Bodies{limit: most, conns: map[*bodyConn]struct{}{}} }
 
-// Held returns how many bytes are taken.
+// Held returns the number of bytes in use.
 func (b *Bodies) Held() int64 { return b.held.Load() }
 
-// errCrowded is a message for which there is no room, and crowded what its sender is answered.
+// errOverLimit is the error for a message that exceeds the memory limit, and overLimitStatus is its gRPC status.
 var (
-	errCrowded = fmt.Errorf("other requests with large bodies are being answered, try again: %w", tidemill.ErrUnavailable)
-	crowded    = status.Convert(ToStatus(errCrowded))
+	errOverLimit    = fmt.Errorf("other requests with large bodies are being answered, try again: %w", tidemill.ErrUnavailable)
+	overLimitStatus = status.Convert(ToStatus(errOverLimit))
 )
 
-// Add counts n more bytes, or with n below 0 gives some back. They are counted also where the answer is tidemill.ErrUnavailable:
-// there is no room for them, and the caller gives them back soon.
+// Add counts n more bytes, or releases bytes if n is negative. It returns tidemill.ErrUnavailable if the limit is
+// exceeded. The bytes are counted even then, and the caller must release them soon.
 func (b *Bodies) Add(n int64) error {
-	if b.held.Add(n) <= b.most || n <= 0 {
+	if b.held.Add(n) <= b.limit || n <= 0 {
 		return nil
 	}
-	b.relieve()
-	if b.held.Load() <= b.most {
+	b.abortSlow()
+	if b.held.Load() <= b.limit {
 		return nil
 	}
-	return errCrowded
+	return errOverLimit
 }
 
-// relieve gives up the messages that come too slowly.
-func (b *Bodies) relieve() {
+// abortSlow aborts the messages that arrive more slowly than BodyRate.
+func (b *Bodies) abortSlow() {
 	b.mu.Lock()
 	all := make([]*bodyConn, 0, len(b.conns))
 	for c := range b.conns {
@@ -76,7 +76,7 @@ func (b *Bodies) relieve() {
 	}
 }
 
-// Listen counts what comes on the connections of lis.
+// Listen wraps lis so that the bytes received on its connections are counted.
 func (b *Bodies) Listen(lis net.Listener) net.Listener { return &bodyListener{lis, b} }
 
 type bodyListener struct {
@@ -96,27 +96,27 @@ func (l *bodyListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// bodyConn knows how much has come on a connection that belongs to no whole message yet.
+// bodyConn is a connection that counts the received bytes which are not yet part of a complete message.
 type bodyConn struct {
 	net.Conn
 	b *Bodies
 
 	mu       sync.Mutex
-	readings []*reading // messages that are awaited
-	came     int64      // bytes, while any were
-	held     int64      // of them, those that no whole message has taken
+	readings []*reading // calls that are waiting for a message
+	came     int64      // total bytes received while any call was waiting
+	held     int64      // received bytes not yet attributed to a complete message
 }
 
-// bodyAddr leads from a call to its connection.
+// bodyAddr is a peer address that links a call to its connection.
 type bodyAddr struct {
 	net.Addr
 	conn *bodyConn
 }
 
-// Connection tells one from others.
+// Connection returns a value that identifies the connection.
 func (a bodyAddr) Connection() any { return a.conn }
 
-// RemoteAddr is what gRPC tells of the peer.
+// RemoteAddr returns a bodyAddr, which gRPC passes to handlers as the peer's address.
 func (c *bodyConn) RemoteAddr() net.Addr { return bodyAddr{c.Conn.RemoteAddr(), c} }
 
 // Read implements net.Conn.
@@ -130,12 +130,12 @@ func (c *bodyConn) Read(p []byte) (int, error) {
 	if waits > 0 {
 		c.came += int64(n)
 		c.held += int64(n)
-		over = c.b.held.Add(int64(n)) > c.b.most && c.held > SmallBody*(waits+1)
+		over = c.b.held.Add(int64(n)) > c.b.limit && c.held > SmallBody*(waits+1)
 	}
 	c.mu.Unlock()
 	if over {
-		if c.b.relieve(); c.b.held.Load() > c.b.most {
-			c.cut(func(*reading) bool { return true }) // who sends more than there is room for is refused, and nobody else
+		if c.b.abortSlow(); c.b.held.Load() > c.b.limit {
+			c.cut(func(*reading) bool { return true }) // refuse only the calls on the connection that exceeds the limit
 		}
 	}
 	return n, err
@@ -152,14 +152,14 @@ func (c *bodyConn) Close() error {
 	return c.Conn.Close()
 }
 
-// release gives n bytes back. The caller holds mu.
+// release subtracts n bytes from the counts. The caller holds mu.
 func (c *bodyConn) release(n int64) {
 	c.held -= n
 	c.b.held.Add(-n)
 }
 
-// cut refuses the calls whose message is awaited and that f names. Their bytes leave the connection's account before the client
-// hears of it, so that its next call is not refused for them.
+// cut refuses the waiting calls for which f returns true. Their bytes are removed from the connection's count before
+// the client sees the refusal, so that its next call is not refused because of them.
 func (c *bodyConn) cut(f func(*reading) bool) {
 	c.mu.Lock()
 	var cut []*reading
@@ -176,27 +176,27 @@ func (c *bodyConn) cut(f func(*reading) bool) {
 	}
 	c.mu.Unlock()
 	for _, r := range cut {
-		_ = r.call.WriteStatus(crowded) // it fails where the connection has ended
+		_ = r.call.WriteStatus(overLimitStatus) // this fails only if the connection has already ended
 	}
 }
 
-// answerable is what gRPC has for a call on a connection, as handlers find it in their context.
-type answerable interface{ WriteStatus(*status.Status) error }
+// statusWriter is the part of gRPC's transport stream that ends a call. Handlers find that stream in their context.
+type statusWriter interface{ WriteStatus(*status.Status) error }
 
 // reading is a call whose messages are counted.
 type reading struct {
-	call answerable
+	call statusWriter
 	conn *bodyConn
 	cut  atomic.Bool
 
-	// Of the message that is awaited.
+	// These fields describe the message that is being received.
 	began time.Time
-	from  int64 // what had come by then
-	left  int64 // bytes that stay in memory after a cut, until the handler has noticed it
+	from  int64 // value of conn.came when the wait for the message began
+	left  int64 // bytes that remain in memory after a cut, until the handler notices it
 	in    sized
 }
 
-// readingOf returns nil for a call on another connection than those of Listen.
+// readingOf returns a new reading for the call in ctx, or nil if the call's connection does not come from Listen.
 func readingOf(ctx context.Context) *reading {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -206,26 +206,27 @@ func readingOf(ctx context.Context) *reading {
 	if !ok {
 		return nil
 	}
-	call, ok := grpc.ServerTransportStreamFromContext(ctx).(answerable)
+	call, ok := grpc.ServerTransportStreamFromContext(ctx).(statusWriter)
 	if !ok {
 		return nil
 	}
 	return &reading{call: call, conn: addr.conn}
 }
 
-// sized is a message that notes how long it was, and counts what it takes beyond that before it is decoded.
+// sized wraps a message that is being received. It records the message's wire size, and reserves the extra memory for
+// decoding before the message is decoded.
 type sized struct {
 	message any
 	bytes   int64
 	all     *Bodies
 	grown   int64
-	refused error // it was not decoded
+	refused error // set if the message was refused instead of decoded
 }
 
-// grow counts n more bytes, and reports whether there is room for them.
+// grow counts n more bytes, and reports whether they fit within the limit.
 func (s *sized) grow(n int64) bool {
-	if s.bytes+n > s.all.most {
-		s.refused = tidemill.Invalid("decoded the message takes about %d MiB, more than all requests may have", "send smaller batches, and tensors as bytes", (s.bytes+n)>>20)
+	if s.bytes+n > s.all.limit {
+		s.refused = tidemill.Invalid("when decoded the message takes about %d MiB, more than all requests may have", "send smaller batches, and tensors as bytes", (s.bytes+n)>>20)
 		return false
 	}
 	s.grown = n
@@ -233,7 +234,8 @@ func (s *sized) grow(n int64) bool {
 	return s.refused == nil
 }
 
-// receive reads a message by f, and returns how many bytes the caller gives back when it is answered.
+// receive reads a message with f. It returns the number of bytes that the caller must release once the call is
+// answered.
 func (r *reading) receive(m any, f func(any) error) (held int64, err error) {
 	c := r.conn
 	c.mu.Lock()
@@ -246,7 +248,7 @@ func (r *reading) receive(m any, f func(any) error) (held int64, err error) {
 		c.readings = slices.Delete(c.readings, at, at+1)
 	}
 	if len(c.readings) == 0 {
-		c.release(c.held) // those of calls that were given up too
+		c.release(c.held) // this also releases the bytes of aborted calls
 	} else if r.left == 0 {
 		c.release(min(c.held, r.in.bytes, c.came-r.from))
 	}
@@ -259,7 +261,7 @@ func (r *reading) receive(m any, f func(any) error) (held int64, err error) {
 	}
 	r.in = sized{}
 	if r.cut.Load() {
-		err = crowded.Err()
+		err = overLimitStatus.Err()
 	}
 	if err != nil || size <= SmallBody {
 		c.b.held.Add(-grown)
@@ -272,7 +274,7 @@ func (r *reading) receive(m any, f func(any) error) (held int64, err error) {
 	return size + grown, nil
 }
 
-// Counted returns a service whose messages are counted on the connections of a Listen.
+// Counted returns a copy of a service description whose messages are counted on connections from Bodies.Listen.
 func Counted(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	out := *d
 	out.Methods = slices.Clone(d.Methods)
@@ -307,7 +309,7 @@ func Counted(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &out
 }
 
-// countedStream counts one message at a time.
+// countedStream counts a stream's most recent message, and releases it when the next one is requested.
 type countedStream struct {
 	grpc.ServerStream
 	r    *reading

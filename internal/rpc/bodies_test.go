@@ -12,20 +12,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// answered is a call that ends with a status.
-type answered struct{ with chan *status.Status }
+// fakeCall is a call that records the status with which it is ended.
+type fakeCall struct{ with chan *status.Status }
 
-func (a *answered) WriteStatus(s *status.Status) error {
+func (a *fakeCall) WriteStatus(s *status.Status) error {
 	a.with <- s
 	return nil
 }
 
-// A message that has stalled holds its memory as long as nobody needs it, and then gives way.
+// A stalled message keeps its memory until another request needs it, and is then aborted.
 func TestStalledMessagesGiveWay(t *testing.T) {
 	b := NewBodies(1 << 20)
 	c := &bodyConn{b: b}
 	b.conns[c] = struct{}{}
-	call := &answered{with: make(chan *status.Status, 1)}
+	call := &fakeCall{with: make(chan *status.Status, 1)}
 	r := &reading{call: call, conn: c}
 	awaited, ended := make(chan struct{}), make(chan error)
 	go func() {
@@ -47,7 +47,7 @@ func TestStalledMessagesGiveWay(t *testing.T) {
 		t.Errorf("a message that comes at a good pace: %v, given up %v", err, r.cut.Load())
 	}
 	come(0, time.Hour)
-	if err := b.Add(1); err != nil && !errors.Is(err, tidemill.ErrUnavailable) { // nil: the message has given way already
+	if err := b.Add(1); err != nil && !errors.Is(err, tidemill.ErrUnavailable) { // err is nil if the stalled message has already been aborted
 		t.Errorf("while it is given up: %v", err)
 	}
 	if err := <-ended; status.Code(err) != codes.Unavailable {
@@ -58,12 +58,13 @@ func TestStalledMessagesGiveWay(t *testing.T) {
 	}
 }
 
-// endless is a connection on which as many bytes come as are asked for.
+// endless is a connection that fills every read.
 type endless struct{ net.Conn }
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
-// A client may make its next call as soon as it has a refusal, which is before the refused call's handler has run again.
+// A client may make its next call as soon as it receives a refusal, before the refused call's handler has run again.
+// The new call must not be refused for the old call's bytes.
 func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
 	b := NewBodies(1 << 20)
 	c := &bodyConn{Conn: endless{}, b: b}
@@ -73,7 +74,7 @@ func TestTheCallAfterARefusalIsNotRefusedForIt(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	call := func() *reading { return &reading{call: &answered{with: make(chan *status.Status, 1)}, conn: c} }
+	call := func() *reading { return &reading{call: &fakeCall{with: make(chan *status.Status, 1)}, conn: c} }
 	_, err := call().receive(nil, func(any) error {
 		come(2 << 20)
 		if held := b.Held(); held != 2<<20 {

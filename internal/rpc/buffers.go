@@ -9,20 +9,19 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// KeepBuffers has gRPC, in this whole process, use buffers for messages again as they are. Its own pool
-// clears a buffer whenever it is taken, to the buffer's full size: a MiB for a message of 600 kB. A job's workers
-// and parameter servers spent 6 % of their processor time on that. Whatever takes a buffer writes as much
-// of it as it then reads, so nothing has to be cleared.
+// KeepBuffers makes gRPC reuse message buffers without clearing them, in the whole process. gRPC's own pool clears the
+// full capacity of a buffer on each use: a MiB for a message of 600 kB. That cost workers and parameter servers 6 % of
+// their CPU time. Clearing is unnecessary, because users of a buffer read only the part that they have written.
 //
-// It is for main, before there is any connection or server.
-func KeepBuffers() { experimental.SetDefaultBufferPool(kept) }
+// Call it from main, before any connection or server exists.
+func KeepBuffers() { experimental.SetDefaultBufferPool(bufferPool) }
 
-// kept is the one pool of this process; servers and codec take it in any case.
-var kept = new(buffers)
+// bufferPool is the process's only buffer pool. Servers and the codec use it even without KeepBuffers.
+var bufferPool = new(buffers)
 
-// ioBuffer is how many bytes a connection reads or writes at once, if it has them. Between the cluster's own
-// processes messages are of hundreds of kB, and a job's processes spend a third less time in calls of the system
-// than with gRPC's own choice of 32 KiB.
+// ioBuffer returns the size of a connection's read and write buffers. Messages between the cluster's own processes are
+// hundreds of kB long. With the larger buffers, a job's processes spend a third less time in system calls than with
+// gRPC's default of 32 KiB.
 func ioBuffer(p tidemill.Protocols) int {
 	if p == (tidemill.Protocols{}) {
 		return 32 << 10
@@ -37,19 +36,19 @@ const (
 	connWindow   = 64 << 20
 )
 
-// Buffers are kept by size, from 1<<leastBuffer to 1<<mostBuffer bytes.
+// Buffers are pooled by power-of-two size, from 1<<minBufferLog to 1<<maxBufferLog bytes.
 const (
-	leastBuffer = 10
-	mostBuffer  = 25
+	minBufferLog = 10
+	maxBufferLog = 25
 )
 
-// buffers is a mem.BufferPool whose buffers hold what they last held.
-type buffers [mostBuffer + 1]sync.Pool
+// buffers is a mem.BufferPool that does not clear its buffers.
+type buffers [maxBufferLog + 1]sync.Pool
 
 // Get returns a buffer of n bytes.
 func (p *buffers) Get(n int) *[]byte {
-	exp := max(leastBuffer, bits.Len(uint(max(n, 1)-1)))
-	if exp > mostBuffer {
+	exp := max(minBufferLog, bits.Len(uint(max(n, 1)-1)))
+	if exp > maxBufferLog {
 		b := make([]byte, n)
 		return &b
 	}
@@ -61,9 +60,9 @@ func (p *buffers) Get(n int) *[]byte {
 	return &b
 }
 
-// Put takes back a buffer that Get returned, or a part from its beginning on.
+// Put takes back a buffer that Get returned, or a prefix of one.
 func (p *buffers) Put(b *[]byte) {
-	if exp := bits.Len(uint(cap(*b))) - 1; exp >= leastBuffer && exp <= mostBuffer && cap(*b) == 1<<exp {
+	if exp := bits.Len(uint(cap(*b))) - 1; exp >= minBufferLog && exp <= maxBufferLog && cap(*b) == 1<<exp {
 		p[exp].Put(b)
 	}
 }

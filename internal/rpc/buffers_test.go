@@ -8,11 +8,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What the pool hands out has the length asked for, belongs to one holder at a time, and need not be large or
-// come back whole.
+// A buffer from the pool has the requested length and one owner at a time. The pool also handles small buffers, and
+// buffers that are returned shortened.
 func TestBuffers(t *testing.T) {
 	var pool mem.BufferPool = new(buffers)
-	for _, n := range []int{1 << mostBuffer, 1<<mostBuffer + 1} {
+	for _, n := range []int{1 << maxBufferLog, 1<<maxBufferLog + 1} {
 		b := pool.Get(n)
 		if len(*b) != n {
 			t.Fatalf("%d bytes in place of %d", len(*b), n)

@@ -30,10 +30,10 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// Roles of people and programs that are no nodes.
+// Roles of users and programs that are not nodes.
 const (
-	RoleAdmin  = "admin"  // commands, topics and their rows, predictions
-	RoleClient = "client" // predictions
+	RoleAdmin  = "admin"  // may send commands, manage topics and their rows, and request predictions
+	RoleClient = "client" // may request predictions
 )
 
 // NodeCert is the base name of the certificate for a node with all roles.
@@ -45,49 +45,49 @@ func NodeRoles() []string { return []string{"stream", "worker", "ps", "trainer",
 // Roles returns the roles that certificates can name.
 func Roles() []string { return append(NodeRoles(), RoleAdmin, RoleClient) }
 
-// CertConfig says which certificates to make. Dir is required.
+// CertConfig specifies which certificates to create. Dir is required.
 type CertConfig struct {
-	// Dir is where the files are, made when missing. An authority that is there (ca.pem and
-	// ca-key.pem) signs; otherwise one is made.
+	// Dir is the directory for the files, and is created if missing. An existing certificate authority there (ca.pem
+	// and ca-key.pem) signs the certificates; otherwise a new one is created.
 	Dir string
-	// Name of the one certificate to make, NAME.pem and NAME-key.pem, for all of Roles. "" makes
-	// one for each of Roles, named after it.
+	// Name selects a single certificate, NAME.pem and NAME-key.pem, that has all of Roles. If Name is "", one
+	// certificate is created per role and named after it.
 	Name string
-	// Roles that certificates are for. None: the role that Name is, or, without a name, the whole
-	// set: one for each of the package's Roles, and "node" for nodes with all roles.
+	// Roles lists the roles of the certificates. If it is empty, the role is Name. If Name is empty too, the whole set
+	// is created: one certificate per known role, and "node" for nodes with all roles.
 	Roles []string
-	// Rights of the one certificate that Name names, each as VERB:PATTERN. With rights it needs no role.
+	// Rights lists the rights of the certificate called Name, each as VERB:PATTERN. A certificate with rights needs no
+	// role.
 	Rights []string
-	// Hosts are the names and IP addresses that nodes are dialled by. localhost, 127.0.0.1 and
-	// ::1 are always among them.
+	// Hosts are the names and IP addresses at which nodes are dialled. localhost, 127.0.0.1 and ::1 are always
+	// included.
 	Hosts []string
-	// Life is how long they are valid, at most as long as the authority; 0 is a year.
+	// Life is how long the certificates are valid, limited by the authority's own expiry. 0 means one year.
 	Life time.Duration
-	// Now is the clock; nil is the machine's.
+	// Now returns the current time. If it is nil, time.Now is used.
 	Now func() time.Time
 }
 
-// Certificate is one that was made. The files lie in CertConfig.Dir.
+// Certificate describes a certificate that MakeCerts created. Its files are in CertConfig.Dir.
 type Certificate struct {
 	Name    string    `json:"name"`
-	Cert    string    `json:"cert"` // file names
+	Cert    string    `json:"cert"` // file name of the certificate; Key is that of its key
 	Key     string    `json:"key"`
-	Roles   []string  `json:"roles,omitempty"` // none for the authority
+	Roles   []string  `json:"roles,omitempty"` // empty for the certificate authority
 	Rights  []string  `json:"rights,omitempty"`
 	Hosts   []string  `json:"hosts,omitempty"`
 	Expires time.Time `json:"expires"`
 }
 
 const (
-	year    = 365 * 24 * time.Hour
-	caLife  = 10 * year
-	backlog = time.Hour // clocks of other machines may be behind
+	year     = 365 * 24 * time.Hour
+	caLife   = 10 * year
+	backdate = time.Hour // certificates are backdated, because other machines' clocks may be behind
 )
 
-// MakeCerts makes certificates of an authority for one's own machines, and the authority when
-// the directory has none; what it made begins with that one then. Keys can be read by their
-// owner alone. It overwrites nothing: tidemill.ErrExists, before anything is written, when a
-// file that it would write is there.
+// MakeCerts creates certificates that are signed by a private certificate authority. If the directory has no authority,
+// it creates one, which is then the first entry of the result. Keys are readable only by their owner. It never
+// overwrites files: if one exists, it returns tidemill.ErrExists before writing anything.
 func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -106,7 +106,7 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 	for _, c := range wanted {
 		for _, f := range []string{c.Cert, c.Key} {
 			if _, err := os.Lstat(filepath.Join(cfg.Dir, f)); err == nil {
-				return nil, taken(f)
+				return nil, errFileExists(f)
 			}
 		}
 	}
@@ -130,12 +130,12 @@ func MakeCerts(cfg CertConfig) ([]Certificate, error) {
 	return made, nil
 }
 
-// wanted lists what is to be made, and checks it.
+// wanted validates the configuration and lists the certificates to create.
 func (cfg CertConfig) wanted() ([]Certificate, error) {
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
 	for _, h := range cfg.Hosts {
 		if h == "" || strings.ContainsAny(h, " /") || net.ParseIP(h) == nil && strings.Contains(h, ":") {
-			return nil, tidemill.Invalid("%.80q is no host", "give names or IP addresses, without ports", h)
+			return nil, tidemill.Invalid("%.80q is not a host", "give names or IP addresses, without ports", h)
 		}
 		if !slices.Contains(hosts, h) {
 			hosts = append(hosts, h)
@@ -177,12 +177,12 @@ func (cfg CertConfig) wanted() ([]Certificate, error) {
 	}
 	roles := cfg.Roles
 	switch {
-	case len(cfg.Rights) > 0: // its name implies no role
+	case len(cfg.Rights) > 0: // the name of a certificate with rights implies no role
 	case len(roles) == 0 && cfg.Name == NodeCert:
 		roles = NodeRoles()
 	case len(roles) == 0:
 		if roles = []string{cfg.Name}; checkRole(cfg.Name) != nil {
-			return nil, tidemill.Invalid("certificate %q is for no role", "say which: "+strings.Join(Roles(), ", "), cfg.Name)
+			return nil, tidemill.Invalid("certificate %q has no role", "give one of: "+strings.Join(Roles(), ", "), cfg.Name)
 		}
 	}
 	return []Certificate{one(cfg.Name, roles)}, nil
@@ -199,7 +199,8 @@ func checkRole(r string) error {
 	return tidemill.Invalid("unknown role %.80q", hint, r)
 }
 
-// makeCA makes the authority. Its name has a number, so that people can tell two of them.
+// makeCA creates the certificate authority. Its name includes part of its serial number, so that users can tell two
+// authorities apart.
 func makeCA(cfg CertConfig) (*x509.Certificate, crypto.Signer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -208,7 +209,7 @@ func makeCA(cfg CertConfig) (*x509.Certificate, crypto.Signer, error) {
 	now, number := cfg.Now(), serial()
 	t := &x509.Certificate{
 		SerialNumber: number, Subject: pkix.Name{CommonName: "Tidemill development CA " + hex.EncodeToString(number.Bytes()[:4])},
-		NotBefore: now.Add(-backlog), NotAfter: now.Add(max(caLife, cfg.Life)),
+		NotBefore: now.Add(-backdate), NotAfter: now.Add(max(caLife, cfg.Life)),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -220,7 +221,7 @@ func makeCA(cfg CertConfig) (*x509.Certificate, crypto.Signer, error) {
 	return ca, key, err
 }
 
-// loadCA reads the authority; fs.ErrNotExist when neither of its files is there.
+// loadCA reads the certificate authority. It returns fs.ErrNotExist if neither of its files exists.
 func loadCA(dir string) (*x509.Certificate, crypto.Signer, error) {
 	cert, cerr := os.ReadFile(filepath.Join(dir, "ca.pem"))
 	key, kerr := os.ReadFile(filepath.Join(dir, "ca-key.pem"))
@@ -243,7 +244,7 @@ func loadCA(dir string) (*x509.Certificate, crypto.Signer, error) {
 	return pair.Leaf, signer, nil
 }
 
-// issue makes one certificate and returns when it expires.
+// issue creates one certificate and returns its expiry time.
 func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Signer) (time.Time, error) {
 	now := cfg.Now()
 	if now.After(ca.NotAfter) {
@@ -259,7 +260,7 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 	}
 	t := &x509.Certificate{
 		SerialNumber: serial(), Subject: pkix.Name{CommonName: "tidemill " + c.Name},
-		NotBefore: now.Add(-backlog), NotAfter: until,
+		NotBefore: now.Add(-backdate), NotAfter: until,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
@@ -273,7 +274,7 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 		}
 		t.URIs = append(t.URIs, r.URI())
 	}
-	// Who is no node is never one to others.
+	// Only a certificate with a node role may be used by a server.
 	if slices.ContainsFunc(c.Roles, func(r string) bool { return slices.Contains(NodeRoles(), r) }) {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
@@ -288,7 +289,7 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 	return t.NotAfter.Truncate(time.Second), err
 }
 
-// DevCA makes the whole set of MakeCerts in a directory that has no authority yet.
+// DevCA creates the default set of MakeCerts in a directory that has no certificate authority yet.
 func DevCA(dir string, hosts []string) error {
 	_, err := MakeCerts(CertConfig{Dir: dir, Hosts: hosts})
 	return err
@@ -296,13 +297,13 @@ func DevCA(dir string, hosts []string) error {
 
 func serial() *big.Int {
 	var b [16]byte
-	rand.Read(b[:])         // never fails
-	b[0] = b[0]&0x7f | 0x40 // positive, and always 16 bytes
+	rand.Read(b[:])         // rand.Read never fails
+	b[0] = b[0]&0x7f | 0x40 // make the number positive and always 16 bytes long
 	return new(big.Int).SetBytes(b[:])
 }
 
-// write signs cert and writes it with its key, the key first, so that a certificate that is
-// there has one.
+// write signs cert and writes it together with its key. The key is written first, so that every certificate file has a
+// key.
 func write(dir, name string, cert, ca *x509.Certificate, key, caKey crypto.Signer) ([]byte, error) {
 	der, err := x509.CreateCertificate(rand.Reader, cert, ca, key.Public(), caKey)
 	if err != nil {
@@ -322,7 +323,7 @@ func create(path, kind string, der []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		if errors.Is(err, fs.ErrExist) {
-			return taken(filepath.Base(path))
+			return errFileExists(filepath.Base(path))
 		}
 		return fmt.Errorf("%s cannot be written: %w: %w", filepath.Base(path), tidemill.ErrInvalid, patherr.Cause(err))
 	}
@@ -334,7 +335,7 @@ func create(path, kind string, der []byte, mode os.FileMode) error {
 	return errors.Join(err, f.Close())
 }
 
-func taken(name string) error {
+func errFileExists(name string) error {
 	return fmt.Errorf("%s is already there and is not overwritten; use another directory or name: %w", name, tidemill.ErrExists)
 }
 

@@ -14,19 +14,19 @@ import (
 	"github.com/tidemill/tidemill/internal/rights"
 )
 
-// Soon is how long before its end a certificate is worth a warning.
+// Soon is how long before a certificate's expiry a warning is due.
 const Soon = 14 * 24 * time.Hour
 
-// Standing says what a process's own certificate is good for.
+// Standing describes the roles, rights, hosts and expiry of a process's own certificate.
 type Standing struct {
 	Roles   []string
 	Rights  rights.Set
 	Hosts   []string
 	Expires time.Time
-	Raw     []byte // the certificate itself, DER
+	Raw     []byte // the certificate in DER encoding
 }
 
-// Own reads the own certificate; false when there is none.
+// Own reads this process's certificate. It returns false if none is configured.
 func (s Security) Own() (Standing, bool, error) {
 	if err := s.Validate(); err != nil || s.Cert == "" {
 		return Standing{}, false, err
@@ -43,10 +43,9 @@ func (s Security) Own() (Standing, bool, error) {
 	return Standing{Roles: certRoles(leaf), Rights: rights.Of(leaf.URIs), Hosts: hosts, Expires: leaf.NotAfter, Raw: leaf.Raw}, true, nil
 }
 
-// CheckOwn reads the files and refuses a certificate that others would refuse at the moment
-// now: one that has expired or is not valid yet, that no authority of --tls-ca signed, that
-// does not name one of the hosts which others dial, or that lacks one of the roles. Hosts and
-// roles may be empty; a client needs none.
+// CheckOwn reads the files and returns an error if peers would refuse the certificate at time now. That is the case if
+// it has expired or is not valid yet, is not signed by an authority in --tls-ca, or lacks one of the given hosts or
+// roles. hosts and roles may be empty; a client needs neither.
 func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
 	if err := s.Validate(); err != nil || s.Cert == "" {
 		return err
@@ -55,7 +54,7 @@ func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
 	if err != nil {
 		return err
 	}
-	if err := m.period(now); err != nil {
+	if err := m.checkValidity(now); err != nil {
 		return err
 	}
 	leaf := m.cert.Leaf
@@ -72,7 +71,7 @@ func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
 		if unknown := (x509.UnknownAuthorityError{}); errors.As(err, &unknown) {
 			return tidemill.Invalid("the certificate of --tls-cert was not signed by an authority of --tls-ca", "give the authority that signed it, beside those of the other nodes")
 		} else if err != nil {
-			return tidemill.Invalid("the certificate of --tls-cert does not stand under the authorities of --tls-ca: %s", "make a new one, or a new authority", err)
+			return tidemill.Invalid("the certificate of --tls-cert cannot be verified with the authorities of --tls-ca: %s", "make a new one, or a new authority", err)
 		}
 	}
 	for _, h := range hosts {
@@ -86,7 +85,7 @@ func (s Security) CheckOwn(now time.Time, hosts, roles []string) error {
 	for _, r := range roles {
 		if !slices.Contains(have, r) {
 			return tidemill.Invalid("this node has role %s, and the certificate of --tls-cert is for %s",
-				"use one for the node's roles (tidemill certs --role "+strings.Join(roles, ",")+"), or give --role", r, named(have))
+				"use one for the node's roles (tidemill certs --role "+strings.Join(roles, ",")+"), or give --role", r, formatRoles(have))
 		}
 	}
 	return nil
@@ -99,8 +98,8 @@ func orNone(hosts []string) string {
 	return strings.Join(hosts, ", ")
 }
 
-// period refuses a certificate or an authority outside its time.
-func (m *material) period(now time.Time) error {
+// checkValidity returns an error if the certificate has expired or is not valid yet.
+func (m *material) checkValidity(now time.Time) error {
 	if m.cert == nil {
 		return nil
 	}
@@ -113,8 +112,8 @@ func (m *material) period(now time.Time) error {
 	return nil
 }
 
-// ExplainTLS puts what went wrong in a handshake into words for people, without addresses. An
-// error of another kind stays what it is, and nil stays nil.
+// ExplainTLS rewrites a TLS handshake error as a readable message without addresses. It returns other errors and nil
+// unchanged.
 func ExplainTLS(err error) error {
 	if err == nil {
 		return nil
@@ -125,7 +124,7 @@ func ExplainTLS(err error) error {
 	return err
 }
 
-// handshakeError keeps the cause for errors.Is.
+// handshakeError is a readable handshake error that keeps its cause for errors.Is.
 type handshakeError struct {
 	why string
 	err error
@@ -134,7 +133,7 @@ type handshakeError struct {
 func (e *handshakeError) Error() string { return e.why }
 func (e *handshakeError) Unwrap() error { return e.err }
 
-// reason is "" for what it does not know.
+// reason returns a readable explanation of a handshake error, or "" if it does not recognize the error.
 func reason(err error) string {
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
@@ -145,7 +144,7 @@ func reason(err error) string {
 	case errors.Is(err, tidemill.ErrDenied):
 		return err.Error()
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		// The library has one reason for both ends of the time.
+		// Package x509 reports both "expired" and "not valid yet" as x509.Expired.
 		if c := invalid.Cert; c != nil && !time.Now().After(c.NotAfter) {
 			return fmt.Sprintf("the other side's certificate is not valid before %s; check both clocks", day(c.NotBefore))
 		} else if c != nil {
@@ -160,12 +159,12 @@ func reason(err error) string {
 		return "the other side's certificate is for other hosts than the one dialled: " + orNone(certHosts(host.Certificate))
 	case errors.As(err, &header):
 		return "the other side speaks plain text, not TLS"
-	case errors.As(err, &alert) && alert.Op == "remote error": // the library's type for alerts is its own
+	case errors.As(err, &alert) && alert.Op == "remote error": // crypto/tls does not export its alert type, so match the text
 		switch alert.Err.Error() {
 		case "tls: expired certificate":
 			return "the other side says that the certificate shown to it has expired or is not valid yet"
 		case "tls: unknown certificate authority":
-			return "the other side does not believe the authority of the certificate shown to it"
+			return "the other side does not trust the authority of the certificate shown to it"
 		case "tls: certificate required":
 			return "the other side asks for a certificate; give --tls-cert and --tls-key"
 		case "tls: bad certificate", "tls: unsupported certificate":
@@ -175,7 +174,8 @@ func reason(err error) string {
 	return ""
 }
 
-// certHosts leaves out addresses: they are nobody else's business.
+// certHosts returns a certificate's DNS names for an error message. IP addresses are only counted, so that they are not
+// disclosed.
 func certHosts(c *x509.Certificate) []string {
 	if c == nil {
 		return nil
@@ -187,8 +187,7 @@ func certHosts(c *x509.Certificate) []string {
 	return names
 }
 
-// AdvertisedHosts returns the hosts of addresses that others dial, each once, without those
-// that name no host.
+// AdvertisedHosts returns the distinct hosts of the given addresses. It skips empty and unspecified hosts.
 func AdvertisedHosts(addrs ...string) []string {
 	var hosts []string
 	for _, a := range addrs {

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// issued makes one certificate beside an authority, valid from some time on for a day.
+// issued creates a certificate in the directory of an authority. It is valid for one day, starting at from.
 func issued(t *testing.T, dir, name string, from time.Time, hosts []string, roles ...string) Security {
 	t.Helper()
 	_, err := MakeCerts(CertConfig{Dir: dir, Name: name, Roles: roles, Hosts: hosts, Life: 24 * time.Hour, Now: func() time.Time { return from }})
@@ -28,7 +28,7 @@ func issued(t *testing.T, dir, name string, from time.Time, hosts []string, role
 	return certs(dir, name)
 }
 
-// TestCheckOwn: what others would refuse is named at the start, with what to do.
+// CheckOwn reports at startup each problem for which peers would refuse the certificate, with a remedy.
 func TestCheckOwn(t *testing.T) {
 	dir, other := devCA(t), devCA(t)
 	now := time.Now()
@@ -42,7 +42,7 @@ func TestCheckOwn(t *testing.T) {
 		sec   Security
 		hosts []string
 		roles []string
-		text  string // "" for accepted
+		text  string // expected error text; "" if the certificate is accepted
 	}{
 		"plain":         {Security{}, []string{"x"}, []string{"ps"}, ""},
 		"good":          {certs(dir, "ps"), []string{"ps1.example", "10.0.0.9", "127.0.0.1"}, []string{"ps"}, ""},
@@ -62,7 +62,7 @@ func TestCheckOwn(t *testing.T) {
 	}
 }
 
-// join writes PEM files one after the other.
+// join concatenates PEM files into the file to.
 func join(t *testing.T, to string, from ...string) {
 	t.Helper()
 	var all []byte
@@ -76,7 +76,7 @@ func join(t *testing.T, to string, from ...string) {
 	replace(t, to, all)
 }
 
-// replace writes a file as an operator would: beside it, and then in its place.
+// replace replaces a file as an operator would: it writes a temporary file and renames it.
 func replace(t *testing.T, to string, b []byte) {
 	t.Helper()
 	if err := os.WriteFile(to+".new", b, 0o600); err != nil {
@@ -105,8 +105,7 @@ func (s *safeBuffer) String() string {
 	return s.b.String()
 }
 
-// TestHandshakesExplained: what goes wrong between two certificates is said in words to the
-// caller and in the server's log.
+// Each kind of handshake failure is explained in plain words, both to the caller and in the server's log.
 func TestHandshakesExplained(t *testing.T) {
 	dir, other := devCA(t), devCA(t)
 	now := time.Now()
@@ -135,7 +134,7 @@ func TestHandshakesExplained(t *testing.T) {
 	}{
 		"expired client":   {good, old, nil, "certificate shown to it has expired or is not valid yet", "certificate expired on"},
 		"early client":     {good, early, nil, "certificate shown to it has expired or is not valid yet", "not valid before"},
-		"foreign client":   {good, foreigner, nil, "does not believe the authority of the certificate shown", "signed by an authority that is not among"},
+		"foreign client":   {good, foreigner, nil, "does not trust the authority of the certificate shown", "signed by an authority that is not among"},
 		"no certificate":   {good, Security{CA: certs(dir, "ca").CA}, nil, "asks for a certificate", "didn't provide a certificate"},
 		"expired server":   {expired, certs(dir, "worker"), nil, "other side's certificate expired on", ""},
 		"early server":     {notYet, certs(dir, "worker"), nil, "other side's certificate is not valid before", ""},
@@ -149,7 +148,7 @@ func TestHandshakesExplained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = ask(dial(t, c.addr, ClientConfig{Credentials: creds}), "")
+		err = callCheck(dial(t, c.addr, ClientConfig{Credentials: creds}), "")
 		if (err == nil) != (c.caller == "") || err != nil && (!errors.Is(err, tidemill.ErrUnavailable) || !strings.Contains(err.Error(), c.caller)) {
 			t.Errorf("%s: %v, want %q", name, err, c.caller)
 		}
@@ -189,10 +188,10 @@ func TestRefusalsAreSaidOnce(t *testing.T) {
 	}
 }
 
-// TestCARotation replaces the authority of two processes that talk all the time, with files
-// only: first both believe both authorities, then each gets a certificate of the new one, then
-// the old one goes. No call fails, the connection made at the beginning lives through it all,
-// and who has a certificate of the old authority is no longer let in at the end.
+// TestCARotation replaces the certificate authority of two processes that communicate continuously, by changing only
+// files. First both trust both authorities, then each gets a certificate from the new one, and then the old one is
+// removed. No call fails, the initial connection survives, and in the end certificates from the old authority are
+// refused.
 func TestCARotation(t *testing.T) {
 	first, second, live := devCA(t), devCA(t), t.TempDir()
 	put := func(to string, from ...string) { join(t, filepath.Join(live, to), from...) }
@@ -208,26 +207,26 @@ func TestCARotation(t *testing.T) {
 	}
 	ok := &probe{check: func(context.Context, string) error { return nil }}
 	addr, _, _ := run(t, ok, ServerConfig{Authorize: anyone, Credentials: serverCreds(t, sec("ps"), RequireClientCerts)})
-	long := dial(t, addr, clientCreds(t, sec("worker"))) // one connection for the whole test
-	again := clientCreds(t, sec("worker"))               // a handshake each time it is dialled with
+	long := dial(t, addr, clientCreds(t, sec("worker"))) // one connection that lasts for the whole test
+	again := clientCreds(t, sec("worker"))               // credentials for new connections, each with its own handshake
 	steady := func(step string) {
 		t.Helper()
-		if err := ask(long, ""); err != nil {
+		if err := callCheck(long, ""); err != nil {
 			t.Fatalf("%s: the old connection: %v", step, err)
 		}
-		if err := ask(dial(t, addr, again), ""); err != nil {
+		if err := callCheck(dial(t, addr, again), ""); err != nil {
 			t.Fatalf("%s: a new connection: %v", step, err)
 		}
 	}
-	// taken waits until a new handshake of a client of an authority ends as it should; the files
-	// are looked at once a second.
+	// taken waits until a new handshake by a client of the given authority has the expected outcome. The files are
+	// checked only once a second.
 	taken := func(step, of string, want bool) {
 		t.Helper()
 		s := certs(of, "trainer")
 		s.CA = sec("worker").CA
 		until(t, step, func() bool {
 			steady(step)
-			return (ask(dial(t, addr, clientCreds(t, s)), "") == nil) == want
+			return (callCheck(dial(t, addr, clientCreds(t, s)), "") == nil) == want
 		})
 	}
 	steady("before")
@@ -238,9 +237,9 @@ func TestCARotation(t *testing.T) {
 	newer := certs(second, "ps")
 	newer.CA = sec("worker").CA
 	ahead, _, _ := run(t, ok, ServerConfig{Authorize: anyone, Credentials: serverCreds(t, newer, RequireClientCerts)})
-	until(t, "the client to believe the second authority", func() bool { return ask(dial(t, ahead, again), "") == nil })
+	until(t, "the client to believe the second authority", func() bool { return callCheck(dial(t, ahead, again), "") == nil })
 	for _, name := range []string{"worker", "ps"} {
-		// Between these two the pair does not fit together, and the one before stays in use.
+		// Between these two writes the key and certificate do not match, so the previous pair stays in use.
 		put(name+"-key.pem", certs(second, name).Key)
 		steady("half a pair")
 		put(name+".pem", certs(second, name).Cert)
@@ -248,7 +247,7 @@ func TestCARotation(t *testing.T) {
 	until(t, "the server to show the second authority's certificate", func() bool {
 		steady("new certificates")
 		only := certs(second, "trainer")
-		return ask(dial(t, addr, clientCreds(t, only)), "") == nil
+		return callCheck(dial(t, addr, clientCreds(t, only)), "") == nil
 	})
 	for _, name := range []string{"worker", "ps"} {
 		put(name+"-ca.pem", certs(second, "ca").CA)
@@ -257,7 +256,7 @@ func TestCARotation(t *testing.T) {
 	steady("after")
 }
 
-// TestReplacedByExpired: an expired certificate does not take the place of one that works.
+// An expired certificate does not replace one that works.
 func TestReplacedByExpired(t *testing.T) {
 	dir := devCA(t)
 	old := issued(t, dir, "old", time.Now().Add(-48*time.Hour), nil, "ps")
@@ -268,13 +267,13 @@ func TestReplacedByExpired(t *testing.T) {
 	}
 	join(t, certs(dir, "ps").Key, old.Key)
 	join(t, certs(dir, "ps").Cert, old.Cert)
-	f.looked = time.Time{}
+	f.checkedAt = time.Time{}
 	if m, err := f.get(); err != nil || m != first {
 		t.Errorf("%v, %v", m, err)
 	}
 }
 
-// TestMakeCerts: an authority that is there signs more, and nothing is overwritten.
+// An existing authority signs further certificates, and no file is overwritten.
 func TestMakeCerts(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	made, err := MakeCerts(CertConfig{Dir: dir, Roles: []string{"worker", "ps", "worker"}})
@@ -327,8 +326,8 @@ func TestMakeCerts(t *testing.T) {
 	}
 }
 
-// TestProtocolsOnTheWire: neighbours understand each other, others are told both versions; who
-// does not say speaks the first.
+// Peers with overlapping protocol versions can call each other, and other peers get an error that names both versions.
+// A caller that sends no version is assumed to use the first.
 func TestProtocolsOnTheWire(t *testing.T) {
 	ok := &probe{check: func(context.Context, string) error { return nil }}
 	p := func(low, high int) tidemill.Protocols { return tidemill.Protocols{Min: low, Max: high} }
@@ -344,7 +343,7 @@ func TestProtocolsOnTheWire(t *testing.T) {
 		{tidemill.Protocols{}, p(7, 9), ""},
 	} {
 		addr, _, _ := run(t, ok, ServerConfig{Authorize: anyone, Protocols: c.server})
-		err := ask(dial(t, addr, ClientConfig{Protocols: c.client}), "")
+		err := callCheck(dial(t, addr, ClientConfig{Protocols: c.client}), "")
 		var typed *Error
 		if (err == nil) != (c.text == "") || err != nil && (!errors.Is(err, tidemill.ErrInvalid) || !errors.As(err, &typed) || typed.Code != codes.InvalidArgument || !strings.Contains(err.Error(), c.text)) {
 			t.Errorf("%v asked by %v: %v, want %q", c.server, c.client, err, c.text)

@@ -20,27 +20,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// ClientConfig says how a client behaves.
+// ClientConfig configures a client connection.
 type ClientConfig struct {
-	// Credentials come from Security.ClientCredentials; nil is plain text.
+	// Credentials come from Security.ClientCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
-	// MaxMessage in bytes, received and sent; 0 means DefaultMaxMessage.
+	// MaxMessage is the size limit in bytes for received and sent messages. 0 means DefaultMaxMessage.
 	MaxMessage int
-	// WaitForReady lets calls wait for the connection until their context ends, rather than
-	// fail with tidemill.ErrUnavailable while there is none.
+	// WaitForReady makes calls wait for a connection until their context ends, instead of failing with
+	// tidemill.ErrUnavailable while there is none.
 	WaitForReady bool
-	// Protocols are the versions of the cluster's protocol that this process speaks, said with
-	// each call; the zero value says nothing, for services that are not the cluster's own.
+	// Protocols are the versions of the cluster protocol that this process supports. They are sent with each call. The
+	// zero value sends nothing, for services outside the cluster.
 	Protocols tidemill.Protocols
-	// Metrics may be nil.
+	// Metrics receives every finished call. It may be nil.
 	Metrics Metrics
-	// Dialer makes connections instead of the network; for processes that are their own peer.
+	// Dialer replaces the network dialer, for connections within one process.
 	Dialer func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Dial returns a connection to addr, "host:port", that calls may share. It connects in the
-// background and again when cut off, at most 2 s apart; nothing is sent through a proxy. Errors
-// of its calls are *Error.
+// Dial returns a connection to addr, "host:port", that calls may share. It connects in the background, and reconnects
+// after a failure with a back-off of at most 2 s. It never uses a proxy. Its calls return errors of type *Error.
 func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, tidemill.Invalid("%.80q is not an address", "give HOST:PORT", addr)
@@ -51,13 +50,13 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 	if cfg.Credentials == nil {
 		cfg.Credentials = insecure.NewCredentials()
 	}
-	r := &reader{metrics: cfg.Metrics, protocols: cfg.Protocols}
+	r := &clientInterceptor{metrics: cfg.Metrics, protocols: cfg.Protocols}
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(cfg.Credentials),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(cfg.MaxMessage), grpc.MaxCallSendMsgSize(cfg.MaxMessage),
 			grpc.WaitForReady(cfg.WaitForReady), grpc.ForceCodecV2(newCodec())),
-		// 10 s is the least that the library keeps to.
+		// 10 s is the shortest keep-alive interval that gRPC allows.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second},
@@ -67,7 +66,7 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 		grpc.WithWriteBufferSize(ioBuffer(cfg.Protocols)),
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
-		grpc.WithIdleTimeout(0), // a peer that left should be noticed by keep-alive, not by the next call
+		grpc.WithIdleTimeout(0), // never go idle, so that keep-alive detects a lost peer before the next call does
 		grpc.WithUnaryInterceptor(r.unary),
 		grpc.WithStreamInterceptor(r.stream),
 	}
@@ -85,22 +84,22 @@ func Dial(addr string, cfg ClientConfig) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// reader turns statuses into errors with kinds, and says which protocol is spoken.
-type reader struct {
+// clientInterceptor converts gRPC statuses into errors with kinds, and adds the protocol versions to each call.
+type clientInterceptor struct {
 	metrics   Metrics
 	protocols tidemill.Protocols
 }
 
-func (r *reader) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (r *clientInterceptor) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	start := time.Now()
-	err := invoke(speak(ctx, r.protocols), method, req, reply, cc, opts...)
+	err := invoke(withProtocols(ctx, r.protocols), method, req, reply, cc, opts...)
 	r.count(method, start, err)
 	return FromStatus(err)
 }
 
-func (r *reader) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (r *clientInterceptor) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	start := time.Now()
-	cs, err := streamer(speak(ctx, r.protocols), desc, cc, method, opts...)
+	cs, err := streamer(withProtocols(ctx, r.protocols), desc, cc, method, opts...)
 	if err != nil {
 		r.count(method, start, err)
 		return nil, FromStatus(err)
@@ -108,7 +107,7 @@ func (r *reader) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.Cli
 	return &readingStream{ClientStream: cs, ended: func(err error) { r.count(method, start, err) }, single: !desc.ServerStreams}, nil
 }
 
-func (r *reader) count(method string, start time.Time, err error) {
+func (r *clientInterceptor) count(method string, start time.Time, err error) {
 	if r.metrics == nil {
 		return
 	}
@@ -119,8 +118,8 @@ func (r *reader) count(method string, start time.Time, err error) {
 	r.metrics.Call(method, code, time.Since(start))
 }
 
-// readingStream reports its end once: the first error of RecvMsg, or the one answer of a
-// call that gets a single one. RecvMsg is called by one goroutine at a time, as gRPC asks.
+// readingStream calls ended exactly once: on the first error from RecvMsg, or after the response of a call that has
+// only one. As gRPC requires, only one goroutine at a time may call RecvMsg.
 type readingStream struct {
 	grpc.ClientStream
 	ended  func(error)

@@ -13,25 +13,25 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Lent is a message to send whose long byte fields gRPC reads where they lie. Whoever sends one leaves
-// them as they are until Done is called, once, from any goroutine. Where a call fails that may never happen:
-// the memory is then left to the garbage collector.
+// Lent is an outgoing message whose long byte fields gRPC reads in place, without copying. The sender must not modify
+// them until Done is called. Done is called at most once, from any goroutine. If the call fails, Done may never be
+// called, and the memory is left to the garbage collector.
 type Lent struct {
 	Message pb.Message
 	Done    func()
 }
 
-// Encoded is a message to send that somebody has encoded before.
+// Encoded is an outgoing message that is already encoded.
 type Encoded []byte
 
-// Held receives a message whose byte fields may lie in the memory that it came in, until Free.
+// Held receives a message whose byte fields may point into the receive buffer. They are valid until Free is called.
 type Held struct {
 	Message pb.Message
 	in      mem.Buffer
 }
 
-// Free gives the memory back; the message's byte fields must not be read any more. A Held that holds
-// nothing may be freed too.
+// Free releases the receive buffer. The message's byte fields must not be read afterwards. It is safe to call on an
+// empty Held.
 func (h *Held) Free() {
 	if h.in != nil {
 		h.in.Free()
@@ -39,14 +39,17 @@ func (h *Held) Free() {
 	}
 }
 
-// Received takes a message as it came, for callers that read it themselves. Data lies in the memory that it came in, until Free.
+// Received receives a message's raw bytes, for callers that decode it themselves. Data points into the receive buffer,
+// and is valid until Free is called.
 type Received struct {
 	Data []byte
-	As   protoreflect.MessageDescriptor // what the caller may decode it as; nil: nothing that takes more memory
-	in   mem.Buffer
+	// As is the message type that the caller may decode Data as, for memory accounting. Nil means that decoding needs
+	// no extra memory.
+	As protoreflect.MessageDescriptor
+	in mem.Buffer
 }
 
-// Free gives the memory back. One that has received nothing may be freed too.
+// Free releases the receive buffer. It is safe to call on an empty Received.
 func (r *Received) Free() {
 	if r.in != nil {
 		r.in.Free()
@@ -54,8 +57,8 @@ func (r *Received) Free() {
 	}
 }
 
-// codec is protobuf as gRPC speaks it by itself. It also knows Lent, Encoded, Held and Received, which arrive and are
-// sent as any other message: gRPC's own codec copies each message once more on both sides, on one of them to new memory.
+// codec is gRPC's protobuf codec, extended by Lent, Encoded, Held and Received, which are ordinary messages on the
+// wire. These types avoid the extra copy that gRPC's own codec makes on each side, and an allocation on one side.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
@@ -82,17 +85,17 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if s, ok := v.(*sized); ok {
 		v = s.message
 		if s.bytes = int64(data.Len()); s.bytes > SmallBody {
-			in := data.MaterializeToBuffer(kept)
+			in := data.MaterializeToBuffer(bufferPool)
 			defer in.Free()
 			data = mem.BufferSlice{in}
 			if d := descriptorOf(v); d != nil && !s.grow(unpacked(d, in.ReadOnlyData(), 0)) {
-				return nil // whoever receives it hears why
+				return nil // reading.receive returns the refusal stored in s
 			}
 		}
 	}
 	if r, ok := v.(*Received); ok {
 		r.Free()
-		r.in = data.MaterializeToBuffer(kept)
+		r.in = data.MaterializeToBuffer(bufferPool)
 		r.Data = r.in.ReadOnlyData()
 		return nil
 	}
@@ -101,28 +104,28 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 		return c.CodecV2.Unmarshal(data, v)
 	}
 	h.Free()
-	if data.Len() < lentBytes { // copied sooner than it is walked by reflection
+	if data.Len() < lentBytes { // copying a small message is faster than walking it by reflection
 		return c.CodecV2.Unmarshal(data, h.Message)
 	}
 	pb.Reset(h.Message)
-	h.in = data.MaterializeToBuffer(kept)
+	h.in = data.MaterializeToBuffer(bufferPool)
 	return alias(h.Message.ProtoReflect(), h.in.ReadOnlyData())
 }
 
-// lentBytes is how long a field has to be to be read where it lies: a shorter one is copied sooner than it is
-// kept account of.
+// lentBytes is the minimum length of a field that is read in place. Copying a shorter field is cheaper than tracking
+// it.
 const lentBytes = 4 << 10
 
-// parts are the pieces of memory that make up a Lent message. They are the pool that the pieces go
-// back to, so that they know when gRPC has read all of them.
+// parts holds the buffers that make up an encoded Lent message. It also acts as their mem.BufferPool, so that it can
+// detect when gRPC has released all of them.
 type parts struct {
 	out  mem.BufferSlice
-	buf  []byte // what comes after out
+	buf  []byte // encoded bytes that follow out and are not yet a buffer
 	left atomic.Int32
 	done func()
 }
 
-// Get implements mem.BufferPool; nobody asks for it.
+// Get implements mem.BufferPool. It is never called.
 func (p *parts) Get(n int) *[]byte { b := make([]byte, n); return &b }
 
 // Put implements mem.BufferPool.
@@ -157,7 +160,8 @@ func (p *parts) nested(n protowire.Number, m protoreflect.Message) error {
 	return p.message(m)
 }
 
-// message encodes m: bytes and messages here, and all other fields as protobuf does.
+// message encodes m. It handles byte fields and nested messages itself, and leaves all other fields to the protobuf
+// library.
 func (p *parts) message(m protoreflect.Message) (err error) {
 	rest := m.New()
 	few := false
@@ -190,9 +194,9 @@ func (p *parts) field(f protoreflect.FieldDescriptor, v protoreflect.Value) erro
 	return p.nested(f.Number(), v.Message())
 }
 
-// alias adds to m what b holds, as proto.Unmarshal does, but that byte fields are parts of b.
+// alias merges the encoded message b into m, like proto.Unmarshal, except that byte fields point into b.
 func alias(m protoreflect.Message, b []byte) error {
-	var rest []byte // other fields, not yet in m
+	var rest []byte // encoded fields of other types that are not yet merged into m
 	merge := func() error {
 		defer func() { rest = rest[:0] }()
 		return pb.UnmarshalOptions{Merge: true}.Unmarshal(rest, m.Interface())
@@ -201,14 +205,14 @@ func alias(m protoreflect.Message, b []byte) error {
 	for len(b) > 0 {
 		num, kind, n := protowire.ConsumeField(b)
 		if n < 0 {
-			return fmt.Errorf("a message is cut off, or none: %w", protowire.ParseError(n))
+			return fmt.Errorf("a message is truncated or malformed: %w", protowire.ParseError(n))
 		}
 		field := b[:n]
 		b = b[n:]
 		f := fields.ByNumber(num)
 		if f == nil || kind != protowire.BytesType || f.IsMap() || !lends(f) {
 			rest = append(rest, field...)
-			if f != nil && f.ContainingOneof() != nil { // the last of them counts
+			if f != nil && f.ContainingOneof() != nil { // merge now to preserve order, because the last field of a oneof wins
 				if err := merge(); err != nil {
 					return err
 				}
@@ -239,7 +243,7 @@ func alias(m protoreflect.Message, b []byte) error {
 	return merge()
 }
 
-// lends reports whether values of f are byte fields, or may have some.
+// lends reports whether f is a byte field, or a message that may contain one.
 func lends(f protoreflect.FieldDescriptor) bool {
 	return f.Kind() == protoreflect.BytesKind || f.Kind() == protoreflect.MessageKind
 }

@@ -13,18 +13,18 @@ import (
 	"github.com/tidemill/tidemill/ps/pspb"
 )
 
-// frames cuts b up as it may arrive.
+// frames splits b into buffers of the given size, as it might arrive from the network.
 func frames(b []byte, size int) mem.BufferSlice {
 	var s mem.BufferSlice
 	for len(b) > 0 {
 		n := min(size, len(b))
-		s = append(s, mem.Copy(b[:n], kept))
+		s = append(s, mem.Copy(b[:n], bufferPool))
 		b = b[n:]
 	}
 	return s
 }
 
-// anyBytes draws a field that is sent from where it lies, or a short one.
+// anyBytes draws a byte field that is either short or long enough to be sent without copying.
 func anyBytes(t *rapid.T, name string) []byte {
 	b := rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(t, name)
 	if rapid.Bool().Draw(t, "long "+name) {
@@ -58,7 +58,7 @@ func anyMessage(t *rapid.T) proto.Message {
 	}
 }
 
-// Whichever side lends or holds a message, the other one may be gRPC's own codec.
+// Lent and Held messages interoperate with gRPC's own codec on the other side.
 func TestCodec(t *testing.T) {
 	c := newCodec()
 	rapid.Check(t, func(t *rapid.T) {
@@ -81,7 +81,7 @@ func TestCodec(t *testing.T) {
 			t.Fatalf("sent %v, and it arrived as %v: %v", m, plain, err)
 		}
 		held := &Held{Message: m.ProtoReflect().New().Interface()}
-		for range 2 { // what it held before is gone
+		for range 2 { // the second pass checks that a reused Held drops its previous content
 			in := frames(wire, rapid.IntRange(1, 5000).Draw(t, "frame"))
 			err := c.Unmarshal(in, held)
 			in.Free()
@@ -94,7 +94,8 @@ func TestCodec(t *testing.T) {
 	})
 }
 
-// FuzzHeld gives proto.Unmarshal and the decoder of large held messages the same bytes: they agree on what is a message, and on what it says.
+// FuzzHeld passes the same bytes to proto.Unmarshal and to the decoder for large Held messages. Both must accept the
+// same inputs and produce the same message.
 func FuzzHeld(f *testing.F) {
 	for _, m := range []proto.Message{
 		&pspb.PushRequest{Header: &pspb.Header{Job: "j"}, Members: []int32{1}, Ids: [][]byte{{1}}, Blocks: []*pspb.Block{{Values: []byte{2}}}},
@@ -114,7 +115,7 @@ func FuzzHeld(f *testing.F) {
 			if (want == nil) != (got == nil) {
 				t.Fatalf("%T: %v, and of gRPC's codec %v", m, got, want)
 			}
-			// Equal takes NaNs for different; there are none in these messages.
+			// proto.Equal could be misled by NaNs, but these messages have none.
 			if want == nil && !proto.Equal(held.Interface(), m) {
 				t.Fatalf("%T: held as %v, and it is %v", m, held.Interface(), m)
 			}
@@ -122,7 +123,7 @@ func FuzzHeld(f *testing.F) {
 	})
 }
 
-// echo answers a put by the chunks that it got.
+// echo is a store server that records the chunks of a Put.
 type echo struct {
 	storepb.UnimplementedStoreServer
 	got bytes.Buffer
@@ -138,7 +139,8 @@ func (e *echo) Put(stream grpc.ClientStreamingServer[storepb.PutRequest, storepb
 	return stream.SendAndClose(&storepb.PutReply{})
 }
 
-// Over a connection: memory that was given back may be written to at once, and what was sent of it arrives.
+// Over a real connection, the memory of a Lent message may be overwritten as soon as Done is called, and the original
+// content still arrives.
 func TestLentOverConnection(t *testing.T) {
 	e := new(echo)
 	addr, _, _ := serve(t, ServerConfig{Authorize: anyone}, func(s *grpc.Server) { storepb.RegisterStoreServer(s, e) })

@@ -5,26 +5,25 @@ import (
 	"io"
 )
 
-// deflate lets clients of other languages send what they call deflate, the zlib format, which
-// gRPC for Go lacks. It belongs to one server; the alternative, a codec for the whole process,
-// could only be registered by an init. Answers to such requests are not compressed, which
-// every client takes.
+// deflate decompresses requests in the zlib format, which gRPC clients in other languages call deflate and gRPC for Go
+// lacks. It is set per server, because a process-wide compressor could only be registered in an init function.
+// Responses to such requests are uncompressed, which every client accepts.
 type deflate struct {
-	most int // bytes of a message
+	limit int // maximum size of a decompressed message, in bytes
 }
 
-// Type is the name of the encoding.
+// Type returns the name of the encoding.
 func (deflate) Type() string { return "deflate" }
 
-// Do returns the message in r. Of one that is too large it returns a byte more than it may
-// have, which gRPC then refuses.
+// Do decompresses the message in r. If the message is too large, Do returns one byte more than the limit, so that gRPC
+// refuses it.
 func (d deflate) Do(r io.Reader) ([]byte, error) {
-	turns <- struct{}{}
-	defer func() { <-turns }()
+	decompressSlots <- struct{}{}
+	defer func() { <-decompressSlots }()
 	z, err := zlib.NewReader(r)
 	if err != nil {
 		return nil, err
 	}
 	defer z.Close()
-	return io.ReadAll(io.LimitReader(z, int64(d.most)+1))
+	return io.ReadAll(io.LimitReader(z, int64(d.limit)+1))
 }

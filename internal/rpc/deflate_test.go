@@ -46,12 +46,12 @@ func TestDeflate(t *testing.T) {
 	}
 }
 
-// squeezer is a client's side of deflate.
-type squeezer struct{}
+// deflateCompressor is the client side of the deflate encoding.
+type deflateCompressor struct{}
 
-func (squeezer) Type() string { return "deflate" }
+func (deflateCompressor) Type() string { return "deflate" }
 
-func (squeezer) Do(w io.Writer, p []byte) error {
+func (deflateCompressor) Do(w io.Writer, p []byte) error {
 	z := zlib.NewWriter(w)
 	if _, err := z.Write(p); err != nil {
 		return err
@@ -59,12 +59,12 @@ func (squeezer) Do(w io.Writer, p []byte) error {
 	return z.Close()
 }
 
-// A server takes compressed messages, and none that is too large once it is decompressed.
+// A server accepts compressed messages, unless they are too large once decompressed.
 func TestDeflatedCalls(t *testing.T) {
 	addr, _, _ := serve(t, ServerConfig{MaxMessage: 10000, Authorize: anyone}, func(s *grpc.Server) { healthpb.RegisterHealthServer(s, health.NewServer()) })
 	ctx := t.Context()
 	//nolint:staticcheck // its successor is registered for the process
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithCompressor(squeezer{}))
+	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithCompressor(deflateCompressor{}))
 	if err != nil {
 		t.Fatal(err)
 	}

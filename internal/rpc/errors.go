@@ -21,9 +21,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kinds is the one map between the kinds of error and the wire: the code is for every gRPC
-// client, the reason (in an ErrorInfo detail) tells kinds of the same code apart. The first
-// that matches an error wins.
+// kinds is the only mapping between error kinds and gRPC statuses. The code is for all gRPC clients. The reason, sent
+// in an ErrorInfo detail, distinguishes kinds with the same code. The first entry that matches an error wins.
 var kinds = []struct {
 	kind   error
 	code   codes.Code
@@ -41,7 +40,7 @@ var kinds = []struct {
 	{tidemill.ErrUnavailable, codes.Unavailable, "UNAVAILABLE"},
 }
 
-// byCode gives a kind to statuses that carry no reason: gRPC's own and other servers'.
+// byCode assigns a kind to statuses without a reason, such as those from gRPC itself or from other servers.
 var byCode = map[codes.Code]error{
 	codes.InvalidArgument:   tidemill.ErrInvalid,
 	codes.OutOfRange:        tidemill.ErrInvalid,
@@ -59,14 +58,14 @@ var byCode = map[codes.Code]error{
 
 const (
 	domain     = "tidemill"
-	maxMessage = 1024 // characters of an error message on the wire
-	internal   = "internal error; the log of the process that answered says more"
+	maxMessage = 1024 // maximum characters of an error message on the wire
+	internal   = "internal error; see the log of the process that answered"
 )
 
-// ToStatus turns an error into the status that a server answers with. Kinds keep their
-// identity; a context's end is Canceled or DeadlineExceeded; a status stays one; anything else
-// becomes Internal without its text, which only the server's log may show. Messages hold at
-// most 1024 characters and neither addresses nor directories. Nil stays nil.
+// ToStatus converts an error into the status that a server returns. Error kinds are preserved, context errors become
+// Canceled or DeadlineExceeded, and a status keeps its code. Any other error becomes Internal without its text, which
+// only the server's log may show. Messages have at most 1024 characters, and contain neither addresses nor directories.
+// ToStatus returns nil for nil.
 func ToStatus(err error) error {
 	if err == nil {
 		return nil
@@ -98,19 +97,18 @@ func ToStatus(err error) error {
 	return status.Error(codes.Internal, internal)
 }
 
-// Error is an error that came over the wire. errors.Is finds its kind, and
-// context.Canceled or context.DeadlineExceeded where the code says so; status.Code finds the
-// code.
+// Error is an error that was received over gRPC. errors.Is matches its kind, and also context.Canceled or
+// context.DeadlineExceeded for the corresponding codes. status.Code returns its code.
 type Error struct {
-	Kind    error // one of package tidemill's, or nil
+	Kind    error // one of the error kinds of package tidemill, or nil
 	Code    codes.Code
 	Message string
-	Again   time.Duration // the server asks to wait so long before the call is tried again; 0: it says nothing
+	Again   time.Duration // retry delay that the server requested; 0 if it requested none
 }
 
 func (e *Error) Error() string { return e.Message }
 
-// Unwrap returns the kind and what the code means in this process.
+// Unwrap returns the error's kind, and the context error that corresponds to its code.
 func (e *Error) Unwrap() []error {
 	var errs []error
 	if e.Kind != nil {
@@ -128,8 +126,8 @@ func (e *Error) Unwrap() []error {
 // GRPCStatus lets package status read the code.
 func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Message) }
 
-// FromStatus turns what a call returned into an *Error. Nil, and errors that are no status
-// (io.EOF at a stream's end), stay as they are.
+// FromStatus converts the error of a call into an *Error. It returns nil and non-status errors, such as io.EOF at the
+// end of a stream, unchanged.
 func FromStatus(err error) error {
 	if err == nil {
 		return nil
@@ -155,7 +153,7 @@ func FromStatus(err error) error {
 			continue
 		}
 		for _, k := range kinds {
-			// A code that does not fit was not written by ToStatus.
+			// Ignore a reason that does not match the code, because ToStatus did not write it.
 			if k.reason == info.GetReason() && k.code == st.Code() {
 				e.Kind = k.kind
 			}
@@ -164,8 +162,8 @@ func FromStatus(err error) error {
 	return e
 }
 
-// Failed names the call that err comes from, and gives it its kind: a call that nobody waits for any more counts as one to somebody
-// who could not be reached, tidemill.ErrUnavailable.
+// Failed converts err with FromStatus, and prefixes it with the name of the operation. A cancelled call also gets the
+// kind tidemill.ErrUnavailable, like a call to an unreachable peer.
 func Failed(op string, err error) error {
 	err = FromStatus(err)
 	if errors.Is(err, context.Canceled) && !errors.Is(err, tidemill.ErrUnavailable) {
@@ -174,7 +172,7 @@ func Failed(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-// clean is the message of err as others may read it.
+// clean returns the message of err without directories and addresses, so that it can be sent to callers.
 func clean(err error) string {
 	msg := err.Error()
 	if path, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(path.Path) {
@@ -183,7 +181,7 @@ func clean(err error) string {
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.Name != "" {
 		msg = strings.ReplaceAll(msg, dns.Name, hidden)
 	}
-	// Far more than is kept, far less than an error may have.
+	// Cut very long messages before redaction, but leave far more than will be kept.
 	msg = msg[:min(len(msg), 16*maxMessage)]
 	return truncate(redact(strings.ToValidUTF8(msg, "\uFFFD")))
 }
@@ -197,8 +195,8 @@ func truncate(s string) string {
 }
 
 var (
-	// ipv4 finds dotted quads with their port; ipv6 anything with colons that may be an address,
-	// which netip then decides, so that times of day stay.
+	// ipv4 matches dotted quads with an optional port. ipv6 matches any text with colons that may be an address; netip
+	// then checks each match, so that times of day are not redacted.
 	ipv4 = regexp.MustCompile(`\b\d{1,3}(?:\.\d{1,3}){3}(?::\d{1,5})?\b`)
 	ipv6 = regexp.MustCompile(`\[?[0-9A-Fa-f]*:[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*(?:%[0-9A-Za-z_.-]+)?(?:\]:\d{1,5}|\])?`)
 )
@@ -224,7 +222,7 @@ func redact(s string) string {
 		if _, err := netip.ParseAddr(host); err == nil {
 			return hidden + rest
 		}
-		if _, err := netip.ParseAddr(m); err == nil { // ends in ::
+		if _, err := netip.ParseAddr(m); err == nil { // an address that ends in "::"
 			return hidden
 		}
 		return m

@@ -36,7 +36,7 @@ func TestKindsRoundTrip(t *testing.T) {
 		if got.Error() != local.Error() {
 			t.Errorf("message %q, want %q", got, local)
 		}
-		// A second hop, as when a node passes on what another answered.
+		// The kind and code survive a second hop, as when a node forwards another node's error.
 		again := FromStatus(ToStatus(fmt.Errorf("asking ps2: %w", got)))
 		if !errors.Is(again, k.kind) || status.Code(again) != k.code {
 			t.Errorf("%v after two hops: %v", k.kind, again)
@@ -92,7 +92,7 @@ func TestFromStatus(t *testing.T) {
 			t.Errorf("%v became %v", code, err)
 		}
 	}
-	// A precondition that another server meant is not a fence of ours.
+	// A FailedPrecondition from a foreign server must not be taken for tidemill.ErrFenced.
 	if err := FromStatus(status.Error(codes.FailedPrecondition, "x")); errors.Is(err, tidemill.ErrFenced) {
 		t.Error("a failed precondition became a fence")
 	}
@@ -139,7 +139,7 @@ func FuzzMessages(f *testing.F) {
 	})
 }
 
-// FuzzFromStatus reads statuses of any bytes.
+// FuzzFromStatus passes statuses that are decoded from arbitrary bytes to FromStatus.
 func FuzzFromStatus(f *testing.F) {
 	for _, k := range kinds {
 		b, err := proto.Marshal(status.Convert(ToStatus(k.kind)).Proto())
@@ -164,18 +164,18 @@ func FuzzFromStatus(f *testing.F) {
 	})
 }
 
-// later is an error that knows when to try again.
-type later struct{ error }
+// retryAfterError is an error that carries a retry delay.
+type retryAfterError struct{ error }
 
-func (later) RetryAfter() time.Duration { return 1500 * time.Millisecond }
-func (l later) Unwrap() error           { return l.error }
+func (retryAfterError) RetryAfter() time.Duration { return 1500 * time.Millisecond }
+func (l retryAfterError) Unwrap() error           { return l.error }
 
 func TestWhenToTryAgain(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want time.Duration
 	}{
-		{later{fmt.Errorf("busy: %w", tidemill.ErrUnavailable)}, 1500 * time.Millisecond},
+		{retryAfterError{fmt.Errorf("busy: %w", tidemill.ErrUnavailable)}, 1500 * time.Millisecond},
 		{fmt.Errorf("gone: %w", tidemill.ErrUnavailable), 0},
 	} {
 		e, ok := errors.AsType[*Error](FromStatus(ToStatus(c.err)))

@@ -11,11 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/rights"
 )
 
-// Limit watches over one call whose caller may use the method for some names only. Its methods may run at the same time.
+// Limit checks the messages of one call whose caller may use the method only for certain names. Its methods may run
+// concurrently.
 type Limit interface {
-	// Request decides on each message of the caller, before the handler sees it.
+	// Request checks each incoming message before the handler sees it.
 	Request(m any) error
-	// Reply removes from each answer what the caller may not see.
+	// Reply removes the data that the caller may not see from each response.
 	Reply(m any) error
 }
 
@@ -39,7 +40,7 @@ func (s limitedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// limitedHandler applies a Limit to a call with one answer.
+// limitedHandler applies a Limit to a unary call.
 func limitedHandler(handler grpc.UnaryHandler, limit Limit) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
 		if err := limit.Request(req); err != nil {
@@ -53,7 +54,7 @@ func limitedHandler(handler grpc.UnaryHandler, limit Limit) grpc.UnaryHandler {
 	}
 }
 
-// PeerTLS returns the state of the call's connection; nil for plain text.
+// PeerTLS returns the TLS state of the call's connection, or nil for plain text.
 func PeerTLS(ctx context.Context) *tls.ConnectionState {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

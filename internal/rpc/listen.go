@@ -10,9 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Listen listens on addr, "host:port" over TCP; port 0 is any free one. When the address is
-// only a default and its port is in use, a free port is taken instead; one that was asked for
-// must be free. Ask the listener for the address it got, and Security.CheckListen before.
+// Listen listens on the TCP address addr, "host:port"; port 0 selects a free port. If isDefault is set and the port is
+// in use, it uses a free port instead. Call Security.CheckListen first, and get the actual address from the listener.
 func Listen(addr string, isDefault bool) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -28,7 +27,7 @@ func Listen(addr string, isDefault bool) (net.Listener, error) {
 	return lis, nil
 }
 
-// ListenError says what a failed attempt to listen on a port means and what to do about it.
+// ListenError converts a failure to listen on a port into an error with an explanation and a remedy.
 func ListenError(port string, err error) error {
 	var dns *net.DNSError
 	var bad *net.AddrError

@@ -11,20 +11,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Anyone, as a role in a Policy, is every peer that got a connection.
+// Anyone is the role in a Policy that matches every connected peer.
 const Anyone = "*"
 
-// Policy says who may call what; what it does not mention is refused.
+// Policy lists the roles that may call each method. Methods that it does not list are refused.
 type Policy struct {
 	// Allow maps a full method ("/package.Service/Method") to the roles that may call it. There
 	// is no rule for a whole service: a method that is added later is refused until it has one.
 	Allow map[string][]string
-	// Plain lets peers without TLS act as any role. Set it where the server itself has no
-	// certificate: on loopback, or by --insecure.
+	// Plain lets peers without TLS act as any role. Set it if the server itself has no certificate, that is, on
+	// loopback or with --insecure.
 	Plain bool
 }
 
-// Authorize is for ServerConfig.
+// Authorize checks the caller's roles against p.Allow. It can be used as ServerConfig.Authorize.
 func (p Policy) Authorize(ctx context.Context, fullMethod string) error {
 	allowed, ok := p.Allow[fullMethod]
 	if !ok {
@@ -33,8 +33,8 @@ func (p Policy) Authorize(ctx context.Context, fullMethod string) error {
 	return p.Check(ctx, fullMethod, allowed)
 }
 
-// Check decides as Authorize does by a list of roles that the caller has at hand; what names
-// the thing that is asked for.
+// Check is like Authorize, but takes the list of allowed roles directly. what describes the requested operation, for
+// the error message.
 func (p Policy) Check(ctx context.Context, what string, allowed []string) error {
 	if slices.Contains(allowed, Anyone) {
 		return nil
@@ -46,7 +46,7 @@ func (p Policy) Check(ctx context.Context, what string, allowed []string) error 
 	return permit(what, allowed, roles)
 }
 
-// CheckTLS is Check for a connection outside of gRPC; state is nil for plain text.
+// CheckTLS is like Check, for a connection outside gRPC. state is nil for plain text.
 func (p Policy) CheckTLS(state *tls.ConnectionState, what string, allowed []string) error {
 	switch {
 	case slices.Contains(allowed, Anyone):
@@ -79,7 +79,7 @@ func PeerRoles(ctx context.Context) []string {
 	return roles
 }
 
-// peerRoles also reports whether the connection has TLS at all.
+// peerRoles is like PeerRoles, and also reports whether the connection uses TLS.
 func peerRoles(ctx context.Context) (roles []string, secure bool) {
 	state := PeerTLS(ctx)
 	if state == nil {

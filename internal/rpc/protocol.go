@@ -8,30 +8,29 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// protocolKey is the metadata of every call between processes of a cluster: the versions that
-// the caller speaks.
+// protocolKey is the metadata key under which calls between a cluster's processes carry the caller's protocol versions.
 const protocolKey = "tidemill-protocol"
 
-// firstProtocol is what a caller speaks who does not say.
+// firstProtocol is assumed for a caller that sends no protocol versions.
 var firstProtocol = tidemill.Protocols{Min: 1, Max: 1}
 
-// speak adds what this process speaks to an outgoing call.
-func speak(ctx context.Context, p tidemill.Protocols) context.Context {
+// withProtocols adds this process's protocol versions to an outgoing call.
+func withProtocols(ctx context.Context, p tidemill.Protocols) context.Context {
 	if !p.Known() {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, protocolKey, p.String())
 }
 
-// understand refuses a caller who speaks no version that this process does.
-func understand(ctx context.Context, own tidemill.Protocols) error {
+// checkCallerProtocols returns an error if the caller shares no protocol version with this process.
+func checkCallerProtocols(ctx context.Context, own tidemill.Protocols) error {
 	if !own.Known() {
 		return nil
 	}
 	caller := firstProtocol
-	if said := metadata.ValueFromIncomingContext(ctx, protocolKey); len(said) > 0 {
+	if sent := metadata.ValueFromIncomingContext(ctx, protocolKey); len(sent) > 0 {
 		var err error
-		if caller, err = tidemill.ParseProtocols(said[0]); err != nil {
+		if caller, err = tidemill.ParseProtocols(sent[0]); err != nil {
 			return err
 		}
 	}

@@ -11,13 +11,13 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// watched are server credentials that log the handshakes that fail.
-type watched struct {
+// loggingCredentials are server credentials that log failed handshakes.
+type loggingCredentials struct {
 	credentials.TransportCredentials
 	refusals *refusals
 }
 
-func (w *watched) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (w *loggingCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, info, err := w.TransportCredentials.ServerHandshake(conn)
 	if err != nil {
 		w.refusals.note(err)
@@ -25,34 +25,34 @@ func (w *watched) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 	return c, info, err
 }
 
-func (w *watched) Clone() credentials.TransportCredentials {
-	return &watched{w.TransportCredentials.Clone(), w.refusals}
+func (w *loggingCredentials) Clone() credentials.TransportCredentials {
+	return &loggingCredentials{w.TransportCredentials.Clone(), w.refusals}
 }
 
-// refusals logs why connections were refused: each reason at most once a minute, so that
-// somebody who tries on and on fills no disk.
+// refusals logs why connections were refused. It logs each reason at most once a minute, so that a client that keeps
+// retrying cannot fill the disk.
 type refusals struct {
 	logger *slog.Logger
 
-	mu   sync.Mutex
-	said map[string]time.Time // by reason
+	mu       sync.Mutex
+	loggedAt map[string]time.Time // time at which each reason was last logged
 }
 
 const (
-	sayAgain    = time.Minute
-	mostReasons = 64
+	logAgainAfter = time.Minute
+	maxReasons    = 64
 )
 
 func newRefusals(l *slog.Logger) *refusals {
 	if l == nil {
 		l = slog.New(slog.DiscardHandler)
 	}
-	return &refusals{logger: l, said: map[string]time.Time{}}
+	return &refusals{logger: l, loggedAt: map[string]time.Time{}}
 }
 
 func (r *refusals) note(err error) {
 	if errors.Is(err, io.EOF) {
-		return // somebody looked whether the port is open
+		return // the peer only checked whether the port is open
 	}
 	why := reason(err)
 	if why == "" {
@@ -60,13 +60,13 @@ func (r *refusals) note(err error) {
 	}
 	now := time.Now()
 	r.mu.Lock()
-	last, known := r.said[why]
-	quiet := known && now.Sub(last) < sayAgain
+	last, known := r.loggedAt[why]
+	quiet := known && now.Sub(last) < logAgainAfter
 	if !quiet {
-		if len(r.said) >= mostReasons {
-			clear(r.said)
+		if len(r.loggedAt) >= maxReasons {
+			clear(r.loggedAt)
 		}
-		r.said[why] = now
+		r.loggedAt[why] = now
 	}
 	r.mu.Unlock()
 	if !quiet {

@@ -2,7 +2,7 @@ package rpc
 
 import "testing"
 
-// gRPC's resolver for DNS asks again after 30 s at the earliest, and so misses a peer that has moved.
+// gRPC's DNS resolver refreshes at most every 30 s, and so would miss a peer that has moved.
 func TestNamesAreLookedUpForEachConnection(t *testing.T) {
 	conn, err := Dial("localhost:7947", ClientConfig{})
 	if err != nil {

@@ -20,34 +20,34 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// Security is how a process proves who it is and whom it believes: PEM files, read again when
-// they change. The zero value is plain text, which stays within the machine.
+// Security holds a process's own certificate and the authorities that it trusts, as PEM files that are reloaded when
+// they change. The zero value means plain text, which is allowed only on loopback.
 type Security struct {
-	Cert string // file of the own certificate and its intermediates; also what others may act as
-	Key  string // file of its key
-	CA   string // file of the authorities whose certificates are believed
+	Cert string // file with this process's certificate and its intermediates; it determines the process's roles
+	Key  string // file with the certificate's private key
+	CA   string // file with the trusted certificate authorities
 	// Insecure allows plain text beyond loopback.
 	Insecure bool
-	// Logger receives changed files that could not be used; the ones before stay in use.
-	// Default: discard.
+	// Logger receives a warning if changed files cannot be used; the previous ones then stay in use. By default, logs
+	// are discarded.
 	Logger *slog.Logger
 }
 
-// ClientCerts is what a server asks of its clients.
+// ClientCerts specifies whether a server requires client certificates.
 type ClientCerts int
 
 const (
-	// RequireClientCerts refuses connections without a certificate of the CA: between nodes.
+	// RequireClientCerts refuses connections without a certificate signed by the CA. It is used between nodes.
 	RequireClientCerts ClientCerts = iota
-	// AcceptClientCerts checks a certificate that is offered: predictions for anyone, more for
-	// those who have one.
+	// AcceptClientCerts verifies a client certificate if one is offered. Clients without one can connect, and the
+	// policy decides which calls they may make.
 	AcceptClientCerts
 )
 
 // TLS reports whether any certificate is configured.
 func (s Security) TLS() bool { return s.Cert != "" || s.Key != "" || s.CA != "" }
 
-// Validate refuses combinations that can only be mistakes, without reading the files.
+// Validate rejects contradictory settings. It does not read the files.
 func (s Security) Validate() error {
 	switch {
 	case (s.Cert == "") != (s.Key == ""):
@@ -58,8 +58,8 @@ func (s Security) Validate() error {
 	return nil
 }
 
-// CheckListen refuses to listen on addr, "host:port", when others than this machine could
-// connect in plain text and that was not allowed.
+// CheckListen returns an error if listening on addr, "host:port", would let other machines connect in plain text,
+// unless Insecure is set.
 func (s Security) CheckListen(addr string) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -72,8 +72,8 @@ func (s Security) CheckListen(addr string) error {
 		"give --tls-cert, --tls-key and --tls-ca, listen on 127.0.0.1, or accept it with --insecure", addr)
 }
 
-// Loopback reports whether host, a name or an IP address, is this machine only. An empty one
-// means all interfaces.
+// Loopback reports whether host, a name or an IP address, is reachable only from this machine. An empty host means all
+// interfaces.
 func Loopback(host string) bool {
 	if host == "localhost" {
 		return true
@@ -82,8 +82,7 @@ func Loopback(host string) bool {
 	return ip != nil && ip.IsLoopback()
 }
 
-// ServerTLS returns the configuration of a TLS server, nil without a certificate. TLS 1.3 is
-// the least.
+// ServerTLS returns a TLS server configuration, or nil if there is no certificate. It requires TLS 1.3 or later.
 func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -111,7 +110,7 @@ func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: protos,
-		// A resumed session would go on believing an authority that is gone from the files.
+		// A resumed session would keep trusting an authority that was removed from the files.
 		SessionTicketsDisabled: true,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			m, err := files.get()
@@ -123,7 +122,7 @@ func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 				Certificates: []tls.Certificate{*m.cert}, ClientCAs: m.pool, ClientAuth: auth,
 			}, nil
 		},
-		// crypto/tls wants a certificate here although the function above decides.
+		// crypto/tls requires a certificate here, although GetConfigForClient selects the actual one.
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			m, err := files.get()
 			if err != nil {
@@ -134,9 +133,9 @@ func (s Security) ServerTLS(clients ClientCerts) (*tls.Config, error) {
 	}, nil
 }
 
-// ClientTLS returns a function that gives the configuration of a TLS client for each new
-// connection, as the files are then; nil without any. Without a CA it believes the machine's own
-// authorities. The server's certificate has to name one of roles, where any are given.
+// ClientTLS returns a function that builds a TLS client configuration from the current files for each new connection.
+// It returns nil if no files are configured. Without a CA, the client trusts the system's authorities. If roles are
+// given, the server's certificate must have one of them.
 func (s Security) ClientTLS(roles ...string) (func() (*tls.Config, error), error) {
 	if err := s.Validate(); err != nil || !s.TLS() {
 		return nil, err
@@ -154,8 +153,8 @@ func (s Security) ClientTLS(roles ...string) (func() (*tls.Config, error), error
 	}, nil
 }
 
-// ServerCredentials returns what NewServer needs; plain text without a certificate. Handshakes
-// that fail are logged, the same reason once a minute.
+// ServerCredentials returns the credentials for NewServer, which are plain text if there is no certificate. Failed
+// handshakes are logged, at most once a minute per reason.
 func (s Security) ServerCredentials(clients ClientCerts) (credentials.TransportCredentials, error) {
 	cfg, err := s.ServerTLS(clients)
 	if err != nil {
@@ -164,12 +163,11 @@ func (s Security) ServerCredentials(clients ClientCerts) (credentials.TransportC
 	if cfg == nil {
 		return insecure.NewCredentials(), nil
 	}
-	return &watched{credentials.NewTLS(cfg), newRefusals(s.Logger)}, nil
+	return &loggingCredentials{credentials.NewTLS(cfg), newRefusals(s.Logger)}, nil
 }
 
-// ClientCredentials returns what Dial needs; plain text without certificates. Each connection
-// is made with the files as they are then. The server's certificate has to name one of roles,
-// where any are given.
+// ClientCredentials returns the credentials for Dial, which are plain text if no files are configured. Each connection
+// uses the current files. If roles are given, the server's certificate must have one of them.
 func (s Security) ClientCredentials(roles ...string) (credentials.TransportCredentials, error) {
 	config, err := s.ClientTLS(roles...)
 	if err != nil {
@@ -182,16 +180,16 @@ func (s Security) ClientCredentials(roles ...string) (credentials.TransportCrede
 	if err != nil {
 		return nil, err
 	}
-	return &fresh{TransportCredentials: credentials.NewTLS(now), config: config}, nil
+	return &reloadingCredentials{TransportCredentials: credentials.NewTLS(now), config: config}, nil
 }
 
-// fresh are client credentials that look at the files before each handshake.
-type fresh struct {
+// reloadingCredentials are client credentials that check the files for changes before each handshake.
+type reloadingCredentials struct {
 	credentials.TransportCredentials
 	config func() (*tls.Config, error)
 }
 
-func (f *fresh) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (f *reloadingCredentials) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	cfg, err := f.config()
 	if err != nil {
 		return nil, nil, err
@@ -200,41 +198,40 @@ func (f *fresh) ClientHandshake(ctx context.Context, authority string, conn net.
 	if err != nil {
 		return nil, nil, ExplainTLS(err)
 	}
-	return &explained{c}, info, nil
+	return &explainedConn{c}, info, nil
 }
 
-// explained is a connection whose errors say why the server refused the client's certificate.
-// In TLS 1.3 the handshake has succeeded for the client by then: the refusal is what its first
-// read finds, or what its first write trips over.
-type explained struct{ net.Conn }
+// explainedConn is a connection whose errors explain why the server refused the client's certificate. In TLS 1.3 the
+// client's handshake succeeds regardless, and the refusal shows up only in the first read or write.
+type explainedConn struct{ net.Conn }
 
-func (e *explained) Read(b []byte) (int, error) {
+func (e *explainedConn) Read(b []byte) (int, error) {
 	n, err := e.Conn.Read(b)
 	return n, ExplainTLS(err)
 }
 
-func (e *explained) Write(b []byte) (int, error) {
+func (e *explainedConn) Write(b []byte) (int, error) {
 	n, err := e.Conn.Write(b)
 	if err == nil {
 		return n, nil
 	}
-	// The connection is lost; what the server said before it hung up is still to be read.
+	// The connection is lost, but the alert that the server sent before closing it can still be read.
 	var one [1]byte
 	if derr := e.SetReadDeadline(time.Now().Add(time.Second)); derr == nil {
 		if _, rerr := e.Conn.Read(one[:]); rerr != nil {
-			if said := ExplainTLS(rerr); said != rerr {
-				return n, said
+			if alert := ExplainTLS(rerr); alert != rerr {
+				return n, alert
 			}
 		}
 	}
 	return n, ExplainTLS(err)
 }
 
-func (f *fresh) Clone() credentials.TransportCredentials {
-	return &fresh{TransportCredentials: f.TransportCredentials.Clone(), config: f.config}
+func (f *reloadingCredentials) Clone() credentials.TransportCredentials {
+	return &reloadingCredentials{TransportCredentials: f.TransportCredentials.Clone(), config: f.config}
 }
 
-// material is one consistent reading of the files. cert and pool may be nil; it never changes.
+// material is an immutable, consistent snapshot of the certificate files. cert and pool may be nil.
 type material struct {
 	cert *tls.Certificate
 	pool *x509.CertPool
@@ -243,12 +240,12 @@ type material struct {
 func (m *material) client(roles []string) *tls.Config {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: m.pool}
 	if m.cert != nil {
-		// Also to a server that does not believe its authority, and then says so. Certificates
-		// alone would show none there, which helps nobody find out.
+		// Always present the certificate, even to a server that does not trust its authority, so that the server
+		// reports the real reason. With Config.Certificates, the client would send none in that case.
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.cert, nil }
 	}
 	if len(roles) > 0 {
-		// After the chain and the host are verified.
+		// This callback runs after the chain and the host name have been verified.
 		cfg.VerifyConnection = func(state tls.ConnectionState) error {
 			have := StateRoles(state)
 			for _, r := range have {
@@ -256,29 +253,29 @@ func (m *material) client(roles []string) *tls.Config {
 					return nil
 				}
 			}
-			return fmt.Errorf("the other side's certificate is for %s, and %s is needed: %w", named(have), strings.Join(roles, " or "), tidemill.ErrDenied)
+			return fmt.Errorf("the other side's certificate is for %s, and %s is needed: %w", formatRoles(have), strings.Join(roles, " or "), tidemill.ErrDenied)
 		}
 	}
 	return cfg
 }
 
-// named lists roles for people.
-func named(roles []string) string {
+// formatRoles formats roles for an error message.
+func formatRoles(roles []string) string {
 	if len(roles) == 0 {
 		return "no role"
 	}
 	return strings.Join(roles, ", ")
 }
 
-// files reads the certificates, and again when their times or sizes changed. It looks at most
+// files loads the certificate files, and reloads them when their modification times or sizes change. It checks at most
 // once a second.
 type files struct {
 	sec Security
 
-	mu      sync.Mutex
-	looked  time.Time
-	stamps  [3]stamp
-	current *material
+	mu        sync.Mutex
+	checkedAt time.Time
+	stamps    [3]stamp
+	current   *material
 }
 
 type stamp struct {
@@ -286,7 +283,7 @@ type stamp struct {
 	size int64
 }
 
-const lookEvery = time.Second
+const checkEvery = time.Second
 
 func newFiles(s Security) *files {
 	if s.Logger == nil {
@@ -298,28 +295,28 @@ func newFiles(s Security) *files {
 func (f *files) get() (*material, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.current != nil && time.Since(f.looked) < lookEvery {
+	if f.current != nil && time.Since(f.checkedAt) < checkEvery {
 		return f.current, nil
 	}
-	f.looked = time.Now()
+	f.checkedAt = time.Now()
 	stamps, changed := f.stat()
 	if f.current != nil && !changed {
 		return f.current, nil
 	}
 	m, err := f.read()
 	if err == nil && f.current != nil {
-		// At the start this is Check's to say; here a certificate that nobody would accept must
-		// not replace one that works.
-		err = m.period(time.Now())
+		// At startup, CheckOwn reports an invalid period. On a reload, a certificate that peers would refuse must not
+		// replace one that works.
+		err = m.checkValidity(time.Now())
 	}
 	switch {
 	case err == nil:
-		// Stamps from before the reading: a change in between is seen at the next look.
+		// The stamps were taken before reading, so a change during the read is detected by the next check.
 		f.current, f.stamps = m, stamps
 	case f.current == nil:
 		return nil, err
 	default:
-		f.sec.Logger.Warn("changed certificates cannot be used; keeping the ones before", "error", err)
+		f.sec.Logger.Warn("changed certificates cannot be used; keeping the previous ones", "error", err)
 	}
 	return f.current, nil
 }

@@ -74,7 +74,7 @@ func TestMutualTLS(t *testing.T) {
 		"open, other's":     {open, Security{Cert: certs(other, "worker").Cert, Key: certs(other, "worker").Key, CA: certs(dir, "ca").CA}, tidemill.ErrUnavailable, ""},
 		"a client as a ps?": {runAs(t, service, dir, "client"), certs(dir, "worker"), tidemill.ErrUnavailable, ""},
 	} {
-		err := ask(dial(t, c.addr, clientCreds(t, c.sec)), "")
+		err := callCheck(dial(t, c.addr, clientCreds(t, c.sec)), "")
 		if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) {
 			t.Errorf("%s: %v, want %v with %q", name, err, c.want, c.text)
 		}
@@ -104,7 +104,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 	}
 }
 
-// TestReload: certificates are replaced, by a broken file first, while server and client run.
+// TestReload replaces the certificate files while they are in use, first with a broken file and then with valid ones.
 func TestReload(t *testing.T) {
 	dir, next := devCA(t), devCA(t)
 	f := newFiles(certs(dir, "ps"))
@@ -117,26 +117,26 @@ func TestReload(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// Coarse file systems may keep the time of the file before.
+		// Set the modification time explicitly, because a file system with coarse timestamps may keep the old one.
 		when := time.Now().Add(time.Hour)
 		if err := os.Chtimes(filepath.Join(dir, name), when, when); err != nil {
 			t.Fatal(err)
 		}
 	}
-	look := func() *material {
+	reload := func() *material {
 		t.Helper()
-		f.looked = time.Time{}
+		f.checkedAt = time.Time{}
 		m, err := f.get()
 		if err != nil {
 			t.Fatal(err)
 		}
 		return m
 	}
-	if look() != first {
+	if reload() != first {
 		t.Error("read again without a change")
 	}
 	put("ps.pem", []byte("half a cert"))
-	if look() != first {
+	if reload() != first {
 		t.Error("a broken file replaced a certificate that works")
 	}
 	for _, name := range []string{"ps.pem", "ps-key.pem", "ca.pem"} {
@@ -146,19 +146,19 @@ func TestReload(t *testing.T) {
 		}
 		put(name, b)
 	}
-	second := look()
+	second := reload()
 	if second == first || string(second.cert.Certificate[0]) == string(first.cert.Certificate[0]) {
 		t.Fatal("the new certificate is not in use")
 	}
 }
 
-// TestReloadOnTheWire: the same, seen by calls of a client that has files of its own.
+// TestReloadOnTheWire checks reloading through real calls, from a client that has its own files.
 func TestReloadOnTheWire(t *testing.T) {
 	dir, next := devCA(t), devCA(t)
 	ok := &probe{check: func(context.Context, string) error { return nil }}
 	addr, _, _ := run(t, ok, ServerConfig{Authorize: anyone, Credentials: serverCreds(t, certs(dir, "ps"), RequireClientCerts)})
 	old, young := certs(dir, "worker"), certs(next, "worker")
-	if err := ask(dial(t, addr, clientCreds(t, old)), ""); err != nil {
+	if err := callCheck(dial(t, addr, clientCreds(t, old)), ""); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"ps-key.pem", "ps.pem", "ca.pem"} {
@@ -172,7 +172,7 @@ func TestReloadOnTheWire(t *testing.T) {
 	}
 	deadline := time.Now().Add(20 * time.Second)
 	for {
-		err := ask(dial(t, addr, clientCreds(t, young)), "")
+		err := callCheck(dial(t, addr, clientCreds(t, young)), "")
 		if err == nil {
 			return
 		}
@@ -191,7 +191,7 @@ func TestSecurityRefusals(t *testing.T) {
 	notPEM.CA = filepath.Join(dir, "ps-key.pem")
 	for name, c := range map[string]struct {
 		sec            Security
-		server, client bool // whether it is accepted
+		server, client bool // whether the settings are valid for a server, and for a client
 	}{
 		"plain":        {Security{}, true, true},
 		"insecure":     {Security{Insecure: true}, true, true},
@@ -262,7 +262,7 @@ func TestCheckListen(t *testing.T) {
 	if err := tls.CheckListen("8500"); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Error(err)
 	}
-	// A CA alone encrypts nothing that a server says.
+	// A CA without a certificate does not make a server use TLS.
 	if err := (Security{CA: "c"}).CheckListen(":1"); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Error(err)
 	}

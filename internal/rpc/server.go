@@ -22,13 +22,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// DefaultMaxMessage is the largest message in bytes that servers and clients take or send.
+// DefaultMaxMessage is the default size limit, in bytes, for messages that servers and clients receive or send.
 const DefaultMaxMessage = 64 << 20
 
-// maxHeaders bounds the headers of a call in bytes, uncompressed.
+// maxHeaders is the limit on a call's uncompressed headers, in bytes.
 const maxHeaders = 64 << 10
 
-// Metrics receives every finished call. Calls come from many goroutines.
+// Metrics receives every finished call. Its method is called concurrently.
 type Metrics interface {
 	// Call reports the full method, the code it ended with and how long it took.
 	Call(method string, code codes.Code, took time.Duration)
@@ -39,47 +39,50 @@ type Finished struct {
 	Method string
 	// Request is the caller's first message. It is nil if a streaming call ended before one was read.
 	Request any
-	// Reply is the answer of a successful call that does not stream, and otherwise nil.
+	// Reply is the response of a successful unary call, and otherwise nil.
 	Reply any
 	Took  time.Duration
 	Err   error
 }
 
-// ServerConfig says how a server behaves.
+// ServerConfig configures a server.
 type ServerConfig struct {
-	// Credentials come from Security.ServerCredentials; nil is plain text.
+	// Credentials come from Security.ServerCredentials. Nil means plain text.
 	Credentials credentials.TransportCredentials
-	// Authorize decides before each call, by the peer in ctx and the full method
-	// ("/package.Service/Method"). Nil refuses all. Policy.Authorize is the usual one.
+	// Authorize is called before each call, with the peer in ctx and the full method name ("/package.Service/Method").
+	// If it is nil, all calls are refused. It is usually Policy.Authorize.
 	Authorize func(ctx context.Context, fullMethod string) error
-	// Limit, when given, is asked about each call that Authorize refuses. It returns that refusal, or a Limit under which the call goes on.
+	// Limit, if set, is called for each call that Authorize refuses. It returns that refusal, or a Limit under which
+	// the call may proceed.
 	Limit func(ctx context.Context, fullMethod string, refusal error) (Limit, error)
-	// Admit, when given, decides before any of a call's message is read, on the goroutine that reads the connection: it must not
-	// wait. Authorize is asked as well. The call goes on with the context that it returns.
+	// Admit, if set, can refuse a call before any of its message is read. It runs on the goroutine that reads the
+	// connection, so it must not block. Authorize is still called. The call continues with the context that Admit
+	// returns.
 	Admit func(ctx context.Context, fullMethod string) (context.Context, error)
-	// MaxAge is after how long a connection is asked to end once its calls are answered, so that clients spread anew; 0: never.
+	// MaxAge is the age at which a connection is closed gracefully, so that clients rebalance. 0 means never.
 	MaxAge time.Duration
-	// Attend, when given, has each call answered that has one answer. It may end the context of answer.
+	// Attend, if set, wraps each unary call and must run it by calling answer. It may cancel the context that it passes
+	// to answer.
 	Attend func(ctx context.Context, fullMethod string, answer func(context.Context) (any, error)) (any, error)
-	// Done, when given, is called after each call, including refused ones. It must not keep the messages.
+	// Done, if set, is called after each call, including refused ones. It must not keep the messages.
 	Done func(ctx context.Context, call Finished)
-	// Protocols are the versions of the cluster's protocol that this process speaks; callers who
-	// speak none of them are refused with tidemill.ErrInvalid. The zero value asks nobody.
+	// Protocols are the versions of the cluster protocol that this process supports. Callers that support none of them
+	// are refused with tidemill.ErrInvalid. The zero value turns the check off.
 	Protocols tidemill.Protocols
-	// MaxMessage in bytes, received and sent; 0 means DefaultMaxMessage.
+	// MaxMessage is the size limit in bytes for received and sent messages. 0 means DefaultMaxMessage.
 	MaxMessage int
 	// MaxStreams is how many calls one connection may have open; 0 means 1024.
 	MaxStreams uint32
-	// Handlers is how many goroutines are kept to answer calls. A call that finds none idle gets a new one, whose stack has to grow
-	// first: for a pull or push of a few rows that is a fifth of the work.
+	// Handlers is the number of goroutines that are kept to handle calls. If none is idle, a call gets a new goroutine,
+	// whose stack must grow first. For a pull or push of a few rows, that is a fifth of the work.
 	Handlers uint32
-	// Logger receives panics and the errors whose text callers do not get. Default: discard.
+	// Logger receives panics, and the errors whose text is hidden from callers. By default, logs are discarded.
 	Logger *slog.Logger
-	// Metrics may be nil.
+	// Metrics receives every finished call. It may be nil.
 	Metrics Metrics
 }
 
-// NewServer returns a server for services to be registered on; see Serve.
+// NewServer returns a server on which services can be registered. Run it with Serve.
 func NewServer(cfg ServerConfig) *grpc.Server {
 	if cfg.MaxMessage <= 0 {
 		cfg.MaxMessage = DefaultMaxMessage
@@ -96,14 +99,14 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		grpc.NumStreamWorkers(cfg.Handlers),
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: 10 * time.Second, MaxConnectionAge: cfg.MaxAge}),
-		// Half of what clients made by Dial do.
+		// Allow pings twice as often as clients from Dial send them.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.UnaryInterceptor(g.unary),
 		grpc.StreamInterceptor(g.stream),
 		grpc.ReadBufferSize(ioBuffer(cfg.Protocols)),
 		grpc.WriteBufferSize(ioBuffer(cfg.Protocols)),
 		grpc.WaitForHandlers(true),
-		experimental.BufferPool(kept), // a server's own default is that of before KeepBuffers
+		experimental.BufferPool(bufferPool), // a server's default pool is not affected by KeepBuffers
 		grpc.ForceServerCodecV2(newCodec()),
 		//nolint:staticcheck // its successor is registered for the process, by an init
 		grpc.RPCDecompressor(deflate{cfg.MaxMessage}),
@@ -123,7 +126,7 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 	return grpc.NewServer(opts...)
 }
 
-// guard is what every call passes: authorisation, recovery, the error's way out, metrics.
+// guard intercepts every call for authorisation, panic recovery, error conversion and metrics.
 type guard struct{ cfg ServerConfig }
 
 func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
@@ -137,7 +140,7 @@ func (g *guard) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return resp, call.Err
 }
 
-// errPanicked is the outcome of a call whose handler did not return.
+// errPanicked is the outcome of a call whose handler panicked.
 var errPanicked = errors.New(internal)
 
 func (g *guard) done(ctx context.Context, call *Finished, start time.Time) {
@@ -187,7 +190,7 @@ func (g *guard) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 // recordedStream keeps the first message that it receives.
 type recordedStream struct {
 	grpc.ServerStream
-	first atomic.Pointer[any] // a handler may receive in a goroutine that outlives it
+	first atomic.Pointer[any] // atomic, because a handler may receive in a goroutine that outlives it
 }
 
 func (s *recordedStream) RecvMsg(m any) error {
@@ -209,7 +212,7 @@ func (g *guard) authorize(ctx context.Context, method string) (limit Limit, err 
 	if err != nil {
 		return nil, err
 	}
-	return limit, understand(ctx, g.cfg.Protocols)
+	return limit, checkCallerProtocols(ctx, g.cfg.Protocols)
 }
 
 func (g *guard) finish(ctx context.Context, method string, start time.Time, panicked any, err error) error {
@@ -226,9 +229,8 @@ func (g *guard) finish(ctx context.Context, method string, start time.Time, pani
 	return out
 }
 
-// Serve runs srv on lis until ctx ends, then lets calls in progress finish for at most grace
-// before it cuts them off. When it returns no handler is running, and lis is closed. It
-// returns nil when ctx ended.
+// Serve runs srv on lis until ctx ends. It then gives calls in progress up to grace to finish, cuts them off, and
+// returns nil. When it returns, no handler is running and lis is closed.
 func Serve(ctx context.Context, srv *grpc.Server, lis net.Listener, grace time.Duration) error {
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(lis) }()
@@ -244,7 +246,7 @@ func Serve(ctx context.Context, srv *grpc.Server, lis net.Listener, grace time.D
 	cut := time.AfterFunc(grace, srv.Stop)
 	srv.GracefulStop()
 	cut.Stop()
-	srv.Stop() // waits for the handlers if the cut came first
+	srv.Stop() // waits for the handlers if the grace period ran out
 	<-done
 	return nil
 }

@@ -27,7 +27,7 @@ const checkMethod = "/grpc.health.v1.Health/Check"
 
 func anyone(context.Context, string) error { return nil }
 
-// probe is a service of functions; gRPC's own health service lends its messages.
+// probe is a test service whose handlers are function fields. It borrows the messages of gRPC's health service.
 type probe struct {
 	healthpb.UnimplementedHealthServer
 	check func(ctx context.Context, service string) error
@@ -42,13 +42,13 @@ func (p *probe) Watch(_ *healthpb.HealthCheckRequest, stream healthpb.Health_Wat
 	return p.watch(stream)
 }
 
-// run serves p until the test ends, or stop is called, and returns a way to reach it.
+// run serves p until the test ends or stop is called, and returns its address.
 func run(t *testing.T, p *probe, cfg ServerConfig) (addr string, stop context.CancelFunc, stopped <-chan struct{}) {
 	t.Helper()
 	return serve(t, cfg, func(s *grpc.Server) { healthpb.RegisterHealthServer(s, p) })
 }
 
-// serve is run for any services.
+// serve is like run, for any services.
 func serve(t *testing.T, cfg ServerConfig, register func(*grpc.Server)) (addr string, stop context.CancelFunc, stopped <-chan struct{}) {
 	t.Helper()
 	lis, err := Listen("127.0.0.1:0", false)
@@ -79,7 +79,7 @@ func dial(t *testing.T, addr string, cfg ClientConfig) healthpb.HealthClient {
 	return healthpb.NewHealthClient(conn)
 }
 
-func ask(c healthpb.HealthClient, service string) error {
+func callCheck(c healthpb.HealthClient, service string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	_, err := c.Check(ctx, &healthpb.HealthCheckRequest{Service: service})
@@ -130,7 +130,7 @@ func TestErrorsAcrossTheWire(t *testing.T) {
 	}
 	for _, k := range kinds {
 		fail = fmt.Errorf("round 7: %w", k.kind)
-		for _, err := range []error{ask(c, ""), stream()} {
+		for _, err := range []error{callCheck(c, ""), stream()} {
 			if !errors.Is(err, k.kind) || err.Error() != fail.Error() {
 				t.Errorf("%v arrived as %v", fail, err)
 			}
@@ -141,7 +141,7 @@ func TestErrorsAcrossTheWire(t *testing.T) {
 		t.Errorf("a finished stream ended with %v", err)
 	}
 	fail = errors.New("the password is 123")
-	if err := ask(c, ""); err == nil || strings.Contains(err.Error(), "123") {
+	if err := callCheck(c, ""); err == nil || strings.Contains(err.Error(), "123") {
 		t.Errorf("an error without a kind arrived as %v", err)
 	}
 	stop()
@@ -169,9 +169,9 @@ func TestPanicIsAnswered(t *testing.T) {
 		watch: func(healthpb.Health_WatchServer) error { panic("at the disco") },
 	}, ServerConfig{Authorize: anyone, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	c := dial(t, addr, ClientConfig{WaitForReady: true})
-	for range 2 { // the server lives on
+	for range 2 { // call twice, to show that the server survives the panic
 		var e *Error
-		if err := ask(c, ""); !errors.As(err, &e) || e.Code != codes.Internal || strings.Contains(err.Error(), "disco") {
+		if err := callCheck(c, ""); !errors.As(err, &e) || e.Code != codes.Internal || strings.Contains(err.Error(), "disco") {
 			t.Errorf("a panic arrived as %v", err)
 		}
 	}
@@ -205,7 +205,7 @@ func TestNobodyUnlessAllowed(t *testing.T) {
 		"no role, any plain": {Policy{Allow: map[string][]string{checkMethod: {}}, Plain: true}.Authorize, true},
 	} {
 		addr, _, _ := run(t, fine, ServerConfig{Authorize: c.authorize})
-		err := ask(dial(t, addr, ClientConfig{WaitForReady: true}), "")
+		err := callCheck(dial(t, addr, ClientConfig{WaitForReady: true}), "")
 		if c.ok && err != nil || !c.ok && !errors.Is(err, tidemill.ErrDenied) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -216,14 +216,14 @@ func TestLimits(t *testing.T) {
 	addr, _, _ := run(t, &probe{check: func(context.Context, string) error { return nil }},
 		ServerConfig{Authorize: anyone, MaxMessage: 1000})
 	c := dial(t, addr, ClientConfig{WaitForReady: true})
-	if err := ask(c, strings.Repeat("x", 900)); err != nil {
+	if err := callCheck(c, strings.Repeat("x", 900)); err != nil {
 		t.Error(err)
 	}
-	if err := ask(c, strings.Repeat("x", 1100)); !errors.Is(err, tidemill.ErrFull) {
+	if err := callCheck(c, strings.Repeat("x", 1100)); !errors.Is(err, tidemill.ErrFull) {
 		t.Errorf("too large a message: %v", err)
 	}
 	small := dial(t, addr, ClientConfig{WaitForReady: true, MaxMessage: 100})
-	if err := ask(small, strings.Repeat("x", 200)); !errors.Is(err, tidemill.ErrFull) {
+	if err := callCheck(small, strings.Repeat("x", 200)); !errors.Is(err, tidemill.ErrFull) {
 		t.Errorf("too large a message to send: %v", err)
 	}
 }
@@ -235,7 +235,7 @@ func TestUnreachable(t *testing.T) {
 	}
 	addr := lis.Addr().String()
 	lis.Close()
-	err = ask(dial(t, addr, ClientConfig{}), "")
+	err = callCheck(dial(t, addr, ClientConfig{}), "")
 	if !errors.Is(err, tidemill.ErrUnavailable) || strings.Contains(err.Error(), "127.0.0.1") {
 		t.Errorf("without a server: %v", err)
 	}
@@ -246,8 +246,8 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-// TestServeEnds: a call in progress may finish, one that does not is cut off, and no handler
-// runs when Serve has returned.
+// On shutdown a call in progress may finish, a call that takes too long is cut off, and no handler is running once
+// Serve returns.
 func TestServeEnds(t *testing.T) {
 	entered, release := make(chan struct{}, 2), make(chan struct{})
 	var running sync.WaitGroup
@@ -264,8 +264,8 @@ func TestServeEnds(t *testing.T) {
 	}}, ServerConfig{Authorize: anyone})
 	c := dial(t, addr, ClientConfig{WaitForReady: true})
 	quick, slow := make(chan error, 1), make(chan error, 1)
-	go func() { quick <- ask(c, "quick") }()
-	go func() { slow <- ask(c, "slow") }()
+	go func() { quick <- callCheck(c, "quick") }()
+	go func() { slow <- callCheck(c, "slow") }()
 	<-entered
 	<-entered
 	stop()
@@ -284,7 +284,7 @@ func TestServeEnds(t *testing.T) {
 	}
 }
 
-// TestInProcess: a connection that never touches the network.
+// TestInProcess uses a connection that never touches the network.
 func TestInProcess(t *testing.T) {
 	lis := newPipes()
 	srv := NewServer(ServerConfig{Authorize: anyone})
@@ -293,7 +293,7 @@ func TestInProcess(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- Serve(ctx, srv, lis, time.Second) }()
 	c := dial(t, "self:0", ClientConfig{WaitForReady: true, Dialer: lis.dial})
-	if err := ask(c, ""); !errors.Is(err, tidemill.ErrNotReady) {
+	if err := callCheck(c, ""); !errors.Is(err, tidemill.ErrNotReady) {
 		t.Error(err)
 	}
 	cancel()
@@ -302,7 +302,7 @@ func TestInProcess(t *testing.T) {
 	}
 }
 
-// pipes is a listener whose connections are net.Pipe.
+// pipes is a listener whose connections come from net.Pipe.
 type pipes struct {
 	conns  chan net.Conn
 	closed chan struct{}

@@ -9,23 +9,25 @@ import (
 	"google.golang.org/grpc/encoding/gzip"
 )
 
-// turns has something in it for each message that is being decompressed. Until it is whole nobody counts what it takes, which can be a
-// thousand times what has come; and more of them than there are processors would not be done sooner.
-var turns = make(chan struct{}, runtime.NumCPU())
+// decompressSlots is a semaphore with one slot per CPU for messages that are being decompressed. Their memory is not
+// counted until they are complete, and can be a thousand times their compressed size. More parallelism would not be
+// faster.
+var decompressSlots = make(chan struct{}, runtime.NumCPU())
 
-// UnpackInTurn has gRPC, in this whole process, decompress as many messages at a time as there are processors. It is for main, before
-// there is any connection or server.
+// UnpackInTurn limits gRPC, in the whole process, to decompressing one message per CPU at a time. Call it from main,
+// before any connection or server exists.
 func UnpackInTurn() { encoding.RegisterCompressor(inTurn{encoding.GetCompressor(gzip.Name)}) }
 
-// inTurn is a compressor that waits before it decompresses. What it reads is in memory: no client holds its turn.
+// inTurn is a compressor that waits for a slot before it decompresses. Its input is already in memory, so a slow client
+// cannot hold a slot.
 type inTurn struct{ encoding.Compressor }
 
-// Decompress implements encoding.Compressor. gRPC closes what it returns.
+// Decompress implements encoding.Compressor. gRPC closes the returned reader, which frees the slot.
 func (c inTurn) Decompress(r io.Reader) (io.Reader, error) {
-	turns <- struct{}{}
+	decompressSlots <- struct{}{}
 	in, err := c.Compressor.Decompress(r)
 	if err != nil {
-		<-turns
+		<-decompressSlots
 		return nil, err
 	}
 	return &turn{Reader: in}, nil
@@ -42,7 +44,7 @@ func (t *turn) Close() (err error) {
 		if c, ok := t.Reader.(io.Closer); ok {
 			err = c.Close()
 		}
-		<-turns
+		<-decompressSlots
 	})
 	return err
 }

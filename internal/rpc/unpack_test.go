@@ -12,20 +12,20 @@ import (
 	"google.golang.org/grpc/encoding"
 )
 
-// crowd is a compressor that knows how many messages it decompresses at a time.
-type crowd struct {
+// countingCompressor records how many messages it decompresses concurrently.
+type countingCompressor struct {
 	encoding.Compressor
 	now, most atomic.Int64
 }
 
 type counted struct {
 	io.Reader
-	c *crowd
+	c *countingCompressor
 }
 
 func (r counted) Close() error { r.c.now.Add(-1); return nil }
 
-func (c *crowd) Decompress(r io.Reader) (io.Reader, error) {
+func (c *countingCompressor) Decompress(r io.Reader) (io.Reader, error) {
 	if r == nil {
 		return nil, errors.New("no message")
 	}
@@ -34,9 +34,9 @@ func (c *crowd) Decompress(r io.Reader) (io.Reader, error) {
 	return counted{r, c}, nil
 }
 
-// However many compressed messages come, no more are unpacked at a time than there are processors, and one that fails gives its turn back.
+// At most one message per CPU is decompressed at a time, however many arrive. A failed decompression frees its slot.
 func TestUnpackInTurn(t *testing.T) {
-	c := &crowd{}
+	c := &countingCompressor{}
 	z := inTurn{c}
 	var all sync.WaitGroup
 	for i := range 200 {
@@ -64,7 +64,7 @@ func TestUnpackInTurn(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if most := c.most.Load(); most < 1 || most > int64(runtime.NumCPU()) || len(turns) != 0 {
-		t.Errorf("%d messages at a time on %d processors, %d turns are left", most, runtime.NumCPU(), len(turns))
+	if most := c.most.Load(); most < 1 || most > int64(runtime.NumCPU()) || len(decompressSlots) != 0 {
+		t.Errorf("%d messages at a time on %d processors, %d turns are left", most, runtime.NumCPU(), len(decompressSlots))
 	}
 }

@@ -6,19 +6,21 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// What parts of a decoded message take in memory, about.
+// Approximate memory, in bytes, of the parts of a decoded message.
 const (
-	messageBytes = 48 // an empty one, and where it is kept
-	fieldBytes   = 16 // more for each field that it could have
-	textBytes    = 24 // an element of a list of texts, without the text
-	numberBytes  = 16 // an element of a list of numbers, and a copy of another type
+	messageBytes = 48 // an empty message and the pointer to it
+	fieldBytes   = 16 // each field that a message's type declares
+	textBytes    = 24 // each element of a string list, excluding the string's content
+	numberBytes  = 16 // each element of a number list, plus a copy converted to another type
 )
 
-// deepest is how many messages within each other are looked into; none that strangers send has as many.
-const deepest = 16
+// maxDepth limits the nesting depth that unpacked examines. No message type that untrusted clients send is nested as
+// deeply.
+const maxDepth = 16
 
-// unpacked estimates how many bytes a message takes when it is decoded, beyond those of b that it comes in: two bytes can be an empty
-// message of more than a hundred. What is no message counts for nothing, and decoding says what is wrong.
+// unpacked estimates the memory that decoding the message b needs in addition to b itself. Two bytes on the wire can
+// decode to an empty message of more than a hundred bytes. Malformed input adds nothing to the estimate; decoding
+// reports the error later.
 func unpacked(d protoreflect.MessageDescriptor, b []byte, depth int) (n int64) {
 	fields := d.Fields()
 	for len(b) > 0 {
@@ -37,7 +39,7 @@ func unpacked(d protoreflect.MessageDescriptor, b []byte, depth int) (n int64) {
 		case f == nil:
 		case kind == protowire.BytesType && f.Message() != nil:
 			n += messageBytes + fieldBytes*int64(f.Message().Fields().Len())
-			if inner, _ := protowire.ConsumeBytes(value); depth < deepest {
+			if inner, _ := protowire.ConsumeBytes(value); depth < maxDepth {
 				n += unpacked(f.Message(), inner, depth+1)
 			}
 		case !f.IsList():
@@ -53,7 +55,7 @@ func unpacked(d protoreflect.MessageDescriptor, b []byte, depth int) (n int64) {
 	return n
 }
 
-// elements is how many numbers a packed list has.
+// elements returns the number of values in a packed list.
 func elements(k protoreflect.Kind, b []byte) (n int64) {
 	switch k {
 	case protoreflect.FloatKind, protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind:
@@ -61,7 +63,7 @@ func elements(k protoreflect.Kind, b []byte) (n int64) {
 	case protoreflect.DoubleKind, protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind:
 		return int64(len(b)) / 8
 	}
-	for _, c := range b { // the last byte of each is below 128
+	for _, c := range b { // the last byte of each varint is below 128
 		if c < 0x80 {
 			n++
 		}
@@ -69,7 +71,7 @@ func elements(k protoreflect.Kind, b []byte) (n int64) {
 	return n
 }
 
-// descriptorOf returns what m, a message to be received, is decoded as; nil: nobody knows.
+// descriptorOf returns the message type that m will be decoded as, or nil if that is unknown.
 func descriptorOf(m any) protoreflect.MessageDescriptor {
 	switch m := m.(type) {
 	case *Received:

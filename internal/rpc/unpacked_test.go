@@ -8,7 +8,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// What a message takes is known from its bytes: little for texts and what is unknown, much for messages and numbers of a byte each.
+// The decoded size of a message is estimated from its wire bytes. Strings and unknown fields add little; nested
+// messages and one-byte numbers add much.
 func TestUnpacked(t *testing.T) {
 	file := (&descriptorpb.FileDescriptorProto{}).ProtoReflect().Descriptor()
 	within := []byte{}
