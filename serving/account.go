@@ -5,22 +5,24 @@ import (
 	"github.com/tidemill/tidemill/internal/httpbody"
 )
 
-// Growth counts what a request grows by where few of its bytes stand for many: a value for a whole column, a byte for a number of eight.
+// Growth accounts for the memory that a request gains when it is expanded. Examples are one value that is repeated for
+// a whole column, or one byte that becomes an 8-byte number.
 type Growth struct {
 	held httpbody.Account
 	most int64
 }
 
-// Growth begins to count for a request. The caller releases it with the request.
+// Growth returns a new account for one request. The caller releases it when the request ends.
 func (s *Server) Growth() Growth { return Growth{httpbody.NewAccount(s.bodies), s.cfg.MaxBody} }
 
-// Add counts n more bytes, before they are allocated. A request that is written out in full may have as many as a body.
+// Add accounts for n more bytes; call it before allocating them. The expansion of a request is limited to
+// Config.MaxBody bytes.
 func (g *Growth) Add(n int64) error {
 	if n > g.most-g.held.Bytes() {
-		return tidemill.Invalid("written out in full the request has more than %d bytes", "send smaller batches", g.most)
+		return tidemill.Invalid("the request expands to more than %d bytes", "send smaller batches", g.most)
 	}
 	return g.held.Add(n)
 }
 
-// Release gives back what was counted.
+// Release returns the accounted bytes to the server's budget.
 func (g *Growth) Release() { g.held.Release() }

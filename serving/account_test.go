@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Numbers of a byte each take eight when they are read: a list of millions is refused, unless they came with eight.
+// A one-byte number takes eight bytes once decoded. A list of millions of them is refused, unless they were sent with
+// eight bytes each.
 func TestListsOfShortNumbers(t *testing.T) {
 	c, err := newColumn("tags", arrow.ListOf(arrow.PrimitiveTypes.Int64))
 	if err != nil {

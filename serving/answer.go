@@ -15,10 +15,10 @@ import (
 	source "github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Limits on what a request may look like, whatever its model.
+// Limits on a request that apply to every model.
 const (
 	maxInputs = 4096
-	maxName   = 256 // bytes of an unknown name for which a similar one is suggested
+	maxName   = 256 // longest unknown name, in bytes, for which a similar name is suggested
 )
 
 // answer runs the request on v, which the caller has pinned.
@@ -35,7 +35,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	}
 	work := rows
 	if err == nil && (c.explains || c.words) {
-		work, err = v.effort(c, rows)
+		work, err = v.predictionCount(c, rows)
 	}
 	if err != nil {
 		return nil, err
@@ -57,25 +57,26 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 		}
 	}
 	a.Made = c.made
-	if v.past != nil {
-		a.MemoryThrough, a.Stale = v.past.knows(), v.past.deaf.Load()
+	if v.windows != nil {
+		a.MemoryThrough, a.Stale = v.windows.newestAppend(), v.windows.disconnected.Load()
 	}
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
 		if p-p != 0 {
-			return nil, tidemill.Invalid("the prediction of row %d is not finite", "its inputs are beyond what the model can compute with", i/a.Outputs)
+			return nil, tidemill.Invalid("the prediction of row %d is not finite", "its input values are too large for the model", i/a.Outputs)
 		}
 	}
 	return a, nil
 }
 
-// compute reads the elements and predicts, which is what takes time. However that ends, t has left.
+// compute decodes the inputs and predicts, which is the expensive part of a request. It always removes t from the
+// queue.
 func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t *turn) (values []float32, err error) {
 	whole, now := false, time.Now()
 	defer func() { t.leave(whole) }()
-	c.Inputs = v.date(c.Inputs, place, rows, now)
-	h := v.hands.Get().(*hand)
-	defer v.hands.Put(h)
+	c.Inputs = v.addEventTime(c.Inputs, place, rows, now)
+	h := v.workspaces.Get().(*workspace)
+	defer v.workspaces.Put(h)
 	batch := h.form(v, rows).fill(c.Inputs, place)
 	if batch == nil {
 		if batch, err = v.decode(c.Inputs, place, int64(rows), now); err != nil {
@@ -83,14 +84,14 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 		}
 		defer batch.Release()
 	}
-	if v.past != nil && (v.constant == nil || len(c.Made) > 0) && !v.bringsMade(place) {
-		if batch, err = v.past.look(batch, now); err != nil {
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0) && !v.bringsMade(place) {
+		if batch, err = v.windows.addAggregates(batch, now); err != nil {
 			return nil, err
 		}
 		defer batch.Release()
 	}
 	if len(c.Made) > 0 {
-		if c.made, err = v.show(batch, c.Made); err != nil {
+		if c.made, err = v.madeColumns(batch, c.Made); err != nil {
 			return nil, err
 		}
 	}
@@ -120,7 +121,8 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	return values, err
 }
 
-// arrange finds the input of each column of the version, as its index + 1, and the number of rows. Each input has so many, or one.
+// arrange matches the inputs to the version's columns. For each column, place holds the index of its input plus 1, or 0
+// if it has none. n is the number of rows; each input must have n rows or one.
 func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	if len(inputs) > maxInputs {
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
@@ -128,14 +130,14 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	place = make([]int, len(v.columns))
 	next := 0
 	for i := range inputs {
-		name, c := inputs[i].Name, next // most clients send columns in the order that metadata has them in
+		name, c := inputs[i].Name, next // try the next column first, because most clients use the order of the metadata
 		if c >= len(v.columns) || v.columns[c].name != name {
 			name, _ = v.model.Names().Find(name)
 			c = v.column(name)
 		}
 		if c < 0 {
 			if v.model.InStream(name) {
-				continue // another version may use it, and clients outlive versions
+				continue // ignore it: another version may use it, and clients outlive versions
 			}
 			return nil, 0, v.unknownInput(inputs[i].Name)
 		}
@@ -145,7 +147,7 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 		place[c], next = i+1, c+1
 	}
 	made := v.bringsMade(place)
-	if !made && v.past == nil && v.constant == nil {
+	if !made && v.windows == nil && v.constant == nil {
 		return nil, 0, v.missingAggregates(place)
 	}
 	var missing []string
@@ -174,17 +176,18 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 				return nil, 0, fmt.Errorf("input %s: %w", Quote(t.Name), err)
 			}
 		} else if t.Lengths != "" {
-			return nil, 0, tidemill.Invalid("input %s has the parameter lengths, and is no list column with two dimensions", "leave the parameter out", Quote(t.Name))
+			return nil, 0, tidemill.Invalid("input %s has the parameter lengths, but is not a two-dimensional list column", "leave the parameter out", Quote(t.Name))
 		}
 		if rows > 1 && t.Shape[0] > 1 && t.Shape[0] != rows {
-			return nil, 0, tidemill.Invalid("input %s has %d rows, and another input %d", "all inputs have the same number of rows, or one row that stands for all", Quote(t.Name), t.Shape[0], rows)
+			return nil, 0, tidemill.Invalid("input %s has %d rows, but another input has %d", "give all inputs the same number of rows, or one row that is used for all", Quote(t.Name), t.Shape[0], rows)
 		}
 		rows = max(rows, t.Shape[0])
 	}
 	return place, int(rows), nil
 }
 
-// widen counts what the numbers of lists take beyond the bytes that they came in. Other columns have as many as the model takes rows.
+// widen accounts for the growth of numbers in list columns when they are decoded to 8 bytes each. The size of other
+// columns is already bounded by the model's row limit.
 func (v *version) widen(inputs []Input, place []int, grown *Growth) error {
 	for c, p := range place {
 		if p == 0 || !v.columns[c].list || v.columns[c].datatype == "BYTES" || inputs[p-1].Values != nil {
@@ -198,7 +201,7 @@ func (v *version) widen(inputs []Input, place []int, grown *Growth) error {
 	return nil
 }
 
-// column returns the index of the column of that name, or -1.
+// column returns the index of the named column, or -1.
 func (v *version) column(name string) int {
 	for i := range v.columns {
 		if v.columns[i].name == name {
@@ -237,14 +240,15 @@ func (v *version) decode(inputs []Input, place []int, rows int64, now time.Time)
 			return nil, fmt.Errorf("input %s: %w", Quote(inputs[p-1].Name), err)
 		}
 		if v.columns[c].role == roleNow {
-			arr = v.columns[c].dated(arr, now)
+			arr = v.columns[c].fillEventTimes(arr, now)
 		}
 		columns = append(columns, arr)
 	}
 	return array.NewRecordBatch(schema, columns, rows), nil
 }
 
-// bringsMade reports whether a request has all columns that remember, so that nothing has to be remembered for it.
+// bringsMade reports whether a request supplies all windowed aggregates itself, so that the server need not compute
+// any.
 func (v *version) bringsMade(place []int) bool {
 	for c, p := range place {
 		if p == 0 && v.columns[c].role == roleMade {

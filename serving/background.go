@@ -13,12 +13,12 @@ import (
 	"github.com/tidemill/tidemill/internal/replay"
 )
 
-// This file provides the background rows, with which contributions compare a row.
+// This file provides the background rows, the reference against which a row's feature contributions are computed.
 
 const (
-	backgroundTimeout = 30 * time.Second // for reading the topic
-	backgroundRetry   = time.Minute      // after a failure to read it
-	keptBackgrounds   = 4                // for each model
+	backgroundTimeout = 30 * time.Second // time limit for reading the background rows from the topic
+	backgroundRetry   = time.Minute      // time until the topic is tried again after a failure
+	keptBackgrounds   = 4                // number of cached backgrounds per model
 )
 
 // Sources of background rows, as Made.Background names them.
@@ -29,10 +29,10 @@ const (
 
 // background is a sample of rows with the columns that predictions need. Its rows are in Go's heap, and are never released.
 type background struct {
-	key     string // names the spec and the rounded cut that it was drawn for
+	key     string // identifies the spec and the rounded cut for which the sample was drawn
 	rows    arrow.RecordBatch
 	source  string
-	expires time.Time // zero means never
+	expires time.Time // time at which the sample expires; zero means never
 }
 
 // backgrounds caches a model's newest samples.
@@ -64,7 +64,7 @@ func (s *Server) backgroundOf(ctx context.Context, m *served, v *version) (*back
 			return nil, err
 		}
 		if probes == nil {
-			return nil, tidemill.Invalid("version %d carries no rows to compare others with", "ask a version that was made while the topic had rows", v.number)
+			return nil, tidemill.Invalid("version %d has no background rows for contributions", "use a version that was created while the topic had rows", v.number)
 		}
 		defer probes.Release()
 		if b.rows, err = v.explained(probes); err != nil {
@@ -81,7 +81,7 @@ func (s *Server) recentRows(ctx context.Context, v *version, cut tidemill.Cut) (
 	if s.cfg.Source == nil {
 		return nil, nil
 	}
-	// A client that gives up finds the sample ready when it asks again.
+	// Keep reading even if the client gives up, so that its retry finds the sample ready.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backgroundTimeout)
 	defer cancel()
 	r := replay.Replay{Spec: v.model.Spec(), Job: v.model.Version().Job, Store: s.cfg.Store, Stream: s.cfg.Source}

@@ -13,25 +13,25 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Call is a prediction request as every protocol makes it: the stream's own columns, a tensor each.
+// Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream.
 type Call struct {
-	Protocol string // as metrics name it
+	Protocol string // name of the protocol in metrics
 	Model    string
 	Version  string // "", "champion", "previous", a label or a number, optionally after "hold:"
-	Client   string // the connection that it came by; not needed over gRPC
-	ID       string // that the client gave the request, or ""
+	Client   string // identifies the client's connection; not needed for gRPC
+	ID       string // request ID given by the client; may be empty
 	Inputs   []Input
-	Made     []string // columns of Description.Made that the answer is to have, and ContributionsName
+	Made     []string // extra outputs to return: columns of Description.Made, or ContributionsName
 
-	explains   bool        // contributions were asked for
-	words      bool        // those of words were asked for
-	background *background // for contributions; nil if a constant answers
+	explains   bool        // the request asks for column contributions
+	words      bool        // the request asks for word contributions
+	background *background // background rows for contributions; nil if the constant baseline answers
 	made       []Made
 	sampled    bool
 	features   []string // for a sampled request, each row as a JSON object
 }
 
-// Sampled is an answered request, so that what came of it can be joined to it later.
+// Sampled is an answered request that is recorded, so that its outcome can be joined to it later.
 type Sampled struct {
 	At       time.Time
 	ID       string
@@ -42,20 +42,21 @@ type Sampled struct {
 // Answer holds Rows × Outputs predictions of one version.
 type Answer struct {
 	Model   string
-	Version int64 // 0: a constant has answered
-	// Cut is the offsets by the job's partitions, as in "1200,980", below which rows were learned, where that is more than the stored
-	// version of that number knows; else "".
+	Version int64 // number of the answering version; 0 if the constant baseline answered
+	// Cut is set if live updates have advanced the model beyond the stored version. It lists the offset up to which
+	// each of the job's partitions was trained, as in "1200,980". Otherwise it is empty.
 	Cut     string
 	Rows    int
 	Outputs int
-	Values  []float32 // without Offset
-	Offset  float64   // the label's; where it is not 0, clients get Wide instead of Values
-	Classes []string  // see Description
-	Made    []Made    // what Call.Made names
-	// MemoryThrough is when the newest row was appended that columns remember; zero: the model has none, or no row was.
+	Values  []float32 // predictions, to which Offset has not been added
+	Offset  float64   // offset of the label; if it is not 0, clients get Wide instead of Values
+	Classes []string  // class labels; see Description.Classes
+	Made    []Made    // the extra outputs that Call.Made requested
+	// MemoryThrough is the append time of the newest row that the windowed aggregates include. It is zero if the model
+	// has no windowed aggregates or they include no row.
 	MemoryThrough time.Time
-	// Created and Watermark are those of the version; see Description. Stale: they are older than Config.MaxStaleness, or what columns
-	// remember is no longer kept up.
+	// Created and Watermark describe the version; see Description. Stale is true if the version is older than
+	// Config.MaxStaleness, or if its windowed aggregates are no longer being updated.
 	Created, Watermark time.Time
 	Stale              bool
 
@@ -74,7 +75,7 @@ func (a *Answer) Wide() []float64 {
 	return wide
 }
 
-// Datatype is that of the predictions as clients get them.
+// Datatype returns the datatype in which clients receive the predictions.
 func (a *Answer) Datatype() string { return outputDatatype(a.Offset) }
 
 func outputDatatype(offset float64) string {
@@ -84,8 +85,8 @@ func outputDatatype(offset float64) string {
 	return "FP32"
 }
 
-// Constant reports whether the answer is the same for all rows: what served has fallen behind a constant prediction, and nothing
-// does better yet.
+// Constant reports whether the constant baseline answered, with the same prediction for all rows. This happens if the
+// serving version has become worse than the baseline and no better version exists yet.
 func (a *Answer) Constant() bool { return a.Version == 0 }
 
 // Call answers a request. It may change the inputs.
@@ -104,13 +105,13 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 		s.metrics.done(label, c.Protocol, err, rows, end.Sub(start))
 	}()
 	from := clientOf(ctx, c.Client)
-	defer func() { err = s.again(err) }()
+	defer func() { err = s.withRetryAfter(err) }()
 	if a, ok := ctx.Value(admitted{}).(*admitted); ok {
 		from = a.client
 		s.queue.arrives(start.Sub(a.at))
 		defer func() {
-			if errors.Is(err, errLate) || errors.Is(err, errCrowd) {
-				s.late(a.at)
+			if errors.Is(err, errLate) || errors.Is(err, errOverloaded) {
+				s.recordRefusal(a.at)
 			}
 		}()
 	}
@@ -132,10 +133,10 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	}
 	defer v.release()
 	c.sampled = s.cfg.OnSampled != nil && rand.Float64() < s.cfg.Sample
-	created, watermark := v.fresh()
-	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(knows(created, watermark)) > s.cfg.MaxStaleness+expectedLag(v.model.Spec())
+	created, watermark := v.freshness()
+	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(dataTime(created, watermark)) > s.cfg.MaxStaleness+expectedLag(v.model.Spec())
 	if stale && s.cfg.RefuseStale {
-		return nil, fmt.Errorf("version %d of model %s knows no event after %s, which is too old here: %w", v.number, m.name, knows(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
+		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, dataTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
 	}
 	if c.explains, c.words = v.takeOutput(c, ContributionsName), v.takeOutput(c, wordsName); c.explains && v.constant == nil {
 		if c.background, err = s.backgroundOf(ctx, m, v); err != nil {
@@ -153,8 +154,9 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	return a, err
 }
 
-// fresh returns when a version was made, and up to when it has seen every event, if that is known.
-func (v *version) fresh() (created, watermark time.Time) {
+// freshness returns the version's creation time and its watermark, the time up to which it has seen every event. The
+// watermark is zero if it is unknown.
+func (v *version) freshness() (created, watermark time.Time) {
 	made := v.model.Version()
 	if made.Watermark > 0 {
 		watermark = time.UnixMilli(made.Watermark)
@@ -173,23 +175,25 @@ func expectedLag(s *tidemill.Spec) time.Duration {
 	return s.Time.MaxOutOfOrder
 }
 
-// knows is up to when a version knows what happened, as well as can be told.
-func knows(created, watermark time.Time) time.Time {
+// dataTime returns the time up to which a version reflects events: its watermark if that is known, and otherwise its
+// creation time.
+func dataTime(created, watermark time.Time) time.Time {
 	if watermark.IsZero() {
 		return created
 	}
 	return watermark
 }
 
-// errCrowd is what full wraps.
-var errCrowd = fmt.Errorf("try again: %w", tidemill.ErrUnavailable)
+// errOverloaded is wrapped by the error that Server.full returns.
+var errOverloaded = fmt.Errorf("try again: %w", tidemill.ErrUnavailable)
 
 func (s *Server) full() error {
-	return fmt.Errorf("%d requests are being answered already, %w", cap(s.slots), errCrowd)
+	return fmt.Errorf("%d requests are being answered already, %w", cap(s.slots), errOverloaded)
 }
 
-// Admit refuses a request for predictions that cannot be answered in time, before any of it is read. client is the connection that it comes by;
-// over gRPC it is known. The request is answered with the context that is returned.
+// Admit is the admission control for prediction requests. It refuses a request that cannot be answered in time, before
+// its body is read. client identifies the connection; for gRPC it is taken from ctx. The caller must use the returned
+// context for the request.
 func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Context, error) {
 	start, from := s.cfg.Now(), clientOf(ctx, client)
 	var err error
@@ -202,12 +206,12 @@ func (s *Server) Admit(ctx context.Context, protocol, client string) (context.Co
 		return context.WithValue(ctx, admitted{}, &admitted{start, from}), nil
 	}
 	s.Refused("", protocol, start, err)
-	s.late(start)
-	return ctx, s.again(err)
+	s.recordRefusal(start)
+	return ctx, s.withRetryAfter(err)
 }
 
-// late tells how soon a request was refused for want of time or room.
-func (s *Server) late(start time.Time) {
+// recordRefusal records how long it took to refuse a request because of overload.
+func (s *Server) recordRefusal(start time.Time) {
 	took := s.cfg.Now().Sub(start)
 	s.metrics.refused.Observe(took.Seconds())
 	if s.cfg.OnRefused != nil {
@@ -215,20 +219,21 @@ func (s *Server) late(start time.Time) {
 	}
 }
 
-// admitted says when a request was, and whose it is. Its zero value is the key of contexts.
+// admitted holds the admission time and the client of a request. Its zero value is the context key.
 type admitted struct {
 	at     time.Time
 	client any
 }
 
-// clientOf returns what tells clients apart: named, or else the connection of ctx, whose address gRPC keeps as one value.
+// clientOf returns a comparable value that identifies the client. It is named if that is set, and otherwise the gRPC
+// connection of ctx, which has a single address value.
 func clientOf(ctx context.Context, named string) any {
 	p, ok := peer.FromContext(ctx)
 	if named != "" || !ok {
 		return named
 	}
 	switch a := p.Addr.(type) {
-	case interface{ Connection() any }: // of rpc.Bodies
+	case interface{ Connection() any }: // an address from rpc.Bodies
 		return a.Connection()
 	case *net.TCPAddr, *net.UnixAddr:
 		return p.Addr
@@ -236,7 +241,7 @@ func clientOf(ctx context.Context, named string) any {
 	return p.Addr.String()
 }
 
-// named returns a served model, if the sender of a request may do with it what it asks for.
+// named returns the served model with the given name, if the caller is authorized for the verb v.
 func (s *Server) named(ctx context.Context, v Verb, name string) (*served, error) {
 	if name == "" {
 		return nil, tidemill.Invalid("the request names no model", "give its name")
@@ -245,7 +250,7 @@ func (s *Server) named(ctx context.Context, v Verb, name string) (*served, error
 		return nil, err
 	}
 	m := s.model(name)
-	if m == nil && !s.looked() {
+	if m == nil && !s.modelsKnown() {
 		return nil, fmt.Errorf("model %s: this replica has just started, and does not know its models yet: %w", Quote(name), tidemill.ErrNotReady)
 	}
 	if m == nil {
@@ -254,19 +259,20 @@ func (s *Server) named(ctx context.Context, v Verb, name string) (*served, error
 	return m, nil
 }
 
-// Known returns why a model cannot be asked, for protocols that want to know before they read a body.
+// Known returns an error if the model is not served or the caller is not authorized. Protocols call it before they read
+// a body.
 func (s *Server) Known(ctx context.Context, v Verb, model string) error {
 	_, err := s.named(ctx, v, model)
 	return err
 }
 
-// Refused counts a request of model that no Call was made of.
+// Refused counts a request for model that failed before it became a Call.
 func (s *Server) Refused(model, protocol string, start time.Time, err error) {
 	end := s.cfg.Now()
 	if m := s.model(model); m != nil {
 		m.traffic.done(nil, err, end.Sub(start), end)
 	} else {
-		model = "" // labels are of models that exist
+		model = "" // only existing models may become metric labels
 	}
 	s.metrics.done(model, protocol, err, 0, end.Sub(start))
 }

@@ -24,7 +24,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Versions of one model may need other columns. Requests that lack one hear its name, and others go on.
+// A new version of a model may need different columns. A request that lacks one gets an error with its name, and other
+// requests keep working.
 func TestColumnsChangeWithTheVersion(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	small := predicttest.Spec("m")
@@ -59,7 +60,7 @@ func TestColumnsChangeWithTheVersion(t *testing.T) {
 	}
 }
 
-// A label that stands for a version that is still being loaded has no answer yet, or the one that it had.
+// While a label's version is still loading, the label is unavailable or is answered by its previous version.
 func TestLabelOfALoadingVersion(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	w.publish("m", 1)
@@ -73,7 +74,7 @@ func TestLabelOfALoadingVersion(t *testing.T) {
 	settles := func(want string) {
 		t.Helper()
 		for end := time.Now().Add(20 * time.Second); ; retry.Sleep(t.Context(), time.Millisecond) {
-			got, err := w.ask("canary")
+			got, err := w.answeringVersion("canary")
 			if err != nil {
 				got = status.Code(err).String()
 			}
@@ -86,7 +87,7 @@ func TestLabelOfALoadingVersion(t *testing.T) {
 		}
 	}
 	w.write(predicttest.Files(t, "m", 2))
-	label(9) // nobody has written it
+	label(9) // version 9 does not exist in the store
 	settles(codes.Unavailable.String())
 	w.answers("", "1")
 	label(2)
@@ -97,14 +98,15 @@ func TestLabelOfALoadingVersion(t *testing.T) {
 	w.answers("", "3")
 }
 
-// A replica that is cut off from the store serves on and says how old its answers are; then it goes on where the others are.
+// A replica that cannot reach the store keeps serving and marks its answers as stale. It catches up when the store is
+// back.
 func TestStoreIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &counted{in: memblob.OpenBucket(nil)}
 		defer store.in.Close()
 		b := blob.NewBucket(store)
 		defer b.Close()
-		began, made := time.Now(), time.Unix(1700000001, 0) // of version 1
+		began, made := time.Now(), time.Unix(1700000001, 0) // made is the creation time of version 1
 		cfg := Config{Models: []string{"m"}, Store: store.in, MaxStaleness: 30 * time.Minute}
 		cfg.Now = func() time.Time { return made.Add(time.Since(began)) }
 		writer := start(t, cfg)
@@ -132,7 +134,8 @@ func TestStoreIsAway(t *testing.T) {
 	})
 }
 
-// Versions come, go and come back while a thousand requests are here, and while the server leaves: each gets what its version answers.
+// Versions are swapped in and out during a thousand concurrent requests and during shutdown. Each request gets the
+// predictions of the version that its answer names.
 func TestSwapsAmongAThousandRequests(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}, MaxConcurrent: 2000})
 	rows := predicttest.Rows(5, 1)
@@ -171,7 +174,7 @@ func TestSwapsAmongAThousandRequests(t *testing.T) {
 	}
 	<-here
 	for round := range 3 {
-		for n := int64(1); n <= versions; n++ { // with two that are kept, each has left memory when its turn comes
+		for n := int64(1); n <= versions; n++ { // only two former champions are kept, so each version must be loaded again
 			w.crown("m", n)
 			w.await(n)
 		}
@@ -183,7 +186,8 @@ func TestSwapsAmongAThousandRequests(t *testing.T) {
 	w.answers("", strconv.Itoa(versions))
 }
 
-// A version that is larger than what memory is free is not loaded: what serves stays, and a replica that starts serves the one before.
+// A version that exceeds the free memory is not loaded. The current version keeps serving, and a starting replica
+// serves the previous champion.
 func TestVersionsLargerThanMemory(t *testing.T) {
 	var free atomic.Int64
 	free.Store(1 << 30)
@@ -200,7 +204,7 @@ func TestVersionsLargerThanMemory(t *testing.T) {
 	w.write(large)
 	free.Store(50_000)
 	w.crown("m", 2)
-	trouble := w.server.model("m").trouble.Load
+	trouble := w.server.model("m").loadError.Load
 	for end := time.Now().Add(20 * time.Second); trouble() == nil || !strings.Contains(*trouble(), "of memory are free"); retry.Sleep(t.Context(), time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("nothing is said of a version that does not fit")
@@ -218,7 +222,7 @@ func TestVersionsLargerThanMemory(t *testing.T) {
 	}
 }
 
-// A starting replica does not deny a version or a label that it is about to load.
+// A starting replica does not report a version or label as missing while it is about to load it.
 func TestVersionsOfAStartingReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := start(t, Config{Models: []string{"m"}})
@@ -228,13 +232,13 @@ func TestVersionsOfAStartingReplica(t *testing.T) {
 		if _, err := registry.SetLabel(t.Context(), first.store, registry.Labels{Model: "m", Name: "canary", Version: 1, By: "me", At: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
-		goOn := make(chan struct{}) // the replica stops after it has loaded the champion
+		goOn := make(chan struct{}) // blocks the replica after it has loaded the champion
 		cfg := Config{Models: []string{"m"}, Store: first.store}
 		cfg.OnLive = func(string, int64, tidemill.Cut, time.Time) { <-goOn }
 		w := start(t, cfg)
 		synctest.Wait()
 		for _, name := range []string{"canary", "previous", "2", "9", "nothing"} {
-			if _, err := w.ask(name); status.Code(err) != codes.Unavailable {
+			if _, err := w.answeringVersion(name); status.Code(err) != codes.Unavailable {
 				t.Errorf("version %s while the replica starts: %v", name, err)
 			}
 		}
@@ -242,7 +246,7 @@ func TestVersionsOfAStartingReplica(t *testing.T) {
 		w.answers("canary", "1")
 		w.answers("previous", "2")
 		for name, want := range map[string]codes.Code{"9": codes.NotFound, "nothing": codes.InvalidArgument} {
-			if _, err := w.ask(name); status.Code(err) != want {
+			if _, err := w.answeringVersion(name); status.Code(err) != want {
 				t.Errorf("version %s after the start: %v", name, err)
 			}
 		}

@@ -18,19 +18,19 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// column is an input column: how a tensor becomes an Arrow array of it.
+// column describes an input column and converts its tensors to Arrow arrays.
 type column struct {
 	name     string
-	stream   arrow.DataType // as the stream has it
-	batch    arrow.DataType // as decoded: the same class, a plain type
-	elem     arrow.DataType // of a list's elements; else batch
+	stream   arrow.DataType // type of the column in the stream
+	batch    arrow.DataType // type of the decoded column: a plain type of the same class
+	elem     arrow.DataType // element type of a list column; otherwise the same as batch
 	list     bool
-	datatype string // that metadata advertises
+	datatype string // datatype that the metadata advertises
 	role     role
-	clock    *zone.Clock // whose time it holds; nil: moments
+	clock    *zone.Clock // time zone of a column of local times; nil if it holds absolute times
 }
 
-// newColumn says how to decode a column of the stream.
+// newColumn returns the decoder for a stream column of type t.
 func newColumn(name string, t arrow.DataType) (column, error) {
 	c := column{name: name, stream: t}
 	elem := t
@@ -69,7 +69,7 @@ func newColumn(name string, t arrow.DataType) (column, error) {
 	return c, nil
 }
 
-// shape of the column in metadata; -1 is any size.
+// shape returns the column's shape for metadata. -1 means any size.
 func (c *column) shape() []int64 {
 	if c.list {
 		return []int64{-1, -1}
@@ -77,7 +77,7 @@ func (c *column) shape() []int64 {
 	return []int64{-1}
 }
 
-// intRange is what an integer column of the stream can hold.
+// intRange returns the range of values of an integer type.
 func intRange(t arrow.DataType) (lo, hi int64) {
 	switch t.ID() {
 	case arrow.INT8:
@@ -105,7 +105,7 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 		return nil, tidemill.Invalid("it is a list column and has one dimension", "its shape is [rows, elements]")
 	}
 	if t.Datatype == "" {
-		t.Datatype = c.own(t.JSON)
+		t.Datatype = c.defaultDatatype(t.JSON)
 	}
 	d, v, err := t.decode()
 	if err != nil {
@@ -116,7 +116,7 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 		v.missing()
 	}
 	if !c.list && v.Nulls != nil && !slices.Contains(v.Nulls, false) {
-		// Without a value there is no datatype to be wrong: who sends nothing but nulls may not know it.
+		// If all values are null, the datatype is not checked, because the client may not know it.
 		return array.MakeArrayOfNull(memory.DefaultAllocator, c.elem, n), nil
 	}
 	if d.kind == kindBytes {
@@ -158,8 +158,9 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 	return c.lists(t, data), nil
 }
 
-// own is the datatype of values that came in JSON without one. Times are written as text or as numbers.
-func (c *column) own(text []byte) string {
+// defaultDatatype returns the datatype of JSON values that were sent without one. Times may be written as text or as
+// numbers.
+func (c *column) defaultDatatype(text []byte) string {
 	switch c.elem.ID() {
 	case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
 		if bytes.IndexByte(text, '"') >= 0 {
@@ -192,9 +193,9 @@ func validity(nulls []bool) (*memory.Buffer, int) {
 	return memory.NewBufferBytes(bits), n
 }
 
-// numbers converts to the little-endian buffer of c.elem. A value is converted when that is
-// exact, or when a float becomes a narrower float; else its row is named. A float from jsonread.ExactWhole on
-// may have been another whole number before the client made a float of it.
+// numbers converts the values to a little-endian buffer of type c.elem. A conversion must be exact, except from a float
+// to a narrower float; otherwise the error names the row. A float of at least jsonread.ExactWhole is not accepted as an
+// integer, because the client may already have rounded it.
 func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 	null := func(i int) bool { return v.Nulls != nil && v.Nulls[i] }
 	switch id := c.elem.ID(); id {
@@ -292,7 +293,7 @@ func (c *column) numbers(t *Input, d datatype, v *Values, n int) ([]byte, error)
 	return arrow.Int64Traits.CastToBytes(out), nil
 }
 
-// element is the type of the stream's elements.
+// element returns the column's type in the stream or, for a list column, its element type.
 func (c *column) element() arrow.DataType {
 	if c.list {
 		return c.stream.(arrow.ListLikeType).Elem()
@@ -300,15 +301,16 @@ func (c *column) element() arrow.DataType {
 	return c.stream
 }
 
-// shown returns a moment as the column holds it.
-func (c *column) shown(t time.Time) time.Time {
+// localTime converts t to the local time that the column would store, labelled as UTC. It returns t unchanged if the
+// column holds absolute times.
+func (c *column) localTime(t time.Time) time.Time {
 	if c.clock == nil {
 		return t
 	}
 	return time.UnixMicro(c.clock.Again().Shows(t.UnixMicro())).UTC()
 }
 
-// missing takes NaN for a missing value, as pandas writes it.
+// missing marks NaN values as missing, following the convention of pandas.
 func (v *Values) missing() {
 	for i, x := range v.Floats {
 		if x == x {
@@ -321,7 +323,8 @@ func (v *Values) missing() {
 	}
 }
 
-// bools returns the bits of a column of booleans. TensorFlow's examples have 0 and 1 for them, pandas 0.0 and 1.0 beside missing ones.
+// bools returns the bitmap of a boolean column. It also accepts the numbers 0 and 1, which TensorFlow examples use, as
+// does pandas in columns with missing values.
 func (c *column) bools(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 	if d.kind == kindBytes {
 		return nil, c.wrong(d)
@@ -342,13 +345,13 @@ func (c *column) bools(t *Input, d datatype, v *Values, n int) ([]byte, error) {
 		case x == 1:
 			bitutil.SetBit(bits, i)
 		default:
-			return nil, tidemill.Invalid("%s: %v is no boolean", "send BOOL, or 0 and 1", t.element(i), x)
+			return nil, tidemill.Invalid("%s: %v is not a boolean", "send BOOL, or 0 and 1", t.element(i), x)
 		}
 	}
 	return bits, nil
 }
 
-// parse converts texts to values of the column, as files are read.
+// parse converts strings to values of the column, by the same rules as for input files.
 func (c *column) parse(t *Input, v *Values, parse func([]byte) (file.Value, string)) (datatype, error) {
 	d, n := datatypes[c.datatype], t.elements()
 	switch d.kind {
@@ -375,7 +378,7 @@ func (c *column) parse(t *Input, v *Values, parse func([]byte) (file.Value, stri
 			x, problem = parse(text)
 			if unit, ok := c.elem.(*arrow.TimestampType); ok && c.clock != nil && file.HasOffset(text) {
 				each := int64(unit.Unit.Multiplier())
-				x.Int += int64(c.shown(time.Unix(0, x.Int*each)).Sub(time.Unix(0, x.Int*each))) / each
+				x.Int += int64(c.localTime(time.Unix(0, x.Int*each)).Sub(time.Unix(0, x.Int*each))) / each
 			}
 		}
 		switch {

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 )
 
-// Where no version does better, a constant answers the same requests, and every protocol says so.
+// If no version beats the constant baseline, the baseline answers the same requests, and the answers indicate that.
 func TestConstantAnswers(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	w.publish("m", 1)
@@ -45,7 +45,7 @@ func TestConstantAnswers(t *testing.T) {
 		}
 	}
 	check(w)
-	w.answers("2", "2") // by name it still answers
+	w.answers("2", "2") // the version still answers requests that name it
 	w.answers("1", "1")
 
 	late := start(t, Config{Models: []string{"m"}, Store: w.store})

@@ -17,15 +17,17 @@ import (
 	"github.com/tidemill/tidemill/internal/tensor"
 )
 
-// ContributionsName is an output that requests may name where the version makes no column of that name: for each row and column of the model what
-// that column adds to the score, and the base value after them. Their sum is what predict.Scorer.Scores returns.
+// ContributionsName is the name of an optional output, unless the version computes a column of that name. For each row,
+// it holds the contribution of each model column to the score, followed by the base value. Their sum equals the result
+// of predict.Scorer.Scores.
 const ContributionsName = "contributions"
 
-// maxExplained is how many rows a request for contributions has at most: one takes as long as thousands of predictions.
+// maxExplained is the maximum number of rows in a request for contributions. One row costs as much as thousands of
+// predictions.
 const maxExplained = 64
 
-// takeOutput removes a built-in output from the columns that a call asks for, and reports whether it was there. A column that the version
-// makes under the same name goes first.
+// takeOutput removes a built-in output from the outputs that a call requests, and reports whether it was requested. A
+// column of the same name that the version computes takes precedence.
 func (v *version) takeOutput(c *Call, name string) bool {
 	at := slices.Index(c.Made, name)
 	if at < 0 || slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
@@ -35,10 +37,10 @@ func (v *version) takeOutput(c *Call, name string) bool {
 	return true
 }
 
-// effort returns the number of predictions that a call with contributions takes at most.
-func (v *version) effort(c *Call, rows int) (int, error) {
+// predictionCount returns an upper bound on the number of predictions that a call with contributions needs.
+func (v *version) predictionCount(c *Call, rows int) (int, error) {
 	if rows > maxExplained {
-		return 0, tidemill.Invalid("contributions to the predictions of %d rows", "ask about at most 64 rows at a time", rows)
+		return 0, tidemill.Invalid("the request asks for the contributions of %d rows", "ask about at most 64 rows at a time", rows)
 	}
 	each := 1
 	if c.background != nil {
@@ -50,7 +52,8 @@ func (v *version) effort(c *Call, rows int) (int, error) {
 	return rows * each, nil
 }
 
-// explained returns rows with the columns that predictions need alone, in types that are the same for all requests. The caller releases it.
+// explained returns only the columns of rows that predictions need, converted to the types used for all requests. The
+// caller releases the result.
 func (v *version) explained(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	var fields []arrow.Field
 	var columns []arrow.Array
@@ -73,7 +76,7 @@ func (v *version) explained(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, rows.NumRows()), nil
 }
 
-// plain returns values of a column in the type that requests are decoded to. The caller releases it.
+// plain converts values to the type that requests are decoded to. The caller releases the result.
 func (c *column) plain(values arrow.Array) (arrow.Array, error) {
 	if arrow.TypeEqual(values.DataType(), c.batch) {
 		values.Retain()
@@ -109,7 +112,7 @@ func (c *column) plain(values arrow.Array) (arrow.Array, error) {
 	return array.Concatenate(rows, memory.DefaultAllocator)
 }
 
-// contribute computes the contributions to the predictions of rows, which were made.
+// contribute computes the column contributions for rows that have already been predicted.
 func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, against *background, s *predict.Scorer, t *turn) (*Made, error) {
 	columns := v.model.Columns()
 	m := &Made{Name: ContributionsName, Datatype: "FP64", Classes: v.classes, Width: []int64{int64(len(columns) + 1)}}
@@ -119,7 +122,7 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, agains
 	for _, c := range columns {
 		m.Columns = append(m.Columns, c.Name)
 	}
-	add := func(values []float64) { // of one row, the base value last
+	add := func(values []float64) { // appends the contributions of one row, whose last element is the base value
 		values[len(values)-1] += v.model.Spec().Label.Offset
 		for _, x := range values {
 			m.Raw = binary.LittleEndian.AppendUint64(m.Raw, math.Float64bits(x))
@@ -146,7 +149,7 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, agains
 			return nil, err
 		}
 		if slices.ContainsFunc(values, func(x float64) bool { return x-x != 0 }) {
-			return nil, tidemill.Invalid("the contributions to the prediction of row %d are not finite", "its values cannot be mixed with those of other rows", i)
+			return nil, tidemill.Invalid("the contributions to the prediction of row %d are not finite", "its values overflow when combined with those of the background rows", i)
 		}
 		add(values)
 	}

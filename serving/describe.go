@@ -11,43 +11,44 @@ import (
 	"github.com/tidemill/tidemill/internal/colname"
 )
 
-// OutputName is the name of the one output.
+// OutputName is the name of the output that holds the predictions.
 const OutputName = "prediction"
 
-// Description is what a version takes and gives.
+// Description lists the inputs, outputs and other metadata of a version.
 type Description struct {
 	Model    string
-	Version  int64   // the one described; 0: a constant
-	Versions []int64 // all that answer, ascending
+	Version  int64   // number of the described version; 0 for the constant baseline
+	Versions []int64 // numbers of all loaded versions, ascending
 	Held     bool    // the request asked to hold the version
-	Kind     string  // of its architecture
+	Kind     string  // kind of the model's architecture
 	Created  time.Time
-	// Watermark: the version has seen every event up to this time; zero: not known.
+	// Watermark is the time up to which the version has seen every event. It is zero if unknown.
 	Watermark time.Time
 	Inputs    []Field
-	// Optional are columns that a request may bring, and that are filled in otherwise.
+	// Optional lists the columns that a request may supply. The server fills them in otherwise.
 	Optional []Field
 	Output   Field
-	// Made are columns that the version makes of a row: a request may ask to see them.
+	// Made lists the columns that the version computes from a row. A request may ask for them as outputs.
 	Made    []Field
-	MaxRows int // of a request
-	// Classes are the labels of a classifier in the order of its outputs; of a binary one, whose one output is the
-	// probability of the second, both. Nil: the model predicts a number.
+	MaxRows int // maximum number of rows in a request
+	// Classes lists a classifier's labels in the order of its outputs. A binary classifier has two classes and one
+	// output, the probability of the second. Classes is nil for a regression.
 	Classes []string
 
-	names colname.Set // of the topic's and the job's columns
+	names colname.Set // names of the topic's and the job's columns
 }
 
-// Column returns the column that a name in a request means: "Amount" is the column amount. It returns an unknown name unchanged.
+// Column returns the column that a name in a request refers to; for example, "Amount" refers to the column amount. It
+// returns an unknown name unchanged.
 func (d *Description) Column(name string) string {
 	column, _ := d.names.Find(name)
 	return column
 }
 
-// Takes returns the columns that a request may bring: Inputs, then Optional.
+// Takes returns the columns that a request may supply: Inputs, then Optional.
 func (d *Description) Takes() []Field { return slices.Concat(d.Inputs, d.Optional) }
 
-// Listed returns the columns that metadata list as inputs.
+// Listed returns the columns that the metadata lists as inputs.
 func (d *Description) Listed() []Field {
 	all := slices.Clone(d.Inputs)
 	for _, f := range d.Optional {
@@ -58,13 +59,14 @@ func (d *Description) Listed() []Field {
 	return all
 }
 
-// Field is a tensor of a Description. -1 in its shape is any size.
+// Field describes one tensor of a Description. -1 in its shape means any size.
 type Field struct {
 	Name, Datatype string
 	Shape          []int64
-	// Listed: metadata have an Optional one among the inputs too. Clients that know no optional inputs go on sending it.
+	// Listed is true for an optional field that the metadata also lists among the inputs. Clients that do not support
+	// optional inputs then keep sending it.
 	Listed bool
-	Unit   string // of a time that is sent as a number: s, ms, us, ns or days since the beginning of 1970 in UTC; else ""
+	Unit   string // unit of a time sent as a number since the Unix epoch: s, ms, us, ns or days; empty for other fields
 }
 
 // Describe describes one version of a model.
@@ -72,7 +74,8 @@ func (s *Server) Describe(ctx context.Context, model, version string) (*Descript
 	return s.describe(ctx, Describe, model, version)
 }
 
-// Consult is Describe for those who may predict too: they learn what a request needs.
+// Consult is like Describe, but is also allowed for callers that may only predict, because they need to know the
+// inputs.
 func (s *Server) Consult(ctx context.Context, model, version string) (*Description, error) {
 	return s.describe(ctx, Consult, model, version)
 }
@@ -88,12 +91,12 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 	}
 	defer v.release()
 	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.Names()}
-	d.Created, d.Watermark = v.fresh()
+	d.Created, d.Watermark = v.freshness()
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.unit(), Listed: c.role == roleNow}
 		if c.role.optional() {
-			d.Optional = append(d.Optional, f) // clients send the inputs that are listed, and few have these
+			d.Optional = append(d.Optional, f) // not an input, because clients send every listed input and few have these columns
 			continue
 		}
 		d.Inputs = append(d.Inputs, f)
@@ -105,8 +108,8 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 	return d, nil
 }
 
-// ModelReady reports whether a version of a model answers, and wants to be asked. A model that is not served, or a version that
-// is not loaded, is ErrNotFound.
+// ModelReady reports whether a version of a model is loaded and the server accepts traffic. It returns ErrNotFound if
+// the model is not served or the version is not loaded.
 func (s *Server) ModelReady(ctx context.Context, model, version string) (bool, error) {
 	m, err := s.named(ctx, Consult, model)
 	if err != nil {
@@ -123,7 +126,7 @@ func (s *Server) ModelReady(ctx context.Context, model, version string) (bool, e
 	return !s.leaving.Load(), nil
 }
 
-// Models returns the names of the models that are served, and that the sender of a request may know of, in alphabetical order.
+// Models returns the names of the served models that the caller may describe, in alphabetical order.
 func (s *Server) Models(ctx context.Context) []string {
 	s.mu.RLock()
 	names := make([]string, 0, len(s.models))
@@ -136,7 +139,7 @@ func (s *Server) Models(ctx context.Context) []string {
 	return names
 }
 
-// Version is that of the build.
+// Version returns the version of the build.
 func (s *Server) Version() string { return s.cfg.Version }
 
 func classes(l *tidemill.LabelSpec, outputs int) []string {

@@ -37,7 +37,7 @@ import (
 	tfspb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
 
-// endpoint is a server with every protocol on both listeners, as a node has it.
+// endpoint is a server with every protocol on both listeners, as in a real node.
 type endpoint struct {
 	t      *testing.T
 	store  *blob.Bucket
@@ -51,7 +51,7 @@ type endpoint struct {
 func open(t *testing.T, cfg serving.Config) *endpoint {
 	t.Helper()
 	e := &endpoint{t: t, store: memblob.OpenBucket(nil), live: make(chan int64, 100)}
-	cfg.Store, cfg.Models, cfg.Poll = e.store, []string{"m"}, time.Hour // tests hint
+	cfg.Store, cfg.Models, cfg.Poll = e.store, []string{"m"}, time.Hour // tests call Hint instead of waiting for a poll
 	cfg.OnLive = func(_ string, version int64, _ tidemill.Cut, _ time.Time) { e.live <- version }
 	s, err := serving.New(cfg)
 	if err != nil {
@@ -141,10 +141,10 @@ func (e *endpoint) put(files *snapshot.VersionFiles) {
 	}
 }
 
-// row is a good one; a request has more columns where a test says so.
+// row is a valid request row. Some tests add further columns.
 var row = map[string]any{"price": 0.5, "count": 3, "city": "Oslo", "flag": true}
 
-// with returns row and one column more.
+// with returns a copy of row with one more column.
 func with(name string) map[string]any {
 	all := map[string]any{}
 	for k, v := range row {
@@ -156,7 +156,7 @@ func with(name string) map[string]any {
 	return all
 }
 
-// post returns a response in JSON, or its error.
+// post sends an HTTP request and returns the decoded JSON response, or its error.
 func (e *endpoint) post(path string, body []byte, header ...string) (map[string]any, error) {
 	e.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, e.url+path, bytes.NewReader(body))
@@ -194,7 +194,7 @@ func jsonOf(t *testing.T, v any) []byte {
 	return b
 }
 
-// infer makes a request of the Open Inference Protocol of a row.
+// infer builds an Open Inference Protocol request for one row.
 func infer(version string, columns map[string]any, raw bool) *oippb.ModelInferRequest {
 	r := &oippb.ModelInferRequest{ModelName: "m", ModelVersion: version}
 	for name, v := range columns {
@@ -287,7 +287,8 @@ func tensorsOf(columns map[string]any) map[string]*tfspb.TensorProto {
 	return all
 }
 
-// ways are the protocols, each with the ways to ask for a prediction of one row, and the version that answered where they say it.
+// ways returns a function for each protocol and encoding. Each predicts one row, and also returns the answering version
+// if the protocol reports it.
 func (e *endpoint) ways() map[string]func(version string, columns map[string]any) (float64, string, error) {
 	inference, prediction := oippb.NewGRPCInferenceServiceClient(e.conn), tfspb.NewPredictionServiceClient(e.conn)
 	ctx := e.t.Context()
@@ -379,8 +380,8 @@ func (e *endpoint) ways() map[string]func(version string, columns map[string]any
 	}
 }
 
-// In every protocol a column of the topic that the version does not use is ignored, so that a job can change under clients that go on
-// as they were, and an unknown one is refused with the name that was probably meant.
+// Every protocol ignores a topic column that the version does not use, so that a job can change without breaking
+// clients. An unknown column is refused, with a suggestion for the intended name.
 func TestColumnsOfTheTopic(t *testing.T) {
 	e := open(t, serving.Config{})
 	e.publish(1)
@@ -405,7 +406,8 @@ func TestColumnsOfTheTopic(t *testing.T) {
 			c[more] = 1
 		}
 		in := exampleOf(c)
-		in.GetExampleList().GetExamples()[0].GetFeatures().GetFeature()["flag"] = &tfspb.Feature{} // examples have no booleans: it is missing
+		// examples have no booleans, so send a missing value
+		in.GetExampleList().GetExamples()[0].GetFeatures().GetFeature()["flag"] = &tfspb.Feature{}
 		_, classified := prediction.Classify(t.Context(), &tfspb.ClassificationRequest{ModelSpec: specOf(""), Input: in})
 		_, regressed := prediction.Regress(t.Context(), &tfspb.RegressionRequest{ModelSpec: specOf(""), Input: in})
 		for _, err := range []error{classified, regressed} {
@@ -416,7 +418,7 @@ func TestColumnsOfTheTopic(t *testing.T) {
 	}
 }
 
-// Every protocol takes a version by its number, as champion or previous, and by the labels that people have given.
+// Every protocol accepts a version by number, as champion or previous, and by a user-defined label.
 func TestVersionsByName(t *testing.T) {
 	e := open(t, serving.Config{})
 	for n := int64(1); n <= 4; n++ {
@@ -443,7 +445,7 @@ func TestVersionsByName(t *testing.T) {
 			}
 		}
 	}
-	label("canary", 1) // no champion that is kept: it has left memory
+	label("canary", 1) // version 1 is no longer a kept champion, so it must be loaded again
 	settles("canary", "1")
 	for _, n := range []string{"1", "3", "4"} {
 		v, by, err := ways["oip grpc"](n, row)
@@ -463,7 +465,7 @@ func TestVersionsByName(t *testing.T) {
 			t.Errorf("%s, an unknown label: %v", name, err)
 		}
 	}
-	label("canary", 3) // it moves at once
+	label("canary", 3) // version 3 is loaded, so the label moves at once
 	settles("canary", "3")
 	settles("previous", "3")
 	label("canary", 0)

@@ -13,25 +13,26 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 )
 
-// This file has a model's newest version kept up with what its job learns, by deltas. Each delta makes a state of its own: a version that requests
-// pin, under the number of the one that it lies over. That one stays as it is, for requests that name it.
+// This file applies live updates (deltas) to a model's newest version. Each delta creates a new in-memory version that
+// requests can pin. It has the number of the stored version on which it is based. The stored version stays unchanged
+// and answers the requests that name it.
 
-// Times of following a model's deltas.
+// Timing of the subscription to a model's deltas.
 const (
-	followAgain = 200 * time.Millisecond // after a gap, or a lost connection
-	followRest  = 30 * time.Second       // where no job trains the model
+	followAgain = 200 * time.Millisecond // retry delay after a gap or a lost connection
+	followRest  = 30 * time.Second       // retry delay if no job trains the model
 	// deltasLast is how long a replica answers with deltas after it lost their source. A replica that starts in that time cannot get them,
 	// so all replicas then return to the stored version. It is long enough for another trainer to take over.
 	deltasLast = 10 * time.Second
 )
 
-// errGap: a delta does not go on from anything that is here.
-var errGap = fmt.Errorf("a delta follows another state than those here: %w", tidemill.ErrConflict)
+// errGap means that a delta does not continue from any loaded state.
+var errGap = fmt.Errorf("the delta does not continue from any state that this replica has loaded: %w", tidemill.ErrConflict)
 
-// arrival is a delta on its way to the goroutine that follows the model.
+// arrival carries a delta to the goroutine that follows the model.
 type arrival struct {
-	*delta.Delta            // nil: the source of deltas is lost
-	done         chan error // capacity 1
+	*delta.Delta            // nil if the connection to the source of deltas was lost
+	done         chan error // receives the result of applying the delta; capacity 1
 }
 
 // takesUpdates reports whether a champion record lets live updates serve on top of its version.
@@ -39,8 +40,8 @@ func takesUpdates(rec *tidemill.Champion) bool {
 	return rec.Kind == registry.ChampionGate && !rec.Frozen
 }
 
-// keepUp begins or ends the following of deltas, whichever rec, the champion record that is in force, asks for.
-func (s *Server) keepUp(ctx context.Context, m *served, rec *tidemill.Champion) {
+// updateSubscription starts or stops the subscription to deltas, as the current champion record rec requires.
+func (s *Server) updateSubscription(ctx context.Context, m *served, rec *tidemill.Champion) {
 	v := m.champion.Load()
 	wanted := s.cfg.Deltas != nil && rec != nil && takesUpdates(rec) && v != nil && v.constant == nil &&
 		delta.Wanted(&v.model.Spec().Gate) && v.model.TakesDeltas()
@@ -56,7 +57,7 @@ func (s *Server) keepUp(ctx context.Context, m *served, rec *tidemill.Champion) 
 	m.following.Go(func() { s.receive(ctx, m) })
 }
 
-// receive hands deltas to the goroutine that follows the model until ctx ends.
+// receive passes deltas to the goroutine that follows the model, until ctx ends.
 func (s *Server) receive(ctx context.Context, m *served) {
 	deliver := func(d *delta.Delta) error {
 		a := arrival{d, make(chan error, 1)}
@@ -79,13 +80,14 @@ func (s *Server) receive(ctx context.Context, m *served) {
 			return
 		}
 		wait := followAgain
-		// A trainer that has just started may not know the job yet, so a replica that has deltas to lose keeps asking.
+		// A trainer that has just started may not know the job yet. A replica whose live updates would expire therefore
+		// keeps retrying quickly.
 		if errors.Is(err, tidemill.ErrNotFound) && !m.updated() {
 			wait = followRest
 		}
 		if text := fmt.Sprint(err); text != complain {
 			complain = text
-			s.log.Debug("deltas are asked for again", "model", m.name, "after", wait, "why", err)
+			s.log.Debug("resubscribing to live updates", "model", m.name, "after", wait, "why", err)
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -96,7 +98,8 @@ func (s *Server) receive(ctx context.Context, m *served) {
 	}
 }
 
-// arrive applies a delta. If d is nil, it starts the time after which the applied deltas expire; the next delta that fits stops it.
+// arrive applies a delta. If d is nil, it starts the timer after which the applied deltas expire. The next delta that
+// is applied stops the timer.
 func (s *Server) arrive(ctx context.Context, m *served, d *delta.Delta) error {
 	if d == nil {
 		if m.expiry == nil && m.updated() {
@@ -115,9 +118,9 @@ func (s *Server) arrive(ctx context.Context, m *served, d *delta.Delta) error {
 func (s *Server) expire(m *served) {
 	m.expiry = nil
 	if v := m.stored(); v != nil {
-		m.flip(v)
+		m.setChampion(v)
 		s.log.Info("live updates have ended; the stored version answers", "model", m.name, "version", v.number)
-		s.tellFresh(m, v)
+		s.reportFreshness(m, v)
 	}
 }
 
@@ -127,62 +130,64 @@ func (m *served) updated() bool {
 	return v != nil && v.generation != 0
 }
 
-// apply lays a delta over what serves, or over the version below that, and has it answer if it knows more.
+// apply applies a delta to the serving state, or to the stored version underneath it. The result serves if it is newer
+// than the serving state.
 func (s *Server) apply(ctx context.Context, m *served, d *delta.Delta) error {
-	now := m.champion.Load() // nobody else changes it
+	now := m.champion.Load() // only this goroutine changes the champion
 	if m.unfollow == nil || now == nil || now.constant != nil {
-		return nil // it is decided otherwise by now
+		return nil // live updates no longer apply to this model
 	}
 	if d.Follows(now.generation, now.cut()) && d.Cut.Rows() == now.cut().Rows() {
-		return nil // there is nothing new in it
+		return nil // the delta has no new rows
 	}
 	over := now
 	if !d.Follows(over.generation, over.cut()) {
-		over = m.under // the job went back to a cut
+		over = m.base // the job was rewound, so start from the stored version
 	}
-	// A job that went back may reach the same cut with other weights. They replace those here, because replicas that start get them.
+	// A rewound job may reach the same cut with different weights. They replace the loaded ones, because newly started
+	// replicas get them too.
 	retrained := now.generation != 0 && d.Generation > now.generation && d.Cut.Rows() == now.cut().Rows()
 	if over == nil || !d.Follows(over.generation, over.cut()) || d.Cut.Rows() <= now.cut().Rows() && !retrained {
 		return errGap
 	}
 	start := s.cfg.Now()
 	var stored *predict.Model
-	if m.under != nil {
-		stored = m.under.model
+	if m.base != nil {
+		stored = m.base.model
 	}
 	next, err := over.model.With(d, stored)
 	if err != nil {
 		return err
 	}
-	if err := prove(next); err != nil {
+	if err := verify(next); err != nil {
 		next.Close()
 		return err
 	}
-	f, err := s.remember(ctx, m, next)
+	f, err := s.acquireWindows(ctx, m, next)
 	if err != nil {
 		next.Close()
 		return err
 	}
 	v, err := newVersion(next, f, func() {
 		next.Close()
-		m.forget(f)
+		m.releaseWindows(f)
 	})
 	if err != nil {
 		next.Close()
-		m.forget(f)
+		m.releaseWindows(f)
 		return err
 	}
 	v.generation, v.learned = d.Generation, cutText(d.Cut)
-	if m.under != nil {
-		v.number = m.under.number
+	if m.base != nil {
+		v.number = m.base.number
 	}
-	m.lay(v)
+	m.setUpdated(v)
 	s.metrics.deltas.WithLabelValues(m.name).Observe(s.cfg.Now().Sub(start).Seconds())
-	s.tellFresh(m, v)
+	s.reportFreshness(m, v)
 	return nil
 }
 
-// cutText writes a cut as answers say it: the offsets by partition.
+// cutText formats a cut for responses, as comma-separated offsets.
 func cutText(cut tidemill.Cut) string {
 	var b []byte
 	for p, next := range cut {
@@ -194,11 +199,11 @@ func cutText(cut tidemill.Cut) string {
 	return string(b)
 }
 
-// cut is what v knows, by the job's partitions.
+// cut returns the offsets up to which v was trained, indexed by the job's partitions.
 func (v *version) cut() tidemill.Cut { return v.model.Version().Cut }
 
-// beyond reports whether what serves has learned more than v, of the same job, by deltas.
-func (m *served) beyond(v *version) bool {
+// isAheadOf reports whether live updates have advanced the serving state beyond v, a version of the same job.
+func (m *served) isAheadOf(v *version) bool {
 	now := m.champion.Load()
 	if now == nil || now.generation == 0 {
 		return false
@@ -207,12 +212,12 @@ func (m *served) beyond(v *version) bool {
 	return a.Lineage == b.Lineage && a.SpecHash == b.SpecHash && a.Cut.Rows() > b.Cut.Rows()
 }
 
-// lay has v, a version with deltas, answer in the place of what does. It takes over the caller's reference.
-func (m *served) lay(v *version) {
+// setUpdated makes v, a version with live updates, the serving state. It takes over the caller's reference.
+func (m *served) setUpdated(v *version) {
 	m.mu.Lock()
 	old := m.champion.Swap(v)
 	if old.generation == 0 {
-		m.under, old = old, nil
+		m.base, old = old, nil
 	}
 	m.mu.Unlock()
 	if old != nil {
@@ -220,12 +225,12 @@ func (m *served) lay(v *version) {
 	}
 }
 
-// advance makes v the version that deltas lie over, since what serves knows all that it does. It takes over the caller's reference, and
-// returns the number of the one before.
+// advance makes v the stored version underneath the live updates, which must already include v's training. It takes
+// over the caller's reference, and returns the number of the previous stored version.
 func (m *served) advance(v *version) (before int64) {
 	m.mu.Lock()
-	old := m.under
-	m.under = v
+	old := m.base
+	m.base = v
 	gone := m.retire(old, v)
 	m.mu.Unlock()
 	for _, g := range gone {

@@ -18,14 +18,14 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// followedFiles returns version n of a model whose newest state may serve.
+// followedFiles returns version n of a model that allows live updates.
 func followedFiles(t testing.TB, n int64) *snapshot.VersionFiles {
 	spec := predicttest.Spec("m")
 	spec.Gate.Mode = tidemill.GateOff
 	return predicttest.Make(t, spec, n)
 }
 
-// deltaTo returns what makes version n of the one before it, or of any since from.
+// deltaTo returns a delta that advances version from, or any later state, to version n.
 func deltaTo(t testing.TB, from, n int64) *delta.Delta {
 	f := followedFiles(t, n)
 	d := &delta.Delta{Facts: delta.Facts{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}
@@ -43,15 +43,15 @@ func deltaTo(t testing.TB, from, n int64) *delta.Delta {
 	return d
 }
 
-// What was learned since a version answers under its number, with its cut; the version itself answers who names it. Nothing goes back to an
-// older state but by somebody's word, which then stands.
+// Live updates answer under the stored version's number and report their cut. Requests that name the version get it as
+// stored. Only an operator's decision returns to an older state, and live updates do not override it.
 func TestFollow(t *testing.T) {
 	type sent struct {
 		d    *delta.Delta
 		went chan error
 	}
 	source := make(chan sent)
-	var following atomic.Pointer[context.Context] // of the last call
+	var following atomic.Pointer[context.Context] // context of the last call of Deltas
 	w := start(t, Config{Deltas: func(ctx context.Context, _ string, f func(*delta.Delta) error) error {
 		following.Store(&ctx)
 		for {
@@ -127,12 +127,12 @@ func TestFollow(t *testing.T) {
 		t.Error("a delta was taken that goes on from a state that never was here")
 	}
 	check("", 1, 2, "200")
-	if err := send(1, 5); err != nil { // all since version 1, for who asks again
+	if err := send(1, 5); err != nil { // all changes since version 1, as sent after a reconnect
 		t.Fatal(err)
 	}
 	check("", 1, 5, "500")
 
-	// A version that is older than what serves is there for who names it, and gives its number to what comes next.
+	// A new version that is older than the live updates answers requests that name it. Later updates carry its number.
 	w.write(followedFiles(t, 4))
 	publish(4, "gate")
 	for !slices.Contains(w.server.model("m").versions(), 4) {
@@ -146,7 +146,7 @@ func TestFollow(t *testing.T) {
 	}
 	check("", 4, 6, "600")
 
-	// What somebody has chosen is not replaced by what is learned.
+	// Live updates do not replace a version that an operator has chosen.
 	for len(w.live) > 0 {
 		<-w.live
 	}
@@ -168,11 +168,11 @@ func TestFollow(t *testing.T) {
 	check("", 8, 9, "900")
 }
 
-// A replica answers as one that has just started would: it discards deltas whose source is gone, and takes those of a job that
-// trained the same rows again.
+// A running replica answers like a newly started one. It discards deltas whose source is gone, and accepts the deltas
+// of a job that has trained the same rows again.
 func TestDeltasExpireWithoutTheirSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var offer atomic.Pointer[delta.Delta] // sent to each follower; nil: no job trains the model
+		var offer atomic.Pointer[delta.Delta] // delta sent to each subscriber; nil means that no job trains the model
 		hangUp := make(chan struct{})
 		w := start(t, Config{Deltas: func(ctx context.Context, _ string, f func(*delta.Delta) error) error {
 			d := offer.Load()
@@ -225,12 +225,12 @@ func TestDeltasExpireWithoutTheirSource(t *testing.T) {
 		offer.Store(deltaTo(t, 1, 3))
 		after(time.Minute, 3, "300")
 
-		again := deltaTo(t, 1, 4) // other weights at the same cut
+		again := deltaTo(t, 1, 4) // different weights at the same cut
 		again.Generation, again.Cut = 2, tidemill.Cut{300}
 		change(again)
 		after(time.Second, 4, "300")
 
-		behind := deltaTo(t, 1, 2) // the job went back and has not caught up
+		behind := deltaTo(t, 1, 2) // the job was rewound and has not caught up yet
 		behind.Generation = 3
 		change(behind)
 		after(deltasLast/2, 4, "300")

@@ -13,15 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
-// hand is what the requests of a version work with, one at a time.
-type hand struct {
+// workspace holds the reusable buffers for one request at a time to a version.
+type workspace struct {
 	scorer *predict.Scorer
-	forms  [4]*form // for as many numbers of rows
+	forms  [4]*form // reusable batches, each for a different number of rows
 	oldest int
 }
 
-// form returns the one for requests of so many rows.
-func (h *hand) form(v *version, rows int) *form {
+// form returns the reusable batch for requests with the given number of rows.
+func (h *workspace) form(v *version, rows int) *form {
 	for _, f := range h.forms {
 		if f != nil && f.rows == rows {
 			return f
@@ -33,23 +33,24 @@ func (h *hand) form(v *version, rows int) *form {
 	return f
 }
 
-// form is a batch whose memory each request of as many rows writes anew: for a row of many columns, making one takes longer than to
-// predict. It takes what most clients send, tensors in binary of the columns' own types without missing values; see decode for the others.
+// form is a reusable batch that each request with the same number of rows overwrites. For a row with many columns,
+// allocating a batch takes longer than the prediction. A form handles only the common case: binary tensors of the
+// columns' own types without missing values. version.decode handles all other requests.
 type form struct {
 	rows   int
 	cells  []cells
 	arrays []arrow.Array
 	schema *arrow.Schema
-	batch  arrow.RecordBatch // of arrays; nil after one of them was replaced
-	anew   bool              // each request has a batch of its own: columns that are computed of one are kept with it
+	batch  arrow.RecordBatch // batch built from arrays; nil after one of them was replaced
+	anew   bool              // create a batch per request, because computed columns are cached with their batch
 }
 
-// cells are the memory of a column.
+// cells holds the buffers of one column of a form.
 type cells struct {
 	column  *column
-	lo, hi  int64 // of a column of whole numbers
+	lo, hi  int64 // value range of an integer column
 	values  []byte
-	offsets []int32 // of text
+	offsets []int32 // offsets into values, for a string or binary column
 }
 
 func newForm(v *version, rows int) *form {
@@ -61,7 +62,7 @@ func newForm(v *version, rows int) *form {
 			continue
 		}
 		f.cells[i].lo, f.cells[i].hi = intRange(c.element())
-		size := rows * 16 // of text, to begin with
+		size := rows * 16 // initial buffer size for strings
 		if t, ok := c.elem.(arrow.FixedWidthDataType); ok {
 			size = (rows*t.BitWidth() + 7) / 8
 		}
@@ -70,7 +71,7 @@ func newForm(v *version, rows int) *form {
 	return f
 }
 
-// make makes column i anew with so many bytes of values.
+// make reallocates column i with size bytes for its values.
 func (f *form) make(i, size int) {
 	c := &f.cells[i]
 	c.values = make([]byte, size)
@@ -86,10 +87,11 @@ func (f *form) make(i, size int) {
 	f.batch = nil
 }
 
-// fill writes a request, place being what arrange returned. It returns nil where decode has to read the request, or to say what is wrong with it.
+// fill copies a request into the form and returns the batch. place is the result of arrange. It returns nil if the
+// request is unusual or invalid, in which case decode must handle it.
 func (f *form) fill(inputs []Input, place []int) arrow.RecordBatch {
 	for i, p := range place {
-		if p == 0 { // few leave a column out
+		if p == 0 { // omitted columns are rare, so leave them to decode
 			return nil
 		}
 		in, c := &inputs[p-1], &f.cells[i]
@@ -113,7 +115,7 @@ func (f *form) fill(inputs []Input, place []int) arrow.RecordBatch {
 	return f.batch
 }
 
-// texts reads elements of BYTES, each after its length.
+// texts copies length-prefixed BYTES elements. It returns false if raw is malformed.
 func (c *cells) texts(raw []byte) bool {
 	at := 0
 	for i := range c.offsets[1:] {
@@ -131,7 +133,7 @@ func (c *cells) texts(raw []byte) bool {
 	return len(raw) == 0
 }
 
-// numbers reads elements of a size.
+// numbers copies fixed-size elements. It returns false if raw is malformed or has values that need further checks.
 func (c *cells) numbers(raw []byte, rows int) bool {
 	switch c.column.elem.ID() {
 	case arrow.BOOL:

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What a form takes is what decode makes of the same request, whatever it held before; the rest it leaves to decode.
+// If a form accepts a request, its batch equals the result of decode, regardless of the form's previous contents.
 func TestFormIsDecode(t *testing.T) {
 	v := &version{rows: 100}
 	var fields []arrow.Field
@@ -27,7 +27,7 @@ func TestFormIsDecode(t *testing.T) {
 		fields = append(fields, arrow.Field{Name: c.name, Type: c.batch, Nullable: true})
 	}
 	v.schema = arrow.NewSchema(fields, nil)
-	h := new(hand)
+	h := new(workspace)
 	taken := 0
 	rapid.Check(t, func(r *rapid.T) {
 		rows := rapid.IntRange(1, 6).Draw(r, "rows")
@@ -35,7 +35,7 @@ func TestFormIsDecode(t *testing.T) {
 		for _, c := range v.columns {
 			in := Input{Name: c.name, Datatype: c.datatype, Shape: []int64{int64(rows)}, Raw: []byte{}}
 			for range rows {
-				x := rapid.Int64Range(0, 133).Draw(r, "value") // most are small
+				x := rapid.Int64Range(0, 133).Draw(r, "value") // most values are small and positive
 				if x > 130 {
 					x = 130 - x
 				}

@@ -9,15 +9,15 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// former walks back through the champions before the one that a replica began with, so that requests for versions in
-// serve.keep get the same answers from a replica that has just started as from one that has been there all along.
+// former is the progress of loading the earlier champions after a replica starts. With them, a new replica answers
+// requests for the versions in serve.keep as a long-running replica does.
 type former struct {
-	next   int64 // record to look at; 0: none is left
+	next   int64 // sequence number of the next champion record to read; 0 if none is left
 	began  bool
-	missed int64 // an anchor that could not be loaded
+	missed int64 // number of an anchor version that failed to load
 }
 
-// maxFormerRecords is how many records are looked at for them.
+// maxFormerRecords is the number of champion records that one search for a former champion reads at most.
 const maxFormerRecords = 1000
 
 // loadFormer loads one former champion, if one is missing, and reports whether there may be more.
@@ -29,8 +29,8 @@ func (s *Server) loadFormer(ctx context.Context, m *served, chain *snapshot.Chai
 	if n := m.lacksAnchor(); n != 0 && f.missed != n {
 		v, err := s.loadInTurn(ctx, m, n)
 		if err != nil {
-			f.missed = n // it is loaded once it serves
-			s.log.Info("the version that takes over from the newest ones cannot be loaded ahead", "model", m.name, "version", n, "error", err)
+			f.missed = n // do not retry; it is loaded when it becomes the champion
+			s.log.Info("cannot preload the rollback version", "model", m.name, "version", n, "error", err)
 			return true, nil
 		}
 		m.mu.Lock()
@@ -61,12 +61,12 @@ func (s *Server) loadFormer(ctx context.Context, m *served, chain *snapshot.Chai
 		if rec.Version == 0 || m.isChampion(rec.Version) {
 			continue
 		}
-		v := m.hold(rec.Version) // it has a label
+		v := m.pinLoaded(rec.Version) // it may already be loaded for a label
 		if v == nil {
 			v, err = s.loadInTurn(ctx, m, rec.Version)
 		}
 		if err != nil {
-			s.log.Info("a former version is not loaded for requests that name it", "model", m.name, "version", rec.Version, "error", err)
+			s.log.Info("cannot load a former champion; requests for that version will fail", "model", m.name, "version", rec.Version, "error", err)
 			continue
 		}
 		if !m.keep(v, now) {
@@ -78,14 +78,15 @@ func (s *Server) loadFormer(ctx context.Context, m *served, chain *snapshot.Chai
 	return false, nil
 }
 
-// anchored notes which version takes over where the newest ones fall behind it. It stays loaded, so that going back is a pointer.
-func (m *served) anchored(version int64) {
+// setAnchor records the anchor, the version to which the gate would roll back. It stays loaded, so that a rollback only
+// swaps a pointer.
+func (m *served) setAnchor(version int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.anchor = version
 }
 
-// lacksAnchor returns the anchor's number if it is not loaded, or else 0.
+// lacksAnchor returns the anchor's number if it needs to be loaded, and otherwise 0.
 func (m *served) lacksAnchor() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,7 +101,7 @@ func (m *served) lacksAnchor() int64 {
 	return m.anchor
 }
 
-// isChampion reports whether a version serves, or did and is kept.
+// isChampion reports whether version n is the champion or a loaded former champion.
 func (m *served) isChampion(n int64) bool {
 	if v := m.champion.Load(); v != nil && v.number == n {
 		return true
@@ -108,14 +109,14 @@ func (m *served) isChampion(n int64) bool {
 	return m.find(n) != nil
 }
 
-// lacks reports whether fewer former champions are loaded than now wants.
+// lacks reports whether fewer former champions are loaded than the spec of the champion now requires.
 func (m *served) lacks(now *version) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.kept) < now.keep()
 }
 
-// keep puts v behind the former champions, unless there are enough.
+// keep appends v to the former champions. It returns false if there are already enough.
 func (m *served) keep(v, now *version) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -16,14 +16,14 @@ import (
 	tfspb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
 
-// wire sends a message as these bytes.
+// wire is a gRPC codec that sends its own bytes as every message.
 type wire []byte
 
 func (w wire) Marshal(any) ([]byte, error) { return w, nil }
 func (wire) Unmarshal([]byte, any) error   { return nil }
 func (wire) Name() string                  { return "proto" }
 
-// Few bytes that stand for many are refused before the many are there.
+// A small request that would expand to a large one is refused before the memory is allocated.
 func TestFewBytesDoNotBecomeMany(t *testing.T) {
 	const most = 4 << 20
 	e := open(t, serving.Config{MaxBody: most, MaxBodies: 4 * most})
@@ -35,7 +35,7 @@ func TestFewBytesDoNotBecomeMany(t *testing.T) {
 	}
 	client := tfspb.NewPredictionServiceClient(e.conn)
 	empty := func(method string, field byte) func(context.Context) error {
-		return func(ctx context.Context) error { // so many empty messages
+		return func(ctx context.Context) error { // sends 2¹⁹ empty submessages in the given field
 			return e.conn.Invoke(ctx, method, &emptypb.Empty{}, &emptypb.Empty{}, grpc.ForceCodec(wire(bytes.Repeat([]byte{field<<3 | 2, 0}, 1<<19))))
 		}
 	}
@@ -62,25 +62,25 @@ func TestFewBytesDoNotBecomeMany(t *testing.T) {
 			_, err := client.MultiInference(ctx, r)
 			return err
 		}},
-		{"a text that stands for a thousand", "written out in full", func(ctx context.Context) error {
+		{"a text that stands for a thousand", "expands to more than", func(ctx context.Context) error {
 			all := tensorsOf(row)
 			all["city"].TensorShape.Dim[0].Size, all["city"].StringVal = 1000, [][]byte{[]byte(text)}
 			_, err := client.Predict(ctx, &tfspb.PredictRequest{ModelSpec: specOf(""), Inputs: all})
 			return err
 		}},
-		{"a number that stands for a million", "written out in full", func(ctx context.Context) error {
+		{"a number that stands for a million", "expands to more than", func(ctx context.Context) error {
 			all := tensorsOf(row)
 			all["count"].TensorShape.Dim = append(all["count"].TensorShape.Dim, &tfspb.TensorShapeProto_Dim{Size: 1 << 20})
 			_, err := client.Predict(ctx, &tfspb.PredictRequest{ModelSpec: specOf(""), Inputs: all})
 			return err
 		}},
-		{"a context of a thousand examples", "written out in full", func(ctx context.Context) error {
+		{"a context of a thousand examples", "expands to more than", func(ctx context.Context) error {
 			shared := exampleOf(map[string]any{"city": text}).GetExampleList().GetExamples()[0]
 			in := &tfspb.Input{Kind: &tfspb.Input_ExampleListWithContext{ExampleListWithContext: &tfspb.ExampleListWithContext{Examples: examples, Context: shared}}}
 			_, err := client.Classify(ctx, &tfspb.ClassificationRequest{ModelSpec: specOf(""), Input: in})
 			return err
 		}},
-		{"a context of a thousand examples over HTTP", "written out in full", func(context.Context) error {
+		{"a context of a thousand examples over HTTP", "expands to more than", func(context.Context) error {
 			one := `{"price":1,"count":2,"flag":true}`
 			_, err := e.post("/v1/models/m:classify", []byte(`{"context":{"city":"`+text+`"},"examples":[`+strings.Repeat(one+",", 999)+one+`]}`))
 			return err

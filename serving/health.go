@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// counting registers services whose messages are counted among all that requests take in memory.
+// counting registers gRPC services so that their messages count towards the server's memory budget for requests.
 type counting struct{ *grpc.Server }
 
 func (c counting) RegisterService(d *grpc.ServiceDesc, impl any) {
@@ -56,7 +56,8 @@ func (h scopedHealth) List(ctx context.Context, m *healthpb.HealthListRequest) (
 	return list, err
 }
 
-// Common is what clients of every protocol use: gRPC's own health service, and reflection unless Config.NoReflection.
+// Common returns the services shared by all protocols: the gRPC health service and, unless Config.NoReflection is set,
+// reflection.
 func (s *Server) Common() Protocol {
 	p := Protocol{Methods: Methods(&healthpb.Health_ServiceDesc, Probe)}
 	p.Register = func(g *grpc.Server) {
@@ -71,9 +72,10 @@ func (s *Server) Common() Protocol {
 	return p
 }
 
-// setHealth says over gRPC's health service how the services of protocols and the server itself stand.
+// setHealth sets the gRPC health status of the server itself and of the protocols' services.
 func (s *Server) setHealth(ready healthpb.HealthCheckResponse_ServingStatus) {
-	for _, service := range []string{"", "inference.GRPCInferenceService", "tensorflow.serving.PredictionService", "tensorflow.serving.ModelService", "PredictionService", "ModelService"} { // the last two as TensorFlow Serving names them
+	// the last two are the names that TensorFlow Serving uses
+	for _, service := range []string{"", "inference.GRPCInferenceService", "tensorflow.serving.PredictionService", "tensorflow.serving.ModelService", "PredictionService", "ModelService"} {
 		s.health.SetServingStatus(service, ready)
 	}
 }

@@ -9,27 +9,28 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 )
 
-// errRewritten: the store has another history than the one that a replica has served from. It was restored from a backup, and gives
-// the numbers of the versions that were lost again.
-var errRewritten = fmt.Errorf("the store has another history than before: %w", tidemill.ErrConflict)
+// errRewritten means that the store's history differs from the one that this replica has served. The store was restored
+// from a backup, and will reuse the numbers of the lost versions.
+var errRewritten = fmt.Errorf("the store's version history has changed, as after a restore from a backup: %w", tidemill.ErrConflict)
 
-// clusterBlob is there in every store that is a cluster's: one without it is not mounted, or another one.
+// clusterBlob exists in the store of every cluster. If it is missing, the store is not mounted or is the wrong one.
 const clusterBlob = "cluster.json"
 
-// sameHistory returns errRewritten where the store no longer says that champion record was put a version into force. rec is the last record
-// as the follower sees it, nil where it sees none.
+// sameHistory returns errRewritten if the store no longer contains the champion record that this replica last applied.
+// rec is the last record that the follower has read, or nil if it found none.
 func (s *Server) sameHistory(ctx context.Context, m *served, rec *tidemill.Champion) error {
 	was := m.applied
 	if was == nil || rec != nil && rec.Seq == was.Seq && rec.Version == was.Version && rec.At.Equal(was.At) {
 		return nil
 	}
-	chain, err := registry.Champions(s.cfg.Store, m.name) // one that remembers nothing
+	chain, err := registry.Champions(s.cfg.Store, m.name) // a new chain, without cached state
 	if err != nil {
 		return err
 	}
 	now, err := registry.ReadChampion(ctx, chain, was.Seq)
 	switch {
-	case err == nil && now.Version == was.Version && now.At.Equal(was.At), errors.Is(err, tidemill.ErrCorrupt): // which cannot tell
+	// a corrupt record is no evidence of a restore
+	case err == nil && now.Version == was.Version && now.At.Equal(was.At), errors.Is(err, tidemill.ErrCorrupt):
 		return nil
 	case err == nil:
 		return errRewritten
@@ -49,13 +50,14 @@ func (s *Server) sameHistory(ctx context.Context, m *served, rec *tidemill.Champ
 	if numbers[len(numbers)-1] < was.Seq {
 		return errRewritten
 	}
-	return nil // it is too old to be kept
+	return nil // the record was removed by retention
 }
 
-// beginAgain lets go of everything that is loaded: it may be of versions that the store does not have, or has under other content.
-func (s *Server) beginAgain(ctx context.Context, m *served) {
-	s.log.Warn("the store was restored: what served is of a history that is gone, and the model is loaded anew", "model", m.name)
-	s.keepUp(ctx, m, nil)
+// unloadAfterRestore unloads all versions of a model. The restored store may lack them, or have different versions
+// under the same numbers.
+func (s *Server) unloadAfterRestore(ctx context.Context, m *served) {
+	s.log.Warn("the store was restored from a backup; reloading the model", "model", m.name)
+	s.updateSubscription(ctx, m, nil)
 	m.clear()
 	m.memory.Drop()
 	m.applied = nil

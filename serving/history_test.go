@@ -8,8 +8,8 @@ import (
 	"gocloud.dev/blob"
 )
 
-// A store that is restored from a backup gives numbers again that a replica knows by other versions. It lets all of them go, and
-// serves what the store has; a store that is not there at all changes nothing.
+// A store that was restored from a backup reuses version numbers that a replica has already loaded. The replica unloads
+// everything and serves the store's versions. A store that is missing entirely changes nothing.
 func TestRestoredStore(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	if err := w.store.WriteAll(t.Context(), clusterBlob, []byte("{}"), nil); err != nil {
@@ -44,7 +44,7 @@ func TestRestoredStore(t *testing.T) {
 	drop("models/m/champion/", "000000003")
 	drop("models/m/version/", "000000003")
 	lives(2)
-	// Another version 3 takes the number, and then one that is ahead of what was known.
+	// A different version 3 reuses the number, followed by a version that the replica has never seen.
 	w.seq["m"] = 2
 	w.publish("m", 3)
 	lives(3)
@@ -55,10 +55,10 @@ func TestRestoredStore(t *testing.T) {
 		w.publish("m", n+3)
 	}
 	lives(5)
-	// All is gone, and the cluster's name too: it is not mounted.
-	drop(clusterBlob, "") // first: a replica that looked between the two would see a restored store
+	// Remove everything, including the cluster's marker file, as if the store were not mounted.
+	drop(clusterBlob, "") // remove this first, or a poll between the two steps would see a restored store
 	drop("models/m/champion/", "")
-	for range 10 { // it looks meanwhile
+	for range 10 { // give the replica time to poll the empty store
 		w.server.Hint("m")
 		<-tick.C
 	}

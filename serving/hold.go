@@ -20,9 +20,9 @@ import (
 const holdPrefix = "hold:"
 
 const (
-	holdLasts = time.Minute     // after the last request, until a held version is released
-	holdIdle  = 5 * time.Second // after the last request, until it may be released to make room for another
-	maxHeld   = 8               // versions of one model
+	holdLasts = time.Minute     // time after the last request at which a held version is released
+	holdIdle  = 5 * time.Second // time after the last request from which a held version may be evicted for another
+	maxHeld   = 8               // maximum number of held versions per model
 )
 
 // heldVersion is a version with a reference that lasts until its timer fires.
@@ -35,11 +35,11 @@ type heldVersion struct {
 // loadRequest asks the goroutine that follows a model to load a version and to hold it.
 type loadRequest struct {
 	number int64
-	done   chan error // capacity 1
+	done   chan error // receives the result of the load; capacity 1
 }
 
-// namedFor is Server.named for a request that names a version. A replica hears of a model when it gets a champion. A request to hold a
-// stored version of a model without one makes the replica look for that model at once.
+// namedFor is like Server.named for a request that names a version. A replica normally discovers a model when the model
+// gets a champion. A request to hold a stored version of an unknown model triggers the discovery at once.
 func (s *Server) namedFor(ctx context.Context, verb Verb, model, version string) (*served, error) {
 	m, err := s.named(ctx, verb, model)
 	digits, holds := strings.CutPrefix(version, holdPrefix)
@@ -66,7 +66,7 @@ func (s *Server) acquire(ctx context.Context, m *served, name string) (*version,
 	number, err := strconv.ParseInt(name, 10, 64)
 	if err != nil || number < 0 {
 		v, err := m.acquireFor(ctx, name)
-		for err == nil && v.generation != 0 { // the champion got its first delta at this moment
+		for err == nil && v.generation != 0 { // the champion has just received its first delta; retry to get the stored version
 			v.release()
 			v, err = m.acquireFor(ctx, name)
 		}
@@ -80,9 +80,9 @@ func (s *Server) acquire(ctx context.Context, m *served, name string) (*version,
 			return v, nil
 		}
 		if number == 0 {
-			return nil, fmt.Errorf("no constant of model %s is held: %w", m.name, tidemill.ErrNotFound)
+			return nil, fmt.Errorf("no constant baseline of model %s is held: %w", m.name, tidemill.ErrNotFound)
 		}
-		if v := m.hold(number); v != nil {
+		if v := m.pinLoaded(number); v != nil {
 			m.addHeld(v, s.cfg.Now())
 			return v, nil
 		}
@@ -142,7 +142,7 @@ func (m *served) renewHeld(number int64, now time.Time) *version {
 	return h.v
 }
 
-// addHeld holds v, which the caller has pinned. It reports false if there is no room.
+// addHeld holds v, which the caller has pinned. It returns false if the limit of held versions is reached.
 func (m *served) addHeld(v *version, now time.Time) bool {
 	m.mu.Lock()
 	_, replaces := m.held[v.number]

@@ -26,14 +26,14 @@ func TestHeldVersionOutlivesItsSuccessors(t *testing.T) {
 			<-time.After(holdLasts - time.Second)
 			w.answers("hold:1", "1")
 		}
-		if _, err := w.ask("1"); status.Code(err) != codes.NotFound || retired.Load() {
+		if _, err := w.answeringVersion("1"); status.Code(err) != codes.NotFound || retired.Load() {
 			t.Errorf("a plain request for a held version: %v; it was released: %v", err, retired.Load())
 		}
 		<-time.After(holdLasts + time.Second)
 		if synctest.Wait(); !retired.Load() {
 			t.Error("the version is still loaded")
 		}
-		w.answers("hold:1", "1") // from the store
+		w.answers("hold:1", "1") // version 1 is loaded again from the store
 		w.answers("", "6")
 	})
 }
@@ -41,11 +41,11 @@ func TestHeldVersionOutlivesItsSuccessors(t *testing.T) {
 func TestHoldLoadsAnyRetainedVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := start(t, Config{Models: []string{"m"}})
-		for v := int64(1); v <= maxHeld+1; v++ { // none of them ever serves
+		for v := int64(1); v <= maxHeld+1; v++ { // none of these versions becomes the champion
 			w.write(predicttest.Files(t, "m", v))
 		}
 		for _, name := range []string{"hold:99", "hold:0"} {
-			if _, err := w.ask(name); status.Code(err) != codes.NotFound {
+			if _, err := w.answeringVersion(name); status.Code(err) != codes.NotFound {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -53,12 +53,12 @@ func TestHoldLoadsAnyRetainedVersion(t *testing.T) {
 			w.answers(fmt.Sprint("hold:", v), fmt.Sprint(v))
 		}
 		last := fmt.Sprint(maxHeld + 1)
-		if _, err := w.ask("hold:" + last); err == nil {
+		if _, err := w.answeringVersion("hold:" + last); err == nil {
 			t.Error("more versions than the limit are held")
 		}
 		<-time.After(holdIdle)
 		w.answers("hold:"+last, last)
-		if _, err := w.ask(""); err == nil {
+		if _, err := w.answeringVersion(""); err == nil {
 			t.Error("a held version answers a request that names none")
 		}
 	})

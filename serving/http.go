@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Body reads a request's body, decompressed, within the limits of Config. The caller calls done when it no longer
-// needs it.
+// Body reads and decompresses a request's body, within the limits of Config. The caller calls done when it no longer
+// needs the data.
 func (s *Server) Body(w http.ResponseWriter, r *http.Request) (data []byte, done func(), err error) {
 	held := httpbody.NewAccount(s.bodies)
 	if data, err = httpbody.Read(w, r, s.cfg.MaxBody, &held); err != nil {
@@ -26,20 +26,20 @@ func (s *Server) Body(w http.ResponseWriter, r *http.Request) (data []byte, done
 	return data, held.Release, nil
 }
 
-// Refuse answers with the status that err has over HTTP, and {"error": "…"}.
+// Refuse responds with the HTTP status for err and the body {"error": "…"}.
 func Refuse(w http.ResponseWriter, err error) {
 	switch {
 	case errors.Is(err, httpbody.ErrTooLarge):
 		writeError(w, http.StatusRequestEntityTooLarge, httpbody.ErrTooLarge.Error())
 	case errors.Is(err, httpbody.ErrSlow):
-		w.Header().Set("Connection", "close") // the rest of the body may still come
+		w.Header().Set("Connection", "close") // the rest of the body may still arrive
 		writeError(w, http.StatusRequestTimeout, httpbody.ErrSlow.Error())
 	default:
 		fail(w, err)
 	}
 }
 
-// httpCodes maps a code to a status; any other is 500.
+// httpCodes maps gRPC codes to HTTP statuses. All other codes map to 500.
 var httpCodes = map[codes.Code]int{
 	codes.InvalidArgument: http.StatusBadRequest, codes.FailedPrecondition: http.StatusBadRequest, codes.OutOfRange: http.StatusBadRequest,
 	codes.NotFound: http.StatusNotFound, codes.Unauthenticated: http.StatusUnauthorized, codes.PermissionDenied: http.StatusForbidden,
@@ -59,7 +59,7 @@ func fail(w http.ResponseWriter, err error) {
 		var again interface{ RetryAfter() time.Duration }
 		if errors.As(err, &again) {
 			after = max(after, int(math.Ceil(again.RetryAfter().Seconds())))
-			// Whole seconds would have all refused clients come back together.
+			// With only whole seconds, all refused clients would retry at the same time.
 			w.Header().Set("Retry-After-Ms", strconv.FormatInt(again.RetryAfter().Milliseconds(), 10))
 		}
 		w.Header().Set("Retry-After", strconv.Itoa(after))
@@ -70,7 +70,7 @@ func fail(w http.ResponseWriter, err error) {
 	writeError(w, code, st.Message())
 }
 
-// Respond answers with v in JSON.
+// Respond writes v as a JSON response.
 func Respond(w http.ResponseWriter, code int, v any) { writeJSON(w, code, v) }
 
 func writeError(w http.ResponseWriter, code int, message string) {
@@ -85,5 +85,5 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.Itoa(len(data)))
 	w.WriteHeader(code)
-	_, _ = w.Write(data) // the client has gone
+	_, _ = w.Write(data) // an error only means that the client has disconnected
 }

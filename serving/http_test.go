@@ -38,7 +38,7 @@ func TestConcurrencyBoundAndDeadline(t *testing.T) {
 	}
 }
 
-// sized answers with how much of a body has come.
+// sized returns a handler that responds with the size of the request's body.
 func sized(s *Server) http.Handler {
 	return s.Handler(nil, Protocol{Routes: []Route{{Method: http.MethodPost, Path: "/body", Handle: func(w http.ResponseWriter, r *http.Request) {
 		data, done, err := s.Body(w, r)
@@ -51,7 +51,7 @@ func sized(s *Server) http.Handler {
 	}}}})
 }
 
-// What bodies take in memory is bounded over all requests, and given back with each.
+// The total memory of request bodies is bounded, and each request returns its share when it ends.
 func TestBodiesTogether(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}, MaxBodies: 1 << 16})
 	h := sized(w.server)

@@ -22,9 +22,9 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// counted is a store that counts what is read from it, and can be away.
+// counted is a store that counts reads and can simulate an outage.
 type counted struct {
-	driver.Bucket // nil: what is not below is not called
+	driver.Bucket // always nil; the tests call only the methods that counted implements
 	in            *blob.Bucket
 	asked         atomic.Int64
 	away          atomic.Bool
@@ -32,7 +32,7 @@ type counted struct {
 
 var errAway = errors.New("the store does not answer")
 
-func (c *counted) ask() error {
+func (c *counted) countRead() error {
 	c.asked.Add(1)
 	if c.away.Load() {
 		return errAway
@@ -45,7 +45,7 @@ func (c *counted) ErrorAs(error, any) bool                { return false }
 func (c *counted) Close() error                           { return nil }
 
 func (c *counted) ListPaged(ctx context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
-	if err := c.ask(); err != nil {
+	if err := c.countRead(); err != nil {
 		return nil, err
 	}
 	page := &driver.ListPage{}
@@ -62,7 +62,7 @@ func (c *counted) ListPaged(ctx context.Context, opts *driver.ListOptions) (*dri
 }
 
 func (c *counted) Attributes(ctx context.Context, name string) (*driver.Attributes, error) {
-	if err := c.ask(); err != nil {
+	if err := c.countRead(); err != nil {
 		return nil, err
 	}
 	a, err := c.in.Attributes(ctx, name)
@@ -80,7 +80,7 @@ func (r countedReader) Attributes() *driver.ReaderAttributes {
 }
 
 func (c *counted) NewRangeReader(ctx context.Context, name string, offset, length int64, _ *driver.ReaderOptions) (driver.Reader, error) {
-	if err := c.ask(); err != nil {
+	if err := c.countRead(); err != nil {
 		return nil, err
 	}
 	r, err := c.in.NewRangeReader(ctx, name, offset, length, nil)
@@ -90,7 +90,7 @@ func (c *counted) NewRangeReader(ctx context.Context, name string, offset, lengt
 	return countedReader{r}, nil
 }
 
-// A replica that is told of new versions asks the store little about models of which nothing is new.
+// A replica that gets hints about new versions rarely polls the store for unchanged models.
 func TestIdleModelsCostLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const models = 20
@@ -111,7 +111,7 @@ func TestIdleModelsCostLittle(t *testing.T) {
 		}
 		b := blob.NewBucket(store)
 		defer b.Close()
-		// As a node that is told of champions configures it.
+		// This is the configuration of a node that receives hints about champions.
 		w := start(t, Config{Store: b, Poll: 250 * time.Millisecond, Idle: 10 * time.Second})
 		for range models {
 			<-w.live

@@ -14,27 +14,27 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// label is a name that people have given to a version.
+// label is a user-defined name for a version.
 type label struct {
-	version int64    // that it stands for
-	v       *version // that answers: the one that it stood for before, until the new one is loaded; nil: none yet
+	version int64    // number of the version that the label refers to
+	v       *version // answering version, which is the label's previous one until the new one is loaded; nil if none
 }
 
-// labelsEvery is how often a model's labels are looked at where changes are announced.
+// labelsEvery is the polling interval for a model's labels if changes are also announced by hints.
 const labelsEvery = time.Minute
 
-// naming is what the goroutine that follows a model knows of its labels.
-type naming struct {
+// labelState is the state of polling a model's labels. The goroutine that follows the model owns it.
+type labelState struct {
 	chain  *snapshot.Chain
-	looked time.Time
-	failed string // what went wrong at the last look, so that it is said once
+	readAt time.Time
+	failed string // text of the last polling error, so that it is logged only once
 }
 
-// name has a model answer to the labels that its versions have by now. Each of these versions stays in memory, beside the champions.
-// It looks when it is told that something has changed, and else now and then.
-func (s *Server) name(ctx context.Context, m *served, l *naming, told bool) {
+// refreshLabels reads a model's labels and loads their versions, which stay in memory in addition to the champions. If
+// the server receives hints, it reads the labels only after a hint or once every labelsEvery.
+func (s *Server) refreshLabels(ctx context.Context, m *served, l *labelState, hinted bool) {
 	now := s.cfg.Now()
-	if !told && s.cfg.Idle > 0 && now.Sub(l.looked) < labelsEvery {
+	if !hinted && s.cfg.Idle > 0 && now.Sub(l.readAt) < labelsEvery {
 		return
 	}
 	err := s.readLabels(ctx, m, l)
@@ -42,17 +42,17 @@ func (s *Server) name(ctx context.Context, m *served, l *naming, told bool) {
 		return
 	}
 	if err == nil {
-		l.looked, l.failed = now, ""
+		l.readAt, l.failed = now, ""
 		return
 	}
-	l.chain, l.looked = nil, time.Time{} // a deleted model has taken its labels with it
+	l.chain, l.readAt = nil, time.Time{} // reopen the chain next time, because deleting a model also deletes its labels
 	if text := err.Error(); text != l.failed {
-		s.log.Warn("not every label of a model is served", "model", m.name, "error", err)
+		s.log.Warn("some version labels of a model cannot be served", "model", m.name, "error", err)
 		l.failed = text
 	}
 }
 
-func (s *Server) readLabels(ctx context.Context, m *served, l *naming) (err error) {
+func (s *Server) readLabels(ctx context.Context, m *served, l *labelState) (err error) {
 	if l.chain == nil {
 		if l.chain, err = registry.LabelChain(s.cfg.Store, m.name); err != nil {
 			return err
@@ -71,10 +71,10 @@ func (s *Server) readLabels(ctx context.Context, m *served, l *naming) (err erro
 	var failed error
 	for _, name := range slices.Sorted(maps.Keys(want.Labels)) {
 		n := want.Labels[name]
-		if m.stands(name, n) {
+		if m.labelServedBy(name, n) {
 			continue
 		}
-		v := m.hold(n)
+		v := m.pinLoaded(n)
 		if v == nil {
 			if v, err = s.loadInTurn(ctx, m, n); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("label %s: %w", name, err))
@@ -84,14 +84,14 @@ func (s *Server) readLabels(ctx context.Context, m *served, l *naming) (err erro
 		}
 		m.setLabel(name, &label{n, v})
 		s.metrics.version.WithLabelValues(m.name, name).Set(float64(n))
-		s.log.Info("a label stands for a version", "model", m.name, "label", name, "version", n)
+		s.log.Info("version label is live", "model", m.name, "label", name, "version", n)
 	}
 	return failed
 }
 
-// loadInTurn loads a version that nobody without its name waits for.
+// loadInTurn waits for a load slot and then loads version n. It is used for versions other than the champion.
 func (s *Server) loadInTurn(ctx context.Context, m *served, n int64) (*version, error) {
-	_, done, err := s.place(ctx)
+	_, done, err := s.acquireLoadSlot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -99,14 +99,14 @@ func (s *Server) loadInTurn(ctx context.Context, m *served, n int64) (*version, 
 	return s.load(ctx, m, n)
 }
 
-// setLabel changes what a label stands for, nil: nothing. It takes over the caller's reference to the version.
+// setLabel sets a label, or removes it if l is nil. It takes over the caller's reference to the version.
 func (m *served) setLabel(name string, l *label) {
 	m.mu.Lock()
 	old := m.labels[name]
 	switch {
 	case l == nil:
 		delete(m.labels, name)
-	case l.v == nil: // what answered before still does
+	case l.v == nil: // the new version is not loaded, so the previous one keeps answering
 		l.v, old.v = old.v, nil
 		fallthrough
 	default:
@@ -121,8 +121,8 @@ func (m *served) setLabel(name string, l *label) {
 	}
 }
 
-// stands reports whether requests for a label are answered by version n.
-func (m *served) stands(name string, n int64) bool {
+// labelServedBy reports whether version n answers the requests for a label.
+func (m *served) labelServedBy(name string, n int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.labels[name]
@@ -136,11 +136,11 @@ func (m *served) labelNames() []string {
 	return slices.Sorted(maps.Keys(m.labels))
 }
 
-// all returns every version that is loaded; one may be there twice. The caller holds mu.
+// all returns every loaded version, possibly with duplicates. The caller holds mu.
 func (m *served) all() []*version {
 	var all []*version
-	if m.under != nil { // the champion has learned more than the version whose number it has
-		all = append(all, m.under)
+	if m.base != nil { // the champion has live updates, so list the stored version instead
+		all = append(all, m.base)
 	} else if v := m.champion.Load(); v != nil {
 		all = append(all, v)
 	}
@@ -153,19 +153,20 @@ func (m *served) all() []*version {
 	return all
 }
 
-// hold pins version n, if it is loaded.
-func (m *served) hold(n int64) *version {
+// pinLoaded pins and returns version n, or returns nil if it is not loaded.
+func (m *served) pinLoaded(n int64) *version {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, v := range m.all() {
-		if v.number == n && v.pin() { // a constant has no number
+		if v.number == n && v.pin() { // the constant baseline has number 0, so it matches no stored version
 			return v
 		}
 	}
 	return nil
 }
 
-// labelled pins the version that a label stands for; nil without an error: there is no such label. The caller holds mu.
+// labelled pins the version that a label refers to. It returns nil and no error if the label does not exist. The caller
+// holds mu.
 func (m *served) labelled(name string) (*version, error) {
 	l, ok := m.labels[name]
 	switch {
@@ -177,8 +178,8 @@ func (m *served) labelled(name string) (*version, error) {
 	return nil, fmt.Errorf("version %d of model %s, which has the label %s, is not loaded yet: %w", l.version, m.name, name, tidemill.ErrNotReady)
 }
 
-// unnamed refuses what is neither a number nor a label. The caller holds mu.
-func (m *served) unnamed(name string) error {
+// unknownVersion returns the error for a version name that is neither a number nor a label. The caller holds mu.
+func (m *served) unknownVersion(name string) error {
 	known := append([]string{champion, previous}, slices.Sorted(maps.Keys(m.labels))...)
 	return tidemill.Invalid("version %s", "give a whole number > 0, nothing, or one of "+strings.Join(known, ", "), Quote(name))
 }

@@ -14,12 +14,13 @@ import (
 	"github.com/tidemill/tidemill/internal/jsonread"
 )
 
-// This file reads inputs whose rows are lists of different lengths, or missing. Their shape is [rows, the greatest length].
+// This file reads list inputs whose rows have different lengths or are missing. The shape of such an input is [rows,
+// greatest length].
 
-// ragged describes the rows of such an input.
+// ragged describes the rows of a list input whose rows differ in length.
 type ragged struct {
 	offsets []int32 // row i has the elements from offsets[i] up to offsets[i+1]
-	missing []bool  // by row
+	missing []bool  // whether a row's list is missing, indexed by row
 	flat    []byte  // all elements as one JSON array, if the input has an array for each row
 }
 
@@ -28,14 +29,14 @@ func (r *ragged) add(n int) {
 	r.offsets, r.missing = append(r.offsets, r.offsets[len(r.offsets)-1]+int32(max(n, 0))), append(r.missing, n < 0)
 }
 
-// row returns the row that holds element i, and the element's place in it.
+// row returns the row that holds element i, and the element's position in that row.
 func (r *ragged) row(i int) (row, place int) {
 	row, _ = slices.BinarySearch(r.offsets[1:], int32(i)+1)
 	return row, i - int(r.offsets[row])
 }
 
-// measure finds the lengths of a list column's rows, from Lengths or from JSON that has an array for each row. It leaves t.ragged nil for
-// a plain tensor. checkShape has accepted t, which has two dimensions.
+// measure determines the row lengths of a list column, from t.Lengths or from JSON with one array per row. It leaves
+// t.ragged nil for a rectangular tensor. t must have two dimensions and have passed checkShape.
 func (t *Input) measure() (err error) {
 	if t.ragged = nil; t.Lengths == "" && !t.hasRows() {
 		return nil
@@ -81,7 +82,7 @@ func (t *Input) hasRows() bool {
 	if t.Shape[1] == 0 {
 		return len(bytes.TrimSpace(rest)) > len("]") // a flat array would be empty
 	}
-	rest = bytes.TrimLeft(rest, " \t\r\n,nulNa") // the words null and NaN
+	rest = bytes.TrimLeft(rest, " \t\r\n,nulNa") // skip leading null and NaN values
 	return len(rest) > 0 && rest[0] == '['
 }
 
@@ -90,7 +91,7 @@ func readLengths(list string, add func(int) error) error {
 	for text := range strings.SplitSeq(list, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < -1 {
-			return tidemill.Invalid("%s in parameter lengths is no length of a list", "write one for each row, and -1 for a missing list, as in 2,0,-1", Quote(text))
+			return tidemill.Invalid("%s in parameter lengths is not a valid list length", "write one for each row, and -1 for a missing list, as in 2,0,-1", Quote(text))
 		}
 		if err := add(n); err != nil {
 			return err
@@ -106,7 +107,7 @@ func flatten(text []byte, add func(int) error) ([]byte, error) {
 		if c := r.Next(); c == 'n' && r.Word("null") || c == 'N' && r.Word("NaN") {
 			return add(-1)
 		} else if c != '[' {
-			return tidemill.Invalid("row %d is no list", "write an array, or null", row)
+			return tidemill.Invalid("row %d is not a list", "write an array, or null", row)
 		}
 		n := 0
 		err := r.Array(func(int) error {
@@ -128,7 +129,7 @@ func flatten(text []byte, add func(int) error) ([]byte, error) {
 	return append(flat, ']'), r.End()
 }
 
-// lists returns the rows of t, whose elements are data. The caller releases it.
+// lists builds the list array of t from its flattened elements, data. The caller releases the result.
 func (c *column) lists(t *Input, data arrow.ArrayData) arrow.Array {
 	r := t.ragged
 	if r == nil {

@@ -47,16 +47,16 @@ func TestListsOfDifferentLengths(t *testing.T) {
 		{2, 0, `[null,null]`, "", "[(null) (null)]"},
 		{2, 0, `[[],[]]`, "", "[[] []]"},
 		{2, 0, `[]`, "", "[[] []]"},
-		{2, 1, `[null,4]`, "", "[[(null)] [4]]"}, // flat: the null is an element
+		{2, 1, `[null,4]`, "", "[[(null)] [4]]"}, // in a flat array, the null is an element, not a missing list
 		{2, 2, `[["5"],[null,6]]`, "", "[[5] [(null) 6]]"},
 		{3, 2, `[[1],[],[2,2.5]]`, "", "row 2, element 1"},
 		{2, 1, `[[1],[2,3]]`, "", "row 1 has 2 elements"},
-		{2, 1, `[[1],2]`, "", "row 1 is no list"},
+		{2, 1, `[[1],2]`, "", "row 1 is not a list"},
 		{1, 2, `[[[1],2]]`, "", "not nested"},
 		{2, 1, `[[1]]`, "", "1 lists where the shape wants 2"},
 		{1, 1, `[[1],[2]]`, "", "more lists"},
 		{2, 2, `[1,2,3]`, "1,1", "more than 2 elements"},
-		{2, 2, `[1]`, "1,-2", "no length"},
+		{2, 2, `[1]`, "1,-2", "not a valid list length"},
 	} {
 		if got := listsOf(t, Input{Shape: []int64{c.rows, c.width}, JSON: []byte(c.data), Lengths: c.lengths}); !strings.Contains(got, c.want) {
 			t.Errorf("%s, lengths %q: %s, want %s", c.data, c.lengths, got, c.want)

@@ -14,12 +14,12 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// load reads a version and proves it: whole, finite, answering, and as the trainer did. What serves already goes before: it is loaded
-// beside requests then.
+// load reads a version and verifies it: its files must be intact, its weights finite, and its predictions equal to the
+// trainer's. If the model is already serving, the load is throttled so that requests have priority.
 func (s *Server) load(ctx context.Context, m *served, number int64) (v *version, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			v, err = nil, fmt.Errorf("version %d of model %s panics when it is loaded: %v", number, m.name, p)
+			v, err = nil, fmt.Errorf("loading version %d of model %s panicked: %v", number, m.name, p)
 		}
 		if err != nil {
 			s.metrics.loads.WithLabelValues(m.name, "failed").Inc()
@@ -30,7 +30,7 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 	}()
 	var pause func()
 	if m.champion.Load() != nil {
-		pause = pauses(ctx)
+		pause = newThrottle(ctx)
 	}
 	beside := func() *snapshot.Beside { return &snapshot.Beside{Memory: &m.memory, Pause: pause} }
 	m.loaded = time.Now()
@@ -41,7 +41,7 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 	loaded, err := s.loadOver(ctx, m, manifest, beside())
 	if loaded == nil && ctx.Err() == nil {
 		if err != nil {
-			s.log.Warn("what differs from an earlier version cannot be loaded; the version is loaded whole", "model", m.name, "version", number, "error", err)
+			s.log.Warn("cannot load the version incrementally; loading it in full", "model", m.name, "version", number, "error", err)
 		}
 		if err := s.fits(m, manifest); err != nil {
 			return nil, err
@@ -64,21 +64,21 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 			loaded.Close()
 		}
 	}()
-	if err = prove(loaded); err != nil {
+	if err = verify(loaded); err != nil {
 		return nil, fmt.Errorf("version %d of model %s: %w", number, m.name, err)
 	}
-	f, err := s.remember(ctx, m, loaded)
+	f, err := s.acquireWindows(ctx, m, loaded)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if v == nil {
-			m.forget(f)
+			m.releaseWindows(f)
 		}
 	}()
 	return newVersion(loaded, f, func() {
 		loaded.Close()
-		m.forget(f)
+		m.releaseWindows(f)
 		s.metrics.bytes.WithLabelValues(m.name).Add(m.footprint.change(loaded, -1))
 		if s.cfg.OnRetired != nil {
 			s.cfg.OnRetired(m.name, number)
@@ -86,7 +86,8 @@ func (s *Server) load(ctx context.Context, m *served, number int64) (v *version,
 	})
 }
 
-// fits refuses a version whose weights alone are more than there is memory: loading it would end what serves.
+// fits returns an error if the version's weights alone exceed the free memory. Loading such a version would crash the
+// process and stop the serving version too.
 func (s *Server) fits(m *served, manifest *snapshot.VersionManifest) error {
 	need, reused := manifest.Weights(), m.memory.Kept()
 	if manifest.Format == snapshot.ThinFormat {
@@ -98,12 +99,12 @@ func (s *Server) fits(m *served, manifest *snapshot.VersionManifest) error {
 	return nil
 }
 
-// loadOver loads a version as what differs from one that is in memory; nil where there is no such one.
+// loadOver loads a version incrementally on top of a version in memory. It returns nil if no suitable base is loaded.
 func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.VersionManifest, beside *snapshot.Beside) (*predict.Model, error) {
 	if manifest.Delta == nil {
 		return nil, nil
 	}
-	base := m.hold(manifest.Delta.Base)
+	base := m.pinLoaded(manifest.Delta.Base)
 	if base == nil {
 		return nil, nil
 	}
@@ -118,8 +119,8 @@ func (s *Server) loadOver(ctx context.Context, m *served, manifest *snapshot.Ver
 	return predict.LoadOver(files, base.model, s.cfg.Isolator)
 }
 
-// prove warms m up and checks what can be checked without labels.
-func prove(m *predict.Model) error {
+// verify warms m up and runs the checks that need no labels.
+func verify(m *predict.Model) error {
 	if err := m.Finite(); err != nil {
 		return fmt.Errorf("%w: %v", tidemill.ErrCorrupt, err)
 	}

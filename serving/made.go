@@ -15,24 +15,25 @@ import (
 	"github.com/tidemill/tidemill/internal/tensor"
 )
 
-// This file shows what a version makes of a request's rows before it predicts: columns that remember, and those that are computed of
-// each row.
+// This file returns the columns that a version derives from a request's rows before it predicts: windowed aggregates
+// and computed columns.
 
-// Made is such a column, as a tensor with an element for each row, or with Width elements.
+// Made is an extra output of a request, such as a derived column. It is a tensor with one element per row, or with the
+// dimensions Width per row.
 type Made struct {
 	Name, Datatype string
-	Raw            []byte   // little-endian; BYTES with a 4-byte length each
-	Nulls          string   // the positions of missing elements, with commas between them
-	Width          []int64  // for contributions and histories, the dimensions after the rows
-	Columns        []string // of contributions: what they are of
-	Classes        []string // of contributions: as in Description
-	Background     string   // of contributions: "recent" or "probes"; "" if a constant answers
+	Raw            []byte   // little-endian elements; each BYTES element has a 4-byte length prefix
+	Nulls          string   // comma-separated positions of the missing elements
+	Width          []int64  // dimensions after the row dimension, for contributions and list columns
+	Columns        []string // for contributions: the names of the contributing columns
+	Classes        []string // for contributions: the class labels, as in Description
+	Background     string   // for contributions: "recent" or "probes"; empty if the constant baseline answers
 }
 
-// Shape returns that of the tensor.
+// Shape returns the shape of the tensor for the given number of rows.
 func (m *Made) Shape(rows int) []int64 { return append([]int64{int64(rows)}, m.Width...) }
 
-// Elements returns how many the tensor has.
+// Elements returns the number of elements in the tensor for the given number of rows.
 func (m *Made) Elements(rows int) int {
 	for _, n := range m.Width {
 		rows *= int(n)
@@ -40,7 +41,7 @@ func (m *Made) Elements(rows int) int {
 	return rows
 }
 
-// madeBy returns the columns that a model makes and reads, in the job's order.
+// madeBy returns the derived columns that a model reads, in the order of the job's spec.
 func madeBy(m *predict.Model) ([]Field, error) {
 	of := map[string]arrow.DataType{}
 	for _, c := range m.Features().Computed() {
@@ -70,7 +71,7 @@ func madeBy(m *predict.Model) ([]Field, error) {
 	return all, nil
 }
 
-// checkMade refuses names of columns that the version does not make.
+// checkMade returns an error if one of names is not a derived column of the version.
 func (v *version) checkMade(names []string) error {
 	for _, name := range names {
 		if slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
@@ -89,8 +90,8 @@ func (v *version) checkMade(names []string) error {
 	return nil
 }
 
-// show returns columns that the version makes of rows, which have those that remember.
-func (v *version) show(rows arrow.RecordBatch, names []string) ([]Made, error) {
+// madeColumns returns the named derived columns for rows. rows must already contain the windowed aggregates.
+func (v *version) madeColumns(rows arrow.RecordBatch, names []string) ([]Made, error) {
 	plan, out := v.model.Features(), make([]Made, len(names))
 	computed := plan.Computed()
 	for i, name := range names {

@@ -10,20 +10,20 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// metrics has labels of bounded size only: models that are served, codes, protocols, roles.
-// Which version plays a role is a value, not a label.
+// metrics holds the server's Prometheus metrics. All labels have bounded cardinality: served models, codes, protocols
+// and roles. A version number is always a value, never a label.
 type metrics struct {
-	requests *prometheus.CounterVec
-	latency  *prometheus.HistogramVec
-	rows     *prometheus.CounterVec
-	loads    *prometheus.CounterVec
-	swap     *prometheus.HistogramVec
-	deltas   *prometheus.HistogramVec
-	version  *prometheus.GaugeVec
-	bytes    *prometheus.GaugeVec
-	created  *prometheus.GaugeVec
-	knows    *prometheus.GaugeVec
-	refused  prometheus.Histogram
+	requests  *prometheus.CounterVec
+	latency   *prometheus.HistogramVec
+	rows      *prometheus.CounterVec
+	loads     *prometheus.CounterVec
+	swap      *prometheus.HistogramVec
+	deltas    *prometheus.HistogramVec
+	version   *prometheus.GaugeVec
+	bytes     *prometheus.GaugeVec
+	created   *prometheus.GaugeVec
+	watermark *prometheus.GaugeVec
+	refused   prometheus.Histogram
 }
 
 func newMetrics(r prometheus.Registerer) (*metrics, error) {
@@ -42,26 +42,26 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts(opts(name, help)), labels)
 	}
-	late := opts("refused_seconds", "From the headers of a request until it was refused for want of time or room.")
+	late := opts("refused_seconds", "Time from a request's headers until it was refused because of overload.")
 	m := &metrics{
 		refused: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: late.Namespace, Subsystem: late.Subsystem, Name: late.Name, Help: late.Help, Buckets: prometheus.ExponentialBuckets(10e-6, 4, 10),
 		}),
-		requests: counter("requests_total", "Inference requests by the code they ended with.", "model", "protocol", "code"),
-		latency:  histogram("request_seconds", "Time to answer an inference request, failed ones included.", prometheus.ExponentialBuckets(50e-6, 2, 16), "model", "protocol"),
-		rows:     counter("rows_total", "Rows predicted.", "model"),
-		loads:    counter("loads_total", "Versions loaded, or failed to.", "model", "outcome"),
-		swap:     histogram("swap_seconds", "From seeing a champion record to its version being live.", prometheus.ExponentialBuckets(1e-3, 2, 16), "model"),
-		deltas:   histogram("delta_seconds", "From receiving what was learned since a version to it being live.", prometheus.ExponentialBuckets(250e-6, 2, 16), "model"),
-		version:  gauge("version", "Which version plays a role; 0 is none.", "model", "role"),
-		created:  gauge("version_created_timestamp_seconds", "When the version that answers was made.", "model"),
-		knows:    gauge("version_watermark_timestamp_seconds", "Up to when the version that answers has seen every event; when it was made, where rows have no time.", "model"),
-		bytes:    gauge("model_bytes", "Memory of the loaded versions.", "model"),
+		requests:  counter("requests_total", "Inference requests by the code they ended with.", "model", "protocol", "code"),
+		latency:   histogram("request_seconds", "Time to answer an inference request, failed ones included.", prometheus.ExponentialBuckets(50e-6, 2, 16), "model", "protocol"),
+		rows:      counter("rows_total", "Rows predicted.", "model"),
+		loads:     counter("loads_total", "Attempts to load a version, by outcome.", "model", "outcome"),
+		swap:      histogram("swap_seconds", "Time from reading a champion record until its version is live.", prometheus.ExponentialBuckets(1e-3, 2, 16), "model"),
+		deltas:    histogram("delta_seconds", "Time from receiving a live update until it is served.", prometheus.ExponentialBuckets(250e-6, 2, 16), "model"),
+		version:   gauge("version", "Number of the version in each role (champion, previous or a label); 0 means none.", "model", "role"),
+		created:   gauge("version_created_timestamp_seconds", "Creation time of the serving version.", "model"),
+		watermark: gauge("version_watermark_timestamp_seconds", "Event time up to which the serving version has seen every event; its creation time if rows have no event time.", "model"),
+		bytes:     gauge("model_bytes", "Memory of the loaded versions.", "model"),
 	}
 	if r == nil {
 		return m, nil
 	}
-	for _, c := range []prometheus.Collector{m.requests, m.latency, m.rows, m.loads, m.swap, m.deltas, m.version, m.bytes, m.created, m.knows, m.refused} {
+	for _, c := range []prometheus.Collector{m.requests, m.latency, m.rows, m.loads, m.swap, m.deltas, m.version, m.bytes, m.created, m.watermark, m.refused} {
 		if err := r.Register(c); err != nil {
 			return nil, err
 		}
@@ -69,7 +69,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	return m, nil
 }
 
-// done counts a request. model is "" where no served model was named.
+// done counts a request. model is empty if the request named no served model.
 func (m *metrics) done(model, protocol string, err error, rows int, took time.Duration) {
 	code := codes.OK
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Handler answers the routes of protocols. guard decides first whether the sender may use a route at all, by its verb; what no
-// protocol declares counts as Describe. Errors are {"error": "…"}.
+// Handler serves the HTTP routes of protocols. guard first decides whether the caller may use the route's verb; an
+// unknown route counts as Describe. Errors have the body {"error": "…"}.
 func (s *Server) Handler(guard func(*http.Request, Verb) error, protocols ...Protocol) http.Handler {
 	m := &mux{s: s, guard: guard}
 	for _, p := range protocols {
@@ -47,9 +47,9 @@ func (m *mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if m.s.leaving.Load() {
 		w.Header().Set("Connection", "close")
 	}
-	// As the client wrote it, so that an escaped slash stays inside its segment.
+	// Use the escaped path, so that an escaped slash stays inside its segment.
 	path := strings.Split(strings.Trim(r.URL.EscapedPath(), "/"), "/")
-	var other *route // fits but for the method
+	var other *route // a route that matches the path but not the method
 	for i := range m.routes {
 		if route := &m.routes[i]; route.fits(r, path) {
 			if r.Method == route.Method || r.Method == http.MethodHead && route.Method == http.MethodGet {
@@ -71,7 +71,7 @@ func (m *mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusMethodNotAllowed, other.Method+" is expected")
 		return
 	}
-	Refuse(w, fmt.Errorf("%w: no such route; models are asked at /v2/models/NAME/infer and /v1/models/NAME:predict", tidemill.ErrNotFound))
+	Refuse(w, fmt.Errorf("%w: no such route; send predictions to /v2/models/NAME/infer or /v1/models/NAME:predict", tidemill.ErrNotFound))
 }
 
 func (m *mux) pass(w http.ResponseWriter, r *http.Request, v Verb) bool {
@@ -102,7 +102,7 @@ func (m *mux) answer(w http.ResponseWriter, r *http.Request, route *route) {
 	route.Handle(w, r)
 }
 
-// fits reports whether a path, as escaped, is one of the route, and notes what its names stand for.
+// fits reports whether the escaped path matches the route, and sets the path values of r.
 func (t *route) fits(r *http.Request, path []string) bool {
 	if len(path) != len(t.path) {
 		return false

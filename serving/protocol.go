@@ -7,29 +7,30 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Verb is what somebody may do with a model.
+// Verb is a kind of access to a model, used for authorization.
 type Verb string
 
-// The verbs.
+// The kinds of access.
 const (
-	// Probe asks whether a server or a model is alive and ready: for load balancers and those who wait.
+	// Probe checks whether a server or a model is alive and ready. Load balancers and waiting clients use it.
 	Probe Verb = "probe"
-	// Describe asks which versions there are, what they take, and how they did.
+	// Describe reads the list of versions, their inputs and their statistics.
 	Describe Verb = "describe"
-	// Consult asks what a request needs. Whoever may Describe or Predict may do it, so no rule names it.
+	// Consult reads the inputs that a request needs. It is allowed wherever Describe or Predict is, so no access rule
+	// names it.
 	Consult Verb = "consult"
-	// Predict asks for predictions.
+	// Predict requests predictions.
 	Predict Verb = "predict"
 )
 
-// Protocol is how one family of clients asks a Server. Its package turns their messages into Calls and Answers into theirs, and
-// declares here all that it answers and which verb each of it is. Whoever listens has no list of its own, and refuses what no
-// protocol declares.
+// Protocol is the API through which one family of clients uses a Server. Its package converts their requests to Calls,
+// and Answers to their responses. A Protocol declares all its methods and routes, each with its verb. The listener has
+// no list of its own, and refuses anything that no protocol declares.
 type Protocol struct {
-	// Register adds the services to a server that internal/rpc made: errors are returned as they are, its interceptors turn them
-	// into statuses. nil: the protocol is spoken over HTTP alone.
+	// Register adds the protocol's gRPC services to a server from internal/rpc. Handlers return plain errors, which
+	// that server's interceptors convert to statuses. Register is nil for an HTTP-only protocol.
 	Register func(*grpc.Server)
-	// Methods are those of the services, by full name.
+	// Methods maps the full name of each gRPC method to its verb.
 	Methods map[string]Verb
 	Routes  []Route
 }
@@ -46,18 +47,19 @@ func Methods(d *grpc.ServiceDesc, v Verb) map[string]Verb {
 	return all
 }
 
-// Route is what is answered over HTTP under one kind of path.
+// Route is an HTTP handler with its method and path pattern.
 type Route struct {
-	// Method is GET, which answers HEAD too, or POST.
+	// Method is GET (which also matches HEAD) or POST.
 	Method string
-	// Path is one of segments: /v2/models/{model}. {name} stands for any text without a colon, {name}:{verb} for two with one between
-	// them. The handler finds them with PathValue.
+	// Path is a pattern such as /v2/models/{model}. {name} matches a segment without a colon, and {name}:{verb} matches
+	// a segment with one. The handler reads the values with PathValue.
 	Path   string
 	Verb   Verb
 	Handle http.HandlerFunc
 }
 
-// may asks whether the sender of a request may do something with a model, "" being the server itself.
+// may returns an error unless the caller is authorized for the verb v on a model. The empty model name means the server
+// itself.
 func (s *Server) may(ctx context.Context, v Verb, model string) error {
 	if s.cfg.May == nil {
 		return nil

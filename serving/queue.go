@@ -14,41 +14,41 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// queue lets as many requests compute at a time as there are processors; the others wait for their turn. A request's turn is
-// its arrival plus what it will cost, times the requests that its client has here: so small ones go before large ones,
-// nobody's flood keeps others out, and none waits for ever. What cannot be answered before its deadline is refused at once,
-// which leaves the processors to those that can.
+// queue limits the number of computing requests to the number of processors, and makes the others wait. A request's
+// priority is its arrival time plus its estimated cost multiplied by the number of its client's current requests. Small
+// requests therefore go before large ones, no client can crowd out the others, and no request starves. A request that
+// cannot meet its deadline is refused at once, which leaves the processors to those that can.
 type queue struct {
 	now   func() time.Time
 	born  time.Time
 	slots int
 
-	mu        sync.Mutex
-	busy      int
-	waiting   turns
-	under     float64 // seconds of work that are under way
-	costs     map[string]*costs
-	usual     float64 // seconds that a request takes, a moving average
-	lastEmpty float64 // when nobody waited last
-	lastShed  float64 // when shed last scanned the queue
-	pace      pace
-	coming    coming
-	clients   map[any]int // requests that each has here
+	mu         sync.Mutex
+	busy       int
+	waiting    turns
+	inProgress float64 // estimated remaining work of the computing requests, in seconds
+	costs      map[string]*costs
+	meanCost   float64 // moving average of the cost of a request, in seconds
+	lastEmpty  float64 // last time at which no request was waiting, in seconds since born
+	lastShed   float64 // time of the last scan by shed, in seconds since born
+	pace       pace
+	reads      pendingReads
+	clients    map[any]int // number of waiting or computing requests, by client
 }
 
-// turn is a request that waits or is computed.
+// turn is a request in the queue, either waiting or computing.
 type turn struct {
 	q          *queue
 	client     any
 	model      string
-	rows, left int     // left: not computed yet
-	at         int     // in waiting; -1: called or refused
-	key        float64 // the lowest one goes first; seconds since born, as deadline and began
-	cost       float64 // seconds that the rows that are left take
+	rows, left int     // total number of rows, and number of rows not yet computed
+	at         int     // index in the heap of waiting requests; -1 once started or refused
+	key        float64 // priority, lowest first; in seconds since born, like deadline and began
+	cost       float64 // estimated time for the remaining rows, in seconds
 	deadline   float64
-	began      float64 // to compute what is left
-	long       bool    // it takes longer than other requests, and does not count for how long they take
-	patient    bool    // the deadline is of waiting for the first turn, not of the answer
+	began      float64 // time at which the computation of the remaining rows began
+	long       bool    // the request is unusually expensive, and is excluded from the mean cost
+	waitOnly   bool    // the deadline limits only the wait for the first turn, not the whole request
 	ready      chan error
 }
 
@@ -62,37 +62,38 @@ func newQueue(slots int, now func() time.Time) *queue {
 
 func (q *queue) seconds() float64 { return q.now().Sub(q.born).Seconds() }
 
-// deadline returns that of ctx, in seconds since born. Without one a request may say how long it waits at most for its turn: then it is patient,
-// and the deadline is that of the turn.
-func (q *queue) deadline(ctx context.Context) (at float64, patient bool) {
+// deadline returns the deadline of ctx, in seconds since q.born. A context without a deadline may instead limit the
+// wait in the queue. In that case waitOnly is true, and the deadline applies only to the start of the computation.
+func (q *queue) deadline(ctx context.Context) (at float64, waitOnly bool) {
 	if d, ok := ctx.Deadline(); ok {
 		return d.Sub(q.born).Seconds(), false
 	}
-	if wait, ok := ctx.Value(waitsFor{}).(time.Duration); ok && wait > 0 {
+	if wait, ok := ctx.Value(maxWaitKey{}).(time.Duration); ok && wait > 0 {
 		return q.seconds() + wait.Seconds(), true
 	}
 	return math.Inf(1), false
 }
 
-// waitsFor is the key of how long a request without a deadline waits at most for its turn.
-type waitsFor struct{}
+// maxWaitKey is the context key for the longest time that a request without a deadline waits in the queue.
+type maxWaitKey struct{}
 
-// A request is let in where it could wait longer than expected and still be in time: half as long again or, when somebody has waited at
-// every moment of the last standing seconds, four times as long. Who is refused at once can ask elsewhere, who waits in vain cannot; and a queue
-// that does not end answers no more for being long.
+// A request is admitted only if it would meet its deadline even after waiting waitMargin times as long as expected. If
+// the queue has not been empty for the last standing seconds, the factor is queuedWaitMargin. A client that is refused
+// at once can still try another replica, and a permanent queue adds latency without adding throughput.
 const (
 	waitMargin       = 1.5
 	standing         = 0.2
 	queuedWaitMargin = 4
-	// Where reading takes long, so does all that the server cannot see: what comes before the headers and after the answer.
+	// readMargin is the factor for the observed time to read a request. If reading is slow, so are the steps that the
+	// server cannot measure, before the headers and after the response.
 	readMargin = 2
 )
 
-// inTime reports whether a request would be answered before its deadline, as far as one can tell. The caller holds mu.
+// inTime estimates whether a request would be answered before its deadline. The caller holds mu.
 func (q *queue) inTime(now, key, cost, deadline, before float64) bool {
 	wait := before
 	if q.busy >= q.slots || len(q.waiting) > 0 {
-		work := q.under / 2 // on average half of it is done
+		work := q.inProgress / 2 // on average, half of the work in progress is done
 		for _, t := range q.waiting {
 			if t.key <= key {
 				work += t.cost
@@ -107,19 +108,20 @@ func (q *queue) inTime(now, key, cost, deadline, before float64) bool {
 	return now+more*wait+cost <= deadline
 }
 
-// errLate is a request that would not be answered in time.
+// errLate is the error for a request that would not be answered before its deadline.
 var errLate = fmt.Errorf("too many requests are waiting for this one to be answered before its deadline, try again: %w", tidemill.ErrUnavailable)
 
-// enter waits until rows of a model may be computed. The caller calls leave when they are, or when it gives up.
+// enter waits until the given number of rows of a model may be computed. The caller must call leave when it has
+// finished or gives up.
 func (q *queue) enter(ctx context.Context, client any, model string, rows int) (*turn, error) {
 	q.mu.Lock()
 	now := q.seconds()
-	t := &turn{q: q, client: client, model: model, rows: rows, left: rows, at: -1, cost: q.costs[model].of(rows)}
-	if t.deadline, t.patient = q.deadline(ctx); t.patient {
+	t := &turn{q: q, client: client, model: model, rows: rows, left: rows, at: -1, cost: q.costs[model].estimate(rows)}
+	if t.deadline, t.waitOnly = q.deadline(ctx); t.waitOnly {
 		t.deadline += t.cost
 	}
 	t.key = now + t.cost*float64(q.clients[client]+1)
-	idle := q.busy < q.slots && len(q.waiting) == 0 // then the request is tried, however long others took
+	idle := q.busy < q.slots && len(q.waiting) == 0 // an idle server tries the request, whatever its estimated cost
 	if !idle && !q.inTime(now, t.key, t.cost, t.deadline, 0) {
 		q.mu.Unlock()
 		return nil, errLate
@@ -137,7 +139,8 @@ func (q *queue) enter(ctx context.Context, client any, model string, rows int) (
 	return t, nil
 }
 
-// wait queues up. The caller holds mu, which is free afterwards; after an error t is over.
+// wait puts t in the queue and blocks until it may compute. The caller holds mu, and wait unlocks it. After an error, t
+// is no longer in the queue.
 func (t *turn) wait(ctx context.Context) error {
 	q := t.q
 	if len(q.waiting) == 0 {
@@ -145,7 +148,7 @@ func (t *turn) wait(ctx context.Context) error {
 	}
 	t.ready = make(chan error, 1)
 	heap.Push(&q.waiting, t)
-	q.call()
+	q.dispatch()
 	q.mu.Unlock()
 	var err error
 	select {
@@ -159,26 +162,26 @@ func (t *turn) wait(ctx context.Context) error {
 		q.mu.Lock()
 		if t.at >= 0 {
 			heap.Remove(&q.waiting, t.at)
-		} else if <-t.ready == nil { // called at that moment
+		} else if <-t.ready == nil { // t was started at the same moment, so give its slot back
 			q.end(t)
-			q.call()
+			q.dispatch()
 		}
 	}
 	defer q.mu.Unlock()
-	q.gone(t)
+	q.forget(t)
 	return err
 }
 
-// next says that rows of t are computed and others follow: whoever has come meanwhile and needs less goes first. It fails where the client
-// has left or the time is up; t is over then.
+// next records that some rows of t were computed and that more follow. It yields to waiting requests with a higher
+// priority. It fails if the client has disconnected or the deadline cannot be met; t has then left the queue.
 func (t *turn) next(ctx context.Context, rows int) error {
 	q := t.q
 	q.mu.Lock()
 	q.count(t, rows)
 	if err := ctx.Err(); err != nil {
 		q.end(t)
-		q.gone(t)
-		q.call()
+		q.forget(t)
+		q.dispatch()
 		q.mu.Unlock()
 		return err
 	}
@@ -190,7 +193,8 @@ func (t *turn) next(ctx context.Context, rows int) error {
 	return t.wait(ctx)
 }
 
-// leave says that nothing of t is computed any more, and whether all was. After an error of next it does nothing.
+// leave removes t from the queue. whole is true if all its rows were computed. After next has failed, leave does
+// nothing.
 func (t *turn) leave(whole bool) {
 	q := t.q
 	if q == nil {
@@ -202,11 +206,11 @@ func (t *turn) leave(whole bool) {
 		q.count(t, t.left)
 	}
 	q.end(t)
-	q.gone(t)
-	q.call()
+	q.forget(t)
+	q.dispatch()
 }
 
-// count learns from rows of t that were computed. The caller holds mu.
+// count updates the cost estimates after some rows of t were computed. The caller holds mu.
 func (q *queue) count(t *turn, rows int) {
 	now := q.seconds()
 	part := t.cost * float64(rows) / float64(max(1, t.left))
@@ -217,33 +221,33 @@ func (q *queue) count(t *turn, rows int) {
 	}
 	c.learn(t.rows, (now-t.began)/float64(max(1, rows)))
 	q.pace.count(now, part, len(q.waiting) > 0)
-	q.under = max(0, q.under-part)
+	q.inProgress = max(0, q.inProgress-part)
 	t.left, t.cost, t.began = t.left-rows, t.cost-part, now
 	if t.left == 0 && !t.long {
-		q.usual += (c.of(t.rows) - q.usual) / 16
+		q.meanCost += (c.estimate(t.rows) - q.meanCost) / 16
 	}
 }
 
-// begin and end count what is computed. The caller holds mu.
+// begin and end account for the start and the end of a computation. The caller holds mu.
 func (q *queue) begin(t *turn, now float64) {
-	if t.patient {
+	if t.waitOnly {
 		t.deadline = math.Inf(1)
 	}
-	q.busy, q.under, t.began = q.busy+1, q.under+t.cost, now
+	q.busy, q.inProgress, t.began = q.busy+1, q.inProgress+t.cost, now
 }
 
-func (q *queue) end(t *turn) { q.busy, q.under = q.busy-1, max(0, q.under-t.cost) }
+func (q *queue) end(t *turn) { q.busy, q.inProgress = q.busy-1, max(0, q.inProgress-t.cost) }
 
-// gone forgets a request. The caller holds mu.
-func (q *queue) gone(t *turn) {
+// forget removes a finished request from its client's count. The caller holds mu.
+func (q *queue) forget(t *turn) {
 	t.q = nil
 	if q.clients[t.client]--; q.clients[t.client] <= 0 {
 		delete(q.clients, t.client)
 	}
 }
 
-// call lets in those whose turn it is. The caller holds mu.
-func (q *queue) call() {
+// dispatch starts waiting requests, in order of priority, while slots are free. The caller holds mu.
+func (q *queue) dispatch() {
 	now := q.seconds()
 	q.shed(now)
 	for q.busy < q.slots && len(q.waiting) > 0 {
@@ -260,16 +264,17 @@ func (q *queue) call() {
 	}
 }
 
-// shedEvery is the least time, in seconds, between two scans for requests that will miss their deadline.
+// shedEvery is the minimum time, in seconds, between two scans for requests that will miss their deadline.
 const shedEvery = 0.01
 
-// shed refuses waiting requests that will not be answered in time after all, since they can still ask elsewhere. The caller holds mu.
+// shed refuses the waiting requests that will miss their deadline, so that their clients can still try another replica.
+// The caller holds mu.
 func (q *queue) shed(now float64) {
 	if len(q.waiting) < 2 || now-q.lastShed < shedEvery {
 		return
 	}
 	q.lastShed = now
-	work := q.under / 2
+	work := q.inProgress / 2
 	for _, t := range slices.SortedFunc(slices.Values(q.waiting), func(a, b *turn) int { return cmp.Compare(a.key, b.key) }) {
 		if now+work/q.pace.is+t.cost > t.deadline {
 			heap.Remove(&q.waiting, t.at)
@@ -280,47 +285,50 @@ func (q *queue) shed(now float64) {
 	}
 }
 
-// crowded reports whether a request that comes now would be refused for want of time, as far as one can tell by who sends it and not by what it
-// asks. It is cheap: so many are refused that even reading them would take too long.
-// A patient one is not refused because others take long to be read, which slow clients can do, unless bodies wait to be decoded. Nor is one
-// over HTTP: there reading is slow while bodies wait, and a lag that is remembered for longer would refuse requests to an idle server.
+// crowded estimates whether a new request would miss its deadline. It uses only the client and the mean cost, not the
+// request's contents, because under overload even reading the refused requests would take too long.
+//
+// The time needed to read other requests is counted only if bodies are waiting to be decoded, or for a gRPC request
+// with a real deadline. Slow clients can inflate that time, and so must not cause the refusal of requests that only
+// limit their wait. Over HTTP, reading is slow only while bodies wait, so an older measurement would refuse requests to
+// an idle server.
 func (q *queue) crowded(ctx context.Context, client any, http, decoding bool) bool {
-	deadline, patient := q.deadline(ctx)
+	deadline, waitOnly := q.deadline(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.seconds()
-	if patient {
-		deadline += q.usual
+	if waitOnly {
+		deadline += q.meanCost
 	}
 	if !math.IsInf(deadline, 1) {
 		before := 0.0
-		if decoding || !patient && !http {
-			before = max(readMargin*q.coming.lag(now), q.coming.count(now)*q.usual/q.pace.is)
+		if decoding || !waitOnly && !http {
+			before = max(readMargin*q.reads.lag(now), q.reads.count(now)*q.meanCost/q.pace.is)
 		}
-		if !q.inTime(now, now+q.usual*float64(q.clients[client]+1), q.usual, deadline, before) {
+		if !q.inTime(now, now+q.meanCost*float64(q.clients[client]+1), q.meanCost, deadline, before) {
 			return true
 		}
 	}
-	q.coming.add(now, 1)
+	q.reads.add(now, 1)
 	return false
 }
 
-// waits reports whether somebody waits for a turn.
+// waits reports whether any request is waiting.
 func (q *queue) waits() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.waiting) > 0
 }
 
-// arrives says that a request that was let in so long ago has been read.
+// arrives records that a request has been read. took is the time since it was admitted.
 func (q *queue) arrives(took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.coming.arrived(q.seconds(), took.Seconds())
+	q.reads.arrived(q.seconds(), took.Seconds())
 }
 
-// costs are the seconds that a row of a model takes, moving averages, by how many rows come together: each as long as another one or half as many.
-// 0: not known.
+// costs holds moving averages of a model's cost per row, in seconds. It has one entry for each power-of-two range of
+// the number of rows in a request. 0 means unknown.
 type costs [16]float64
 
 func (c *costs) learn(rows int, each float64) {
@@ -331,8 +339,8 @@ func (c *costs) learn(rows int, each float64) {
 	*e += (each - *e) / 8
 }
 
-// of returns what so many rows take: as those of the size that is nearest among the known ones.
-func (c *costs) of(rows int) float64 {
+// estimate returns the expected time for the given number of rows, based on the nearest request size with a known cost.
+func (c *costs) estimate(rows int) float64 {
 	if c == nil {
 		return 0
 	}
@@ -347,14 +355,14 @@ func (c *costs) of(rows int) float64 {
 	return 0
 }
 
-// pace is how many seconds of work are done in a second, as measured while requests wait: less than the processors where these have
-// other things to do, such as reading requests.
+// pace measures the throughput under load, in seconds of work per second. It is below the number of processors if they
+// also have other work, such as reading requests.
 type pace struct {
 	is, most    float64
 	done, since float64
 }
 
-// paceEvery is for how many seconds work is counted.
+// paceEvery is the length, in seconds, of one throughput measurement.
 const paceEvery = 0.05
 
 func (p *pace) count(now, work float64, crowd bool) {
@@ -368,34 +376,35 @@ func (p *pace) count(now, work float64, crowd bool) {
 	}
 }
 
-// coming knows of the requests that were let in at their headers and are not read yet: how many they are, and how long reading takes.
-type coming struct {
-	n, noted float64 // each counts the less the longer ago it was let in: a client may send headers and nothing else
+// pendingReads tracks the requests that were admitted on their headers but are not yet read. It estimates their number
+// and the time that reading takes.
+type pendingReads struct {
+	n, noted float64 // count as of the time noted; it decays because a client may send only headers
 
-	window int // of lagEvery
+	window int // index of the current window of lagEvery seconds
 	took   [32]float64
-	seen   int     // in this window; took has the last ones
-	median float64 // of the window before
+	seen   int     // number of requests read in this window; took holds the most recent times
+	median float64 // median read time in the previous window
 }
 
 const (
-	comingHalves = 0.2 // seconds after which a request that is still not read counts half
+	readHalfLife = 0.2 // half-life, in seconds, of an unread request in the count
 	lagEvery     = 0.05
 )
 
-func (c *coming) count(now float64) float64 { return c.n * math.Exp2((c.noted-now)/comingHalves) }
+func (c *pendingReads) count(now float64) float64 { return c.n * math.Exp2((c.noted-now)/readHalfLife) }
 
-func (c *coming) add(now, n float64) { c.n, c.noted = max(0, c.count(now)+n), now }
+func (c *pendingReads) add(now, n float64) { c.n, c.noted = max(0, c.count(now)+n), now }
 
-func (c *coming) arrived(now, took float64) {
-	c.add(now, -math.Exp2(-took/comingHalves))
+func (c *pendingReads) arrived(now, took float64) {
+	c.add(now, -math.Exp2(-took/readHalfLife))
 	c.turn(now)
 	c.took[c.seen%len(c.took)] = took
 	c.seen++
 }
 
-// turn begins a window where it is time.
-func (c *coming) turn(now float64) {
+// turn starts a new window if the current one has ended.
+func (c *pendingReads) turn(now float64) {
 	w := int(now / lagEvery)
 	if w == c.window {
 		return
@@ -408,14 +417,14 @@ func (c *coming) turn(now float64) {
 	c.window, c.seen = w, 0
 }
 
-// lag returns how long half of the last requests took at least to be read: what slows most of them down is here, and not with a client. Without a
-// request to tell it is 0, so that somebody is let in to find out.
-func (c *coming) lag(now float64) float64 {
+// lag returns the median read time of recent requests. The median reflects delays in the server, not individual slow
+// clients. Without recent requests it is 0, so that a request is admitted and provides a new measurement.
+func (c *pendingReads) lag(now float64) float64 {
 	c.turn(now)
 	return c.median
 }
 
-// turns is a heap of those who wait.
+// turns is a heap of waiting requests, ordered by priority.
 type turns []*turn
 
 func (h turns) Len() int           { return len(h) }
@@ -425,7 +434,7 @@ func (h turns) Swap(i, j int) {
 	h[i].at, h[j].at = i, j
 }
 
-// Push and Pop are for package heap.
+// Push and Pop implement heap.Interface.
 func (h *turns) Push(x any) {
 	t := x.(*turn)
 	t.at = len(*h)

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// compute enters q, takes as long as its rows need, and reports who has been answered.
+// compute enters q, takes the time that its rows need, and then sends the client's name to done.
 func compute(ctx context.Context, q *queue, client string, rows int, each time.Duration, done chan<- string) error {
 	turn, err := q.enter(ctx, client, "m", rows)
 	if err != nil {
@@ -30,7 +30,7 @@ func TestQueueOrder(t *testing.T) {
 		learn(t, q, done)
 		go func() { _ = compute(t.Context(), q, "first", 100, time.Millisecond, done) }()
 		synctest.Wait()
-		for range 5 { // a flood of one client, then a large request and a small one of others
+		for range 5 { // many requests from one client, then a large and a small request from other clients
 			go func() { _ = compute(t.Context(), q, "flood", 10, time.Millisecond, done) }()
 			synctest.Wait()
 		}
@@ -45,13 +45,13 @@ func TestQueueOrder(t *testing.T) {
 		if got, want := fmt.Sprint(order), "[first flood other flood flood flood flood large]"; got != want {
 			t.Errorf("answered in the order %s, want %s", got, want)
 		}
-		if len(q.clients) != 0 || q.busy != 0 || q.under > 1e-9 {
-			t.Errorf("left behind: %v, %d busy, %v s", q.clients, q.busy, q.under)
+		if len(q.clients) != 0 || q.busy != 0 || q.inProgress > 1e-9 {
+			t.Errorf("left behind: %v, %d busy, %v s", q.clients, q.busy, q.inProgress)
 		}
 	})
 }
 
-// learn has q learn that a row takes a millisecond.
+// learn runs one request so that q estimates a millisecond per row.
 func learn(t *testing.T, q *queue, done chan string) {
 	t.Helper()
 	if err := compute(t.Context(), q, "x", 10, time.Millisecond, done); err != nil {
@@ -60,8 +60,8 @@ func learn(t *testing.T, q *queue, done chan string) {
 	<-done
 }
 
-// Far more callers than can be served: as much is answered as without them, each before its deadline, and the others are
-// refused without waiting for it.
+// Under heavy overload the throughput stays the same. Every accepted request meets its deadline, and the others are
+// refused well before theirs.
 func TestQueueOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(2, time.Now)
@@ -92,7 +92,7 @@ func TestQueueOverload(t *testing.T) {
 		}
 		<-time.After(13 * time.Second)
 		synctest.Wait()
-		if n := len(answered); n < 180 { // 10 s of two slots, 100 ms each
+		if n := len(answered); n < 180 { // two slots for 10 s, at 100 ms per request
 			t.Errorf("%d requests answered, want about 200", n)
 		}
 		for len(answered) > 0 {
@@ -112,7 +112,7 @@ func TestQueueOverload(t *testing.T) {
 	})
 }
 
-// Who gives up while waiting leaves nothing behind, also when called at that moment.
+// A request that is cancelled while waiting leaves no state in the queue, even if it is started at the same moment.
 func TestQueueCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1, time.Now)
@@ -138,7 +138,7 @@ func TestQueueCancel(t *testing.T) {
 	})
 }
 
-// Where requests wait before they are understood, those that come are refused at once, until it is better.
+// While requests are slow to be read, new ones are refused at once, until the delay is over.
 func TestLagRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(2, time.Now)
@@ -166,7 +166,7 @@ func TestLagRefuses(t *testing.T) {
 	})
 }
 
-// A large request lets small ones go first between its parts, and its client's leaving ends it there.
+// A large request yields to small ones between its parts, and ends there if its client disconnects.
 func TestQueueParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1, time.Now)
@@ -195,14 +195,14 @@ func TestQueueParts(t *testing.T) {
 			t.Errorf("a request goes on without its client: %v", err)
 		}
 		large.leave(false)
-		if len(q.clients) != 0 || q.busy != 0 || q.under > 1e-9 {
-			t.Errorf("left behind: %v, %d busy, %v s", q.clients, q.busy, q.under)
+		if len(q.clients) != 0 || q.busy != 0 || q.inProgress > 1e-9 {
+			t.Errorf("left behind: %v, %d busy, %v s", q.clients, q.busy, q.inProgress)
 		}
 	})
 }
 
-// Where work takes longer than it did, those who wait in vain hear it before their time is up.
-func TestQueueWeeds(t *testing.T) {
+// If requests become slower, waiting requests that will miss their deadline are refused early.
+func TestQueueSheds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1, time.Now)
 		done := make(chan string, 100)
@@ -229,7 +229,7 @@ func TestQueueWeeds(t *testing.T) {
 	})
 }
 
-// One client that sends slowly does not make others seem late.
+// One client that sends slowly does not cause other requests to be refused.
 func TestSlowClientIsNoCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(2, time.Now)
@@ -247,7 +247,8 @@ func TestSlowClientIsNoCrowd(t *testing.T) {
 	})
 }
 
-// A thousand headers at once: as many are let in as can be answered, and those that never send more are forgotten.
+// Of a thousand simultaneous headers, only as many are admitted as can be answered. Requests that never send a body
+// stop counting.
 func TestHeadersCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1, time.Now)
@@ -265,7 +266,7 @@ func TestHeadersCount(t *testing.T) {
 			}
 			return in
 		}
-		if in := count(); in < 5 || in > 20 { // 10 ms each
+		if in := count(); in < 5 || in > 20 { // each request takes 10 ms
 			t.Errorf("%d of 1000 let in", in)
 		}
 		<-time.After(time.Second)

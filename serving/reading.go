@@ -9,11 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Decoding JSON takes longer than most predictions, and several times the memory of the body. As many large bodies are decoded at a time as there
-// are processors; the others wait for their turn as predictions do, as plain bytes that are counted.
+// Decoding JSON takes longer than most predictions, and needs several times the memory of the body. At most one large
+// body per processor is therefore decoded at a time. The others wait in a queue like predictions do, as undecoded bytes
+// that count towards the memory budget.
 
-// Reading waits until a body of so many bytes may be decoded. The caller calls done when the request is answered, with whether it was. Small
-// bodies do not wait.
+// Reading waits until a body of the given size may be decoded. Small bodies do not wait. The caller calls done when the
+// request ends, and reports whether it was answered.
 func (s *Server) Reading(ctx context.Context, client, model string, bytes int) (done func(answered bool), err error) {
 	if bytes <= rpc.SmallBody {
 		return func(bool) {}, nil
@@ -24,19 +25,20 @@ func (s *Server) Reading(ctx context.Context, client, model string, bytes int) (
 		if a, ok := ctx.Value(admitted{}).(*admitted); ok {
 			start = a.at
 		}
-		s.late(start)
-		return nil, s.again(err)
+		s.recordRefusal(start)
+		return nil, s.withRetryAfter(err)
 	}
 	return t.leave, nil
 }
 
-// envoyTimeout is the header in which Envoy says how many milliseconds it will wait for an answer.
+// envoyTimeout is the header in which Envoy sends its timeout for the response, in milliseconds.
 const envoyTimeout = "X-Envoy-Expected-Rq-Timeout-Ms"
 
-// within gives a request over HTTP the deadline that a proxy has told, or else bounds how long it waits for its turn.
+// within returns the context for an HTTP request. It has the proxy's deadline if there is one, and otherwise a limit on
+// the wait in the queue.
 func (s *Server) within(r *http.Request) (context.Context, context.CancelFunc) {
 	if ms, err := strconv.ParseInt(r.Header.Get(envoyTimeout), 10, 32); err == nil && ms > 0 {
 		return context.WithTimeout(r.Context(), time.Duration(ms)*time.Millisecond)
 	}
-	return context.WithValue(r.Context(), waitsFor{}, s.cfg.QueueTimeout), func() {}
+	return context.WithValue(r.Context(), maxWaitKey{}, s.cfg.QueueTimeout), func() {}
 }

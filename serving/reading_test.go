@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Requests over HTTP have no deadline: they wait for a bounded time for their turn, and have as long as they need once it is there. A proxy may say
-// how long it waits for the answer.
+// HTTP requests have no deadline. Their wait in the queue is bounded, but their computation is not. A proxy may set a
+// deadline with a header.
 func TestWaitingWithoutDeadline(t *testing.T) {
 	s := &Server{cfg: Config{QueueTimeout: time.Second}}
 	r := httptest.NewRequest(http.MethodPost, "/", nil)
@@ -29,7 +29,7 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 			t.Fatal(err)
 		}
 		late := make(chan error, 1)
-		go func() { // it costs nothing that is known: it waits, and is refused when its time is over
+		go func() { // no cost is known yet, so the request waits and is refused when its time is up
 			turn, err := q.enter(ctx, "b", "m", 8)
 			if err == nil {
 				turn.leave(true)
@@ -45,7 +45,7 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 		if err := <-late; err != nil && !errors.Is(err, tidemill.ErrUnavailable) {
 			t.Error(err)
 		}
-		// Now the queue knows what requests take.
+		// The queue now has a cost estimate.
 		first, err = q.enter(ctx, "a", "m", 8)
 		if err != nil {
 			t.Fatal(err)
@@ -71,9 +71,9 @@ func TestWaitingWithoutDeadline(t *testing.T) {
 	}
 }
 
-// As many large bodies are decoded at a time as there are processors; small ones do not wait for them.
+// At most one large body per processor is decoded at a time. Small bodies do not wait.
 func TestReading(t *testing.T) {
-	s := &Server{cfg: Config{Now: time.Now}, readings: newQueue(1, time.Now), returns: newReturns(1)}
+	s := &Server{cfg: Config{Now: time.Now}, readings: newQueue(1, time.Now), retries: newRetryPacer(1)}
 	var err error
 	if s.metrics, err = newMetrics(nil); err != nil {
 		t.Fatal(err)

@@ -8,9 +8,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// An input with one row stands for all rows of its request. A client that ranks many candidates sends the user's columns once.
+// An input with one row is used for all rows of its request. A client that ranks many candidates therefore sends the
+// user's columns only once.
 
-// countRepeats adds the memory that the repeats of such inputs take to grown.
+// countRepeats adds to grown the memory needed to repeat the single-row inputs.
 func countRepeats(inputs []Input, place []int, rows int, grown *Growth) error {
 	for _, p := range place {
 		if p == 0 || inputs[p-1].Shape[0] == int64(rows) {
@@ -28,7 +29,8 @@ func countRepeats(inputs []Input, place []int, rows int, grown *Growth) error {
 	return nil
 }
 
-// repeat returns an array with the one row of arr n times. It releases arr, and the caller releases the result.
+// repeat returns an array that repeats the single row of arr n times. It releases arr, and the caller releases the
+// result.
 func repeat(arr arrow.Array, n int) (arrow.Array, error) {
 	for arr.Len() < n {
 		more := array.NewSlice(arr, 0, int64(min(arr.Len(), n-arr.Len())))

@@ -43,7 +43,7 @@ func TestOneRowStandsForAll(t *testing.T) {
 	defer two.Release()
 	c := typed("m", rows)
 	c.Inputs[0], c.Inputs[1] = typed("m", one).Inputs[0], typed("m", two).Inputs[1]
-	if _, err := w.server.Call(t.Context(), c); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "or one row that stands for all") {
+	if _, err := w.server.Call(t.Context(), c); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "or one row that is used for all") {
 		t.Errorf("inputs of 1, 2 and %d rows: %v", n, err)
 	}
 }

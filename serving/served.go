@@ -18,82 +18,83 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// served is one model. The goroutine that follows it alone changes what it serves.
+// served is the state of one model. Only the goroutine that follows the model changes which version it serves.
 type served struct {
-	name     string
-	hint     chan struct{}
-	started  chan struct{} // closed once the champion, the labels and the former champions were first loaded, as far as they can be
-	champion atomic.Pointer[version]
-	looked   atomic.Bool            // its chain was read at least once
-	awaited  atomic.Bool            // its chain names a champion
-	trouble  atomic.Pointer[string] // why the last champion does not serve here
+	name      string
+	hint      chan struct{}
+	started   chan struct{} // closed after the first attempt to load the champion, the labels and the former champions
+	champion  atomic.Pointer[version]
+	chainRead atomic.Bool            // the chain of champion records has been read at least once
+	awaited   atomic.Bool            // the chain of champion records names a champion
+	loadError atomic.Pointer[string] // reason why the last champion cannot be served; nil if it can
 
-	// Of the goroutine that follows the model, which alone changes them.
-	unfollow context.CancelFunc // ends the following of deltas; nil: nobody follows them
-	applied  *tidemill.Champion // the record in force; nil: none yet
+	// Only the goroutine that follows the model changes these fields.
+	unfollow context.CancelFunc // ends the subscription to deltas; nil if there is none
+	applied  *tidemill.Champion // champion record in effect; nil if there is none yet
 	deltas   chan arrival
-	expiry   <-chan time.Time // fires when the applied deltas are to be discarded; nil while their source answers
+	expiry   <-chan time.Time // fires when the applied deltas expire; nil while their source is connected
 
 	loads   chan loadRequest
-	stopped chan struct{} // closed when that goroutine has ended
+	stopped chan struct{} // closed when the following goroutine has ended
 
-	mu     sync.Mutex             // guards under, kept, labels, held and past
-	held   map[int64]*heldVersion // by number
-	under  *version               // what the champion lies over, where deltas have come since; else nil
-	kept   []*version             // former champions, the last one first
-	labels map[string]label       // versions that people have named
-	past   *past                  // that the last loaded version needs, or nil
+	mu      sync.Mutex             // guards base, kept, labels, held and windows
+	held    map[int64]*heldVersion // versions that clients hold, by number
+	base    *version               // stored version underneath the champion's live updates; nil if there are none
+	kept    []*version             // former champions, newest first
+	labels  map[string]label       // labelled versions, by label
+	windows *windowState           // window state of the last loaded version; nil if it needs none
 
-	anchor int64 // the version that takes over where the newest ones fall behind it; guarded by mu
+	anchor int64 // number of the version to which the gate would roll back; guarded by mu
 
-	following sync.WaitGroup // memories
+	following sync.WaitGroup // goroutines that follow topics and deltas
 
-	memory    snapshot.Memory // of versions that went, for those that come
+	memory    snapshot.Memory // buffers of unloaded versions, for reuse by later ones
 	footprint footprint
-	loaded    time.Time // when a version was last loaded; of the goroutine that follows the model
+	loaded    time.Time // time of the last load of a version; owned by the following goroutine
 
 	traffic     traffic
 	backgrounds backgrounds
 }
 
-// version is a loaded version. It is counted: the registry holds one reference while it keeps
-// the version, each request one while it runs.
+// version is a loaded, reference-counted version. The model holds one reference while it keeps the version, and each
+// request holds one while it runs.
 type version struct {
-	number int64 // 0: a constant answers in the place of a version
-	// generation of the job that deltas over this version come from; 0: there are none, it is as it was stored.
+	number int64 // version number; 0 for the constant baseline
+	// generation is the job generation of the deltas that were applied to this version. It is 0 for a version as it was
+	// stored.
 	generation uint64
-	learned    string // the cut of such a version, as answers say it
+	learned    string // cut that the applied deltas reach, formatted for responses
 	model      *predict.Model
 	columns    []column
-	schema     *arrow.Schema // of columns
-	past       *past         // makes the columns that requests lack; nil: they have all
-	rows       int           // most rows of a request
-	classes    []string      // see Description
-	made       []Field       // see Description
-	// computes: some columns are computed of each row, and kept with the batch that they are of.
-	computes bool
-	hands    sync.Pool // of *hand
+	schema     *arrow.Schema // schema of the decoded columns
+	windows    *windowState  // provides the windowed aggregates that requests lack; nil if there is no window state
+	rows       int           // maximum number of rows in a request
+	classes    []string      // class labels; see Description.Classes
+	made       []Field       // derived columns; see Description.Made
+	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
+	computes   bool
+	workspaces sync.Pool // pool of *workspace
 
-	// constant, by output, is the answer to every row, where nothing does better; nil: model answers.
+	// constant holds the constant baseline's prediction for each output, if the baseline answers. It is nil if the
+	// model answers.
 	constant []float32
 
 	refs atomic.Int64
 	free func()
 }
 
-// newConstant returns what answers values in the place of v, of which it holds a reference: it takes the same
-// requests.
+// newConstant returns a version that accepts the same requests as v, but answers every row with values. It takes over
+// one reference to v.
 func newConstant(v *version, values []float32) *version {
-	c := &version{model: v.model, columns: v.columns, schema: v.schema, past: v.past, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
-	c.hands.New = func() any { return new(hand) }
+	c := &version{model: v.model, columns: v.columns, schema: v.schema, windows: v.windows, rows: v.rows, classes: v.classes, made: v.made, constant: values, free: v.release}
+	c.workspaces.New = func() any { return new(workspace) }
 	c.refs.Store(1)
 	return c
 }
 
-// newVersion wraps a loaded model; the caller holds the first reference. free runs when the
-// last one is gone.
-func newVersion(m *predict.Model, f *past, free func()) (v *version, err error) {
-	v = &version{number: m.Version().Number, model: m, past: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
+// newVersion wraps a loaded model. The caller holds the first reference, and free runs when the last one is released.
+func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err error) {
+	v = &version{number: m.Version().Number, model: m, windows: f, rows: m.Spec().Serve.MaxBatch, computes: len(m.Features().Computed()) > 0, free: free}
 	if v.rows <= 0 {
 		v.rows = 1024
 	}
@@ -112,32 +113,32 @@ func newVersion(m *predict.Model, f *past, free func()) (v *version, err error) 
 	if v.made, err = madeBy(m); err != nil {
 		return nil, err
 	}
-	v.hands.New = func() any { return &hand{scorer: m.NewScorer()} }
+	v.workspaces.New = func() any { return &workspace{scorer: m.NewScorer()} }
 	v.refs.Store(1)
 	return v, nil
 }
 
-// inputOf is a column that requests may have.
+// inputOf is a column that a request may contain, with its role.
 type inputOf struct {
 	feature.Column
 	role role
 }
 
-// role is when a request has to have a column.
+// role determines whether a request must contain a column.
 type role uint8
 
 const (
 	roleAlways role = iota
-	roleSource      // unless it brings all that is made of such columns
-	roleTime        // never: columns that remember take rows without a time as of now
-	roleNow         // never: features read it, and it is filled in with the time of the request
-	roleMade        // never: it is one that remembers
+	roleSource      // source of windowed aggregates; required unless the request supplies all aggregates
+	roleTime        // optional event time of windowed aggregates; defaults to the present
+	roleNow         // optional event time that features read; filled in with the time of the request
+	roleMade        // optional windowed aggregate; computed by the server if omitted
 )
 
-// optional reports whether requests may leave a column out that nothing replaces.
+// optional reports whether a request may omit the column without supplying anything in its place.
 func (r role) optional() bool { return r > roleSource }
 
-// inputsOf returns the columns that the requests of a model may have.
+// inputsOf returns the columns that a request to the model may contain.
 func inputsOf(m *predict.Model) []inputOf {
 	var all []inputOf
 	plan, now := m.Memory(), timeColumn(m)
@@ -167,7 +168,7 @@ func inputsOf(m *predict.Model) []inputOf {
 	return all
 }
 
-// pin takes a reference, unless the last one is already gone.
+// pin takes a reference. It returns false if the version has already been freed.
 func (v *version) pin() bool {
 	for {
 		n := v.refs.Load()
@@ -180,14 +181,14 @@ func (v *version) pin() bool {
 	}
 }
 
-// release gives a reference back.
+// release drops a reference, and frees the version after the last one.
 func (v *version) release() {
 	if v.refs.Add(-1) == 0 && v.free != nil {
 		v.free()
 	}
 }
 
-// keep is how many former champions stay loaded.
+// keep returns the number of former champions that stay loaded.
 func (v *version) keep() int {
 	if k := v.model.Spec().Serve.Keep; k > 0 {
 		return k
@@ -195,12 +196,12 @@ func (v *version) keep() int {
 	return 2
 }
 
-// champion is the label of the version that serves, as it was stored, previous of the one that did before it. Where no version is named, what was
-// learned since may answer under the same number.
+// champion is the built-in label of the serving version as it was stored, and previous is the label of its predecessor.
+// A request that names no version may also get live updates, under the champion's number.
 const champion, previous = "champion", "previous"
 
-// acquire pins the version that a request names: "" for the newest that may serve, "champion", "previous", a label or a number. The caller
-// releases it.
+// acquire pins the version that a request names: "champion", "previous", a label, a number, or "" for the champion with
+// its live updates. The caller releases it.
 func (m *served) acquire(name string) (*version, error) {
 	if name == champion {
 		if v := m.stored(); v != nil {
@@ -231,20 +232,21 @@ func (m *served) acquire(name string) (*version, error) {
 	}
 	n, err := strconv.ParseInt(name, 10, 64)
 	if err != nil || n < 1 || name[0] == '+' {
-		return nil, m.unnamed(name)
+		return nil, m.unknownVersion(name)
 	}
 	for _, v := range m.all() {
-		if v.number == n && v.pin() { // a constant has no number
+		if v.number == n && v.pin() { // the constant baseline has number 0, so it never matches
 			return v, nil
 		}
 	}
-	return nil, fmt.Errorf("version %d of model %s is not loaded; the champion is the default: %w", n, m.name, tidemill.ErrNotFound)
+	return nil, fmt.Errorf("version %d of model %s is not loaded (omit the version to use the champion, or give this version a label to keep it loaded): %w", n, m.name, tidemill.ErrNotFound)
 }
 
 // startWait is how long a request waits for a version that a starting replica may be about to load.
 const startWait = time.Second
 
-// acquireFor is acquire for a request. It says that a version or a label does not exist only once the model has started.
+// acquireFor is acquire for a request. While the model is still starting, it waits instead of reporting that a version
+// or label does not exist.
 func (m *served) acquireFor(ctx context.Context, name string) (*version, error) {
 	v, err := m.acquire(name)
 	if err == nil || errors.Is(err, tidemill.ErrNotReady) {
@@ -260,17 +262,17 @@ func (m *served) acquireFor(ctx context.Context, name string) (*version, error) 
 	}
 }
 
-// stored pins the version that deltas lie over; nil: there are none.
+// stored pins the stored version underneath the live updates. It returns nil if there are no live updates.
 func (m *served) stored() *version {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.under != nil && m.under.pin() {
-		return m.under
+	if m.base != nil && m.base.pin() {
+		return m.base
 	}
 	return nil
 }
 
-// versions lists what is loaded, ascending.
+// versions returns the numbers of the loaded versions, ascending.
 func (m *served) versions() []int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -299,7 +301,7 @@ func (m *served) find(number int64) *version {
 	return nil
 }
 
-// clear lets go of everything that is loaded.
+// clear releases all loaded versions.
 func (m *served) clear() {
 	m.mu.Lock()
 	gone := m.kept
@@ -307,8 +309,8 @@ func (m *served) clear() {
 	if v := m.champion.Swap(nil); v != nil {
 		gone = append(gone, v)
 	}
-	if m.under != nil {
-		gone, m.under = append(gone, m.under), nil
+	if m.base != nil {
+		gone, m.base = append(gone, m.base), nil
 	}
 	for _, l := range m.labels {
 		if l.v != nil {
@@ -327,15 +329,15 @@ func (m *served) clear() {
 	}
 }
 
-// flip makes v, of which the caller gives its reference away, the champion. The former one is
-// kept as long as v's spec wants. It returns the number of the version served before, or 0.
-func (m *served) flip(v *version) (before int64) {
+// setChampion makes v the champion and takes over the caller's reference. The previous champion stays loaded if v's
+// spec requires it. setChampion returns the number of the previous champion, or 0.
+func (m *served) setChampion(v *version) (before int64) {
 	m.mu.Lock()
 	old := m.champion.Swap(v)
 	var gone []*version
-	if m.under != nil { // it is the version that served, and old what has become of it
+	if m.base != nil { // old is only the live-updated state; m.base is the version to keep
 		gone = append(gone, old)
-		old, m.under = m.under, nil
+		old, m.base = m.base, nil
 	}
 	if old != nil {
 		before = old.number
@@ -348,7 +350,8 @@ func (m *served) flip(v *version) (before int64) {
 	return before
 }
 
-// retire keeps old, which served before v, as long as v's spec wants, and returns what is to be released. mu is held.
+// retire adds old, the champion before v, to the former champions and trims them to the number that v's spec requires.
+// It returns the versions to release. The caller holds mu.
 func (m *served) retire(old, v *version) (gone []*version) {
 	m.kept = slices.DeleteFunc(m.kept, func(k *version) bool { return k == v })
 	switch {

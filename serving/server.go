@@ -25,74 +25,79 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Config says what a Server serves and within which limits.
+// Config specifies the models that a Server serves, and its limits.
 type Config struct {
 	// Store holds the models. Required.
 	Store *blob.Bucket
-	// Source holds the topics, for windowed aggregates and for the background of contributions. If it is nil, windows know no more than the
-	// job's newest snapshot, and the background is a version's probe rows.
+	// Source provides the topics, for windowed aggregates and for the background of contributions. If it is nil,
+	// aggregates stay as of the job's newest snapshot, and the background is a version's probe rows.
 	Source source.Stream
-	// Deltas calls f with what changes of a model between its numbered versions, until ctx ends or f fails; nil: only those serve.
-	// tidemill.ErrNotFound: no job trains the model.
+	// Deltas calls f with each live update of a model, until ctx ends or f fails. It returns tidemill.ErrNotFound if no
+	// job trains the model. If Deltas is nil, only stored versions serve.
 	Deltas func(ctx context.Context, model string, f func(*delta.Delta) error) error
-	// Models are the models to serve. Empty: every model of the store, also those that come
-	// later.
+	// Models lists the models to serve. If it is empty, the server serves every model in the store, including those
+	// added later.
 	Models []string
-	// Poll is how often the store is asked for new champions; Hint makes it sooner. 0 means
-	// one second.
+	// Poll is the interval at which the store is checked for new champions; Hint triggers an earlier check. 0 means one
+	// second.
 	Poll time.Duration
-	// Idle is how long a model is not looked at where Hint tells of each new champion; 0: Poll.
+	// Idle is a longer polling interval, for servers that get a Hint for each new champion. 0 means Poll.
 	Idle time.Duration
-	// MaxConcurrent is how many requests are here at a time, of which as many compute as there are
-	// processors; more are refused as unavailable. 0 means 64 per CPU.
+	// MaxConcurrent is the maximum number of requests that are waiting or computing. One request per processor computes
+	// at a time. Further requests are refused as unavailable. 0 means 64 per processor.
 	MaxConcurrent int
 	// MaxBody is the largest HTTP body in bytes, after decompression; 0 means 64 MiB. The gRPC
 	// server has a limit of its own.
 	MaxBody int64
-	// MaxBodies is how many bytes of HTTP bodies are in memory at a time; requests beyond are refused as
-	// unavailable. 0 means eight of MaxBody.
+	// MaxBodies is the maximum total size in bytes of the request bodies in memory. Requests beyond it are refused as
+	// unavailable. 0 means eight times MaxBody.
 	MaxBodies int64
-	// QueueTimeout is how long a request over HTTP, which has no deadlines, waits at most for its turn; 0 means a second, below 0 for ever.
+	// QueueTimeout is the longest time that an HTTP request without a deadline waits in the queue. 0 means one second,
+	// and a negative value means no limit.
 	QueueTimeout time.Duration
-	// Isolator computes for engines that may end their process; nil computes all in this one.
+	// Isolator runs engines that could crash the process. If it is nil, all engines run in this process.
 	Isolator engine.Isolator
 	// Tables shares the tables of thin versions with the other roles of the process; nil shares them only within the server.
 	Tables *snapshot.Cache
-	// Version is the build's, for server metadata.
+	// Version is the version of the build, for server metadata.
 	Version string
-	// May decides whether the sender of a request, whom ctx tells of, may do something with a model; "" is the server itself. nil:
-	// everybody may do everything.
+	// May returns an error unless the caller identified by ctx is authorized for the verb v on a model. The empty model
+	// name means the server itself. If May is nil, everything is allowed.
 	May func(ctx context.Context, v Verb, model string) error
-	// MaxStaleness is how old what a version knows may be: older answers are marked as stale, or refused as unavailable with
-	// RefuseStale. 0: no matter.
+	// MaxStaleness is the greatest age of a version's training data. Answers of an older version are marked as stale,
+	// or refused as unavailable if RefuseStale is set. 0 means no limit.
 	MaxStaleness time.Duration
 	RefuseStale  bool
 	// Sample is the share of answered requests that OnSampled gets, 0 to 1.
 	Sample float64
 	// NoReflection leaves gRPC reflection unregistered.
 	NoReflection bool
-	// Logger; nil discards.
+	// Logger receives the server's log; nil discards it.
 	Logger *slog.Logger
 	// Metrics registers the server's metrics; nil keeps them unregistered.
 	Metrics prometheus.Registerer
-	// Now is the clock of OnLive and of latencies; nil means time.Now.
+	// Now is the clock for OnLive and for latencies; nil means time.Now.
 	Now func() time.Time
-	// free says how much memory there is, if that is known; nil means the system's.
+	// free returns the amount of free memory, if it is known. If free is nil, the operating system is queried.
 	free func() (bytes int64, known bool)
 	Events
 }
 
-// Events are called by the goroutine that follows the model; they should return soon.
+// Events holds optional callbacks. Unless stated otherwise, the goroutine that follows the model calls them, so they
+// should return quickly.
 type Events struct {
-	// OnLive: from now on requests without a version are answered by this one.
+	// OnLive is called when a version starts to answer the requests that name no version.
 	OnLive func(model string, version int64, cut tidemill.Cut, at time.Time)
-	// OnLearned: and from now on by it together with what was learned since, up to cut. It may be called many times a second.
+	// OnLearned is called when a live update has advanced the serving version to cut. It may be called many times a
+	// second.
 	OnLearned func(model string, version int64, cut tidemill.Cut, at time.Time)
-	// OnSampled gets a share of the answers, Config.Sample, from the goroutine that answers: it must not wait.
+	// OnSampled receives the fraction Config.Sample of all answers. The request's goroutine calls it, so it must not
+	// block.
 	OnSampled func(Sampled)
-	// OnRefused: a request was refused for want of time or room, so long after its headers. It is called by the goroutine that refuses.
+	// OnRefused is called when a request is refused because of overload. took is the time since its headers arrived.
+	// The request's goroutine calls it.
 	OnRefused func(took time.Duration)
-	// OnRetired: the version left memory, after its last reader.
+	// OnRetired is called when a version has been unloaded, after its last request.
 	OnRetired func(model string, version int64)
 }
 
@@ -104,26 +109,27 @@ type Server struct {
 	health  *health.Server
 	slots   chan struct{}
 	queue   *queue
-	// readings are of large bodies that are decoded; see Reading.
+	// readings is the queue of large bodies that wait to be decoded; see Reading.
 	readings *queue
-	returns  *returns
-	loading  chan struct{} // has something in it for each version that is being loaded
+	retries  *retryPacer
+	loading  chan struct{} // semaphore with one token for each version that is being loaded
 	bodies   *rpc.Bodies
 	running  atomic.Bool
 	leaving  atomic.Bool
 	// standalone is set by NewStandalone: the server has one version, and follows neither store nor topic.
 	standalone bool
 
-	// mu guards models, which only grows, and ready, which never falls; see also leaving.
+	// mu guards models, scanned and ready. Models are never removed, and ready never returns to false; see also
+	// leaving.
 	mu      sync.RWMutex
 	models  map[string]*served
 	scanned bool
 	ready   bool
-	// rescan asks for another look at which models the store has.
+	// rescan requests a new listing of the store's models.
 	rescan chan struct{}
 }
 
-// New returns a Server that Run brings to life, or ErrInvalid.
+// New returns a Server, which does nothing until Run is called. It returns ErrInvalid for an invalid configuration.
 func New(cfg Config) (*Server, error) {
 	if cfg.Tables == nil {
 		cfg.Tables = new(snapshot.Cache)
@@ -162,34 +168,33 @@ func New(cfg Config) (*Server, error) {
 		cfg: cfg, log: cfg.Logger, health: health.NewServer(), slots: make(chan struct{}, cfg.MaxConcurrent),
 		models: map[string]*served{}, rescan: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewBodies(cfg.MaxBodies),
 	}
-	s.queue, s.readings, s.returns = newQueue(processors(), cfg.Now), newQueue(processors(), cfg.Now), newReturns(processors())
+	s.queue, s.readings, s.retries = newQueue(processors(), cfg.Now), newQueue(processors(), cfg.Now), newRetryPacer(processors())
 	var err error
 	if s.metrics, err = newMetrics(cfg.Metrics); err != nil {
 		return nil, err
 	}
 	s.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
 	for _, name := range cfg.Models {
-		s.add(name) // requests may come before Run
+		s.add(name) // requests may arrive before Run is called
 	}
 	return s, nil
 }
 
-// Run follows the models until ctx ends; then it does what Leave does and returns nil.
-// Requests are still answered after that, with the versions that are loaded, until the
-// listeners close. Run may be called once.
+// Run follows the models until ctx ends, and then calls Leave and returns nil. The loaded versions keep answering
+// requests until the listeners close. Run may be called only once.
 func (s *Server) Run(ctx context.Context) error {
 	if !s.running.CompareAndSwap(false, true) {
 		return errors.New("serving: Run was called twice")
 	}
 	defer s.Leave()
-	defer listen()()
+	defer addNetworkThread()()
 	if s.standalone {
 		<-ctx.Done()
 		return nil
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	follow := func(m *served) { g.Go(func() error { s.follow(ctx, m); return nil }) }
-	for _, m := range s.models { // those of New: nobody adds others before discover
+	for _, m := range s.models { // no lock is needed, because only discover adds models after New
 		follow(m)
 	}
 	g.Go(func() error {
@@ -203,10 +208,10 @@ func (s *Server) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Bodies is the account of what requests take in memory, for whoever listens for gRPC.
+// Bodies returns the memory budget for requests, which the gRPC listener shares.
 func (s *Server) Bodies() *rpc.Bodies { return s.bodies }
 
-// Live returns the version that answers requests without one, 0 if none does.
+// Live returns the number of the version that answers requests that name no version, or 0 if there is none.
 func (s *Server) Live(model string) int64 {
 	if m := s.model(model); m != nil {
 		if v := m.champion.Load(); v != nil {
@@ -216,15 +221,14 @@ func (s *Server) Live(model string) int64 {
 	return 0
 }
 
-// Leave makes the server not ready for good, over every protocol, so that whoever spreads
-// requests sends it none. Those that come are answered all the same, over HTTP with the hint to
-// close the connection.
+// Leave permanently marks the server as not ready in every protocol, so that load balancers stop sending it requests.
+// Requests that still arrive are answered; HTTP responses ask the client to close the connection.
 func (s *Server) Leave() {
 	s.leaving.Store(true)
 	s.health.Shutdown()
 }
 
-// Leaving reports whether the server has been told to leave: it still answers, and wants no new connections.
+// Leaving reports whether Leave was called. The server then still answers, but should get no new connections.
 func (s *Server) Leaving() bool { return s.leaving.Load() }
 
 // Ready reports whether every configured model has a version. Once true it stays so until Leave.
@@ -237,14 +241,15 @@ func (s *Server) Ready() bool {
 	return s.ready
 }
 
-// looked reports whether the store has been looked through for models: before, one that is not known may be there.
-func (s *Server) looked() bool {
+// modelsKnown reports whether the set of models is known. Before the first listing of the store, an unknown model may
+// still exist.
+func (s *Server) modelsKnown() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.scanned || len(s.cfg.Models) > 0
 }
 
-// Hint says that a model may have a new champion, so that it need not wait for the next poll.
+// Hint tells the server that a model may have a new champion, so that it need not wait for the next poll.
 func (s *Server) Hint(model string) {
 	if m := s.model(model); m != nil {
 		poke(m.hint)
@@ -266,7 +271,7 @@ func (s *Server) model(name string) *served {
 	return s.models[name]
 }
 
-// add makes a model known.
+// add registers a model, unless it is already registered.
 func (s *Server) add(name string) (m *served, added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -282,9 +287,8 @@ func (s *Server) add(name string) (m *served, added bool) {
 	return m, true
 }
 
-// settle recomputes readiness after something became known or live. With Models given each of
-// them needs a version; otherwise each model that had a champion when the store was first
-// looked through does.
+// settle recomputes readiness after a model was discovered or a version went live. If Config.Models is set, each of
+// those models needs a version. Otherwise each discovered model that has a champion record needs one.
 func (s *Server) settle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,7 +299,7 @@ func (s *Server) settle() {
 		if m.champion.Load() != nil {
 			continue
 		}
-		if len(s.cfg.Models) > 0 || !m.looked.Load() || m.awaited.Load() {
+		if len(s.cfg.Models) > 0 || !m.chainRead.Load() || m.awaited.Load() {
 			return
 		}
 	}

@@ -25,11 +25,11 @@ type world struct {
 	t      testing.TB
 	store  *blob.Bucket
 	server *Server
-	live   chan int64 // versions as they become live
+	live   chan int64 // receives each version's number when it becomes live
 	seq    map[string]int64
 }
 
-// start runs a server over cfg, whose Store is filled in if nil.
+// start runs a server with cfg, and creates a store if cfg.Store is nil.
 func start(t testing.TB, cfg Config) *world {
 	t.Helper()
 	w := &world{t: t, store: cfg.Store, live: make(chan int64, 1000), seq: map[string]int64{}}
@@ -39,7 +39,7 @@ func start(t testing.TB, cfg Config) *world {
 	}
 	cfg.Store = w.store
 	if cfg.Poll == 0 {
-		cfg.Poll = time.Hour // tests hint
+		cfg.Poll = time.Hour // tests call Hint instead of waiting for a poll
 	}
 	if cfg.OnLive == nil {
 		cfg.OnLive = func(_ string, version int64, _ tidemill.Cut, _ time.Time) { w.live <- version }
@@ -114,7 +114,7 @@ func (w *world) await(n int64) {
 	}
 }
 
-// typed makes a request of rows.
+// typed builds a Call with the decoded values of rows.
 func typed(model string, rows arrow.RecordBatch) *Call {
 	n := rows.NumRows()
 	c := &Call{Model: model, Protocol: "test"}

@@ -11,11 +11,11 @@ import (
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 )
 
-// What a version knows grows old while it serves: answers say so, or are refused.
+// A version becomes stale while it serves. Its answers are then marked as stale, or refused.
 func TestStaleness(t *testing.T) {
 	for _, refuse := range []bool{false, true} {
-		made := time.Unix(1700000001, 0) // of version 1
-		var age atomic.Int64             // of the version
+		made := time.Unix(1700000001, 0) // creation time of version 1
+		var age atomic.Int64             // simulated age of the version
 		age.Store(int64(time.Minute))
 		w := start(t, Config{Models: []string{"m"}, MaxStaleness: time.Hour, RefuseStale: refuse, Now: func() time.Time { return made.Add(time.Duration(age.Load())) }})
 		w.publish("m", 1)
@@ -37,7 +37,7 @@ func TestStaleness(t *testing.T) {
 	}
 }
 
-// However many models there are, only so many are looked at that nobody has announced anything of.
+// The polling interval grows with the number of models, so the total rate of polls is bounded.
 func TestIdleByTheNumberOfModels(t *testing.T) {
 	for models, want := range map[int]time.Duration{1: 10 * time.Second, 30: 10 * time.Second, 300: 100 * time.Second} {
 		s := &Server{cfg: Config{Idle: 10 * time.Second}, models: map[string]*served{}}

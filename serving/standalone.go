@@ -22,7 +22,7 @@ func NewStandalone(ctx context.Context, cfg Config, model string, number int64) 
 	if err != nil {
 		return nil, nil, err
 	}
-	s.cfg.Store = nil // a store in memory can now be collected
+	s.cfg.Store = nil // lets the garbage collector free an in-memory store
 	s.live(m, v, start)
 	close(m.started)
 	return s, func() { m.clear(); m.memory.Drop() }, nil

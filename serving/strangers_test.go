@@ -28,7 +28,7 @@ import (
 	tfspb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
 
-// settled returns what is in use once nobody is served.
+// settled returns the heap size and the number of goroutines while no request is running.
 func settled() (heap uint64, goroutines int) {
 	var m runtime.MemStats
 	runtime.GC()
@@ -36,7 +36,7 @@ func settled() (heap uint64, goroutines int) {
 	return m.HeapAlloc, runtime.NumGoroutine()
 }
 
-// comesBack waits until memory and goroutines are what they were.
+// comesBack waits until the heap and the number of goroutines have returned to the given values.
 func comesBack(t *testing.T, heap uint64, goroutines int) {
 	t.Helper()
 	http.DefaultClient.CloseIdleConnections()
@@ -51,8 +51,9 @@ func comesBack(t *testing.T, heap uint64, goroutines int) {
 	}
 }
 
-// What comes of requests that nobody meant: an error with its kind from the same process, while others get their answers, and no memory
-// is left behind. The cases are those that no test of a protocol has; docs/design/serving.md#malformed-requests says where each kind is tried.
+// Each malformed request gets an error of the right kind. The server keeps answering other requests and leaks no
+// memory. These are the cases that the protocols' own tests do not cover; docs/design/serving.md#malformed-requests
+// lists where each kind is tested.
 func TestOddRequests(t *testing.T) {
 	e := open(t, serving.Config{})
 	e.publish(1)
@@ -66,7 +67,7 @@ func TestOddRequests(t *testing.T) {
 		return func(ctx context.Context) error {
 			r := infer("", row, true)
 			for i, in := range r.Inputs {
-				if in.Name == "city" { // the last one
+				if in.Name == "city" { // move this input to the last position
 					last := len(r.Inputs) - 1
 					r.Inputs[i], r.Inputs[last] = r.Inputs[last], in
 					r.RawInputContents[i], r.RawInputContents[last] = r.RawInputContents[last], r.RawInputContents[i]
@@ -123,7 +124,7 @@ func TestOddRequests(t *testing.T) {
 	invalid := codes.InvalidArgument.String()
 	for _, c := range []struct {
 		name string
-		want string // a code, or what a text over HTTP begins with
+		want string // expected gRPC code, or prefix of the HTTP error text
 		send func(context.Context) error
 	}{
 		{"a million empty texts", invalid, oip(func(r *oippb.ModelInferRequest, in *oippb.ModelInferRequest_InferInputTensor) {
@@ -257,7 +258,7 @@ func TestOddRequests(t *testing.T) {
 			e.publish(n)
 		}
 		all.Wait()
-		comesBack(t, heap+8<<20, goroutines) // former versions stay
+		comesBack(t, heap+8<<20, goroutines) // allow for the former champions, which stay loaded
 	})
 }
 
@@ -269,7 +270,7 @@ func manyKeys(n int) string {
 	return b.String()
 }
 
-// announced sends the head of a request alone, with the length of its body.
+// announced sends only the headers of a request, which declare a body of the given length.
 func announced(t *testing.T, url string, length int64) error {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
@@ -288,8 +289,8 @@ func announced(t *testing.T, url string, length int64) error {
 	return errors.New(string(answer[len("HTTP/1.1 "):]))
 }
 
-// What messages over gRPC and bodies over HTTP take in memory has one bound: who goes beyond it is refused and may try again, small
-// requests go on.
+// gRPC messages and HTTP bodies share one memory limit. Requests beyond it are refused with a retryable error, while
+// small requests still succeed.
 func TestOneBoundForAllBodies(t *testing.T) {
 	const most = 8 << 20
 	e := open(t, serving.Config{MaxBodies: most})
@@ -313,7 +314,8 @@ func TestOneBoundForAllBodies(t *testing.T) {
 	}
 	small()
 	allGivenBack(t, e.server)
-	if err := large(e.conn, 3<<20); status.Code(err) != codes.InvalidArgument { // it names no model
+	// the message is read, and then rejected because it names no model
+	if err := large(e.conn, 3<<20); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("a message within the bound: %v", err)
 	}
 	if _, err := e.post("/v2/models/m/infer", bytes.Repeat([]byte(" "), 12<<20)); err == nil || !strings.HasPrefix(err.Error(), "503") {
@@ -324,7 +326,8 @@ func TestOneBoundForAllBodies(t *testing.T) {
 	allGivenBack(t, e.server)
 }
 
-// allGivenBack waits until no bytes of requests are counted. A refused call gives them back after its client has the answer.
+// allGivenBack waits until the memory budget for requests is unused. A refused call returns its bytes only after the
+// client has the response.
 func allGivenBack(t *testing.T, s *serving.Server) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); s.Bodies().Held() != 0; retry.Sleep(t.Context(), time.Millisecond) {
@@ -334,7 +337,7 @@ func allGivenBack(t *testing.T, s *serving.Server) {
 	}
 }
 
-// Whoever may only ask whether a server lives cannot fill its memory with names that stay as long as a watch does.
+// A client that may only check health cannot fill the server's memory with the service names of long-lived watches.
 func TestWatchesAreCounted(t *testing.T) {
 	e := open(t, serving.Config{MaxBodies: 8 << 20})
 	e.publish(1)
@@ -363,12 +366,12 @@ func TestWatchesAreCounted(t *testing.T) {
 	allGivenBack(t, e.server)
 }
 
-// filled sends a message of so many bytes that has one unknown field.
+// filled is a gRPC codec that sends a message of the given size with one unknown field.
 type filled int
 
 func (f filled) Marshal(any) ([]byte, error) {
 	b := make([]byte, int(f))
-	copy(b, binary.AppendUvarint([]byte{0xfa, 0x07}, uint64(int(f)-6))) // field 127, bytes
+	copy(b, binary.AppendUvarint([]byte{0xfa, 0x07}, uint64(int(f)-6))) // tag of field 127 with the length-delimited wire type
 	return b, nil
 }
 func (filled) Unmarshal([]byte, any) error { return nil }

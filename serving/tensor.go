@@ -15,29 +15,30 @@ import (
 // Input is one column of a Call. Exactly one of Raw, Values and JSON is set.
 type Input struct {
 	Name     string
-	Datatype string // of the Open Inference Protocol; "": the column's own
+	Datatype string // datatype of the Open Inference Protocol; empty means the column's own datatype
 	Shape    []int64
-	Raw      []byte  // row-major, little-endian; BYTES with a 4-byte length each
-	Values   *Values // decoded at the edge
-	JSON     []byte  // an array, nested as the shape is or flat; null where a value is missing
-	Nulls    string  // for Raw and Values: the positions of missing elements, with commas between them
-	// Lengths is for a list column whose rows differ: the length of each row, or -1 for a missing list, with commas between them. The data
-	// has the elements of all rows without padding. JSON may have an array or a null for each row instead.
+	Raw      []byte  // row-major, little-endian elements; each BYTES element has a 4-byte length prefix
+	Values   *Values // elements that the protocol has already decoded
+	JSON     []byte  // JSON array, flat or nested according to the shape; null marks a missing value
+	Nulls    string  // for Raw and Values: comma-separated positions of the missing elements
+	// Lengths is for a list column whose rows differ in length. It holds the comma-separated length of each row, with
+	// -1 for a missing list. The data then has the elements of all rows without padding. JSON input may instead have an
+	// array or a null for each row.
 	Lengths string
 
-	ragged *ragged // set by measure
+	ragged *ragged // row lengths of a list column; set by the method measure
 }
 
 // Values are a tensor's elements in order. Which slice is used depends on the datatype.
 type Values struct {
-	Ints    []int64   // BOOL (0, 1) and all integers but UINT64
-	Uints   []uint64  // UINT64
-	Floats  []float64 // FP16, BF16, FP32, FP64
+	Ints    []int64   // elements of BOOL (0 or 1) and of all integer types except UINT64
+	Uints   []uint64  // elements of UINT64
+	Floats  []float64 // elements of FP16, BF16, FP32 and FP64
 	Offsets []int32   // BYTES: element i is Data[Offsets[i]:Offsets[i+1]]
 	Data    []byte
-	Nulls   []bool // nil: none
+	Nulls   []bool // marks the missing elements; nil if there are none
 
-	parsed bool // from text: times are in the unit of their column
+	parsed bool // the values were parsed from text, so times are already in the column's unit
 }
 
 type kind byte
@@ -50,11 +51,11 @@ const (
 	kindBytes
 )
 
-// datatype is one of the protocol's.
+// datatype is a datatype of the Open Inference Protocol.
 type datatype struct {
 	name     string
 	kind     kind
-	size     int // bytes of an element; 0 for BYTES
+	size     int // size of an element in bytes; 0 for BYTES
 	min, max int64
 }
 
@@ -76,17 +77,17 @@ func datatypeOf(name string) (datatype, error) {
 	return d, nil
 }
 
-// DatatypeRange returns what a datatype of whole numbers can hold; whole is false for the others, and for UINT64. A name that is no
-// datatype is ErrInvalid.
+// DatatypeRange returns the value range of an integer datatype. whole is false for UINT64 and for non-integer
+// datatypes. An unknown name is ErrInvalid.
 func DatatypeRange(name string) (lo, hi int64, whole bool, err error) {
 	d, err := datatypeOf(name)
 	return d.min, d.max, d.kind == kindInt, err
 }
 
-// maxWidth is the most elements of one row of a list column.
+// maxWidth is the maximum number of elements in one row of a list column.
 const maxWidth = 1 << 16
 
-// checkShape refuses a shape that no column has, before anything is allocated for it.
+// checkShape rejects a shape that no column can have, before any memory is allocated for it.
 func (t *Input) checkShape(maxRows int) error {
 	if len(t.Shape) < 1 || len(t.Shape) > 2 {
 		return tidemill.Invalid("input %s has %d dimensions", "its shape is [rows] or [rows, 1]", Quote(t.Name), len(t.Shape))
@@ -108,7 +109,7 @@ func (t *Input) checkShape(maxRows int) error {
 	return nil
 }
 
-// elements is the number of elements; checkShape has bounded it.
+// elements returns the number of elements, which checkShape has bounded.
 func (t *Input) elements() int {
 	if t.ragged != nil {
 		return int(t.ragged.offsets[t.Shape[0]])
@@ -149,13 +150,13 @@ func (t *Input) decode() (datatype, *Values, error) {
 	return d, v, err
 }
 
-// positions reads which of n elements are missing.
+// positions parses a comma-separated list of missing positions into a mask of n elements.
 func positions(list string, n int) ([]bool, error) {
 	nulls := make([]bool, n)
 	for at := range strings.SplitSeq(list, ",") {
 		i, err := strconv.Atoi(at)
 		if err != nil || i < 0 || i >= n {
-			return nil, tidemill.Invalid("%s in parameter nulls is no position of an element", "write those of missing elements, as in 0,5", Quote(at))
+			return nil, tidemill.Invalid("%s in parameter nulls is not a valid element position", "list the positions of the missing elements, as in 0,5", Quote(at))
 		}
 		nulls[i] = true
 	}
@@ -174,7 +175,7 @@ func (v *Values) count(k kind) int {
 	return len(v.Ints)
 }
 
-// decodeRaw reads n elements of a datatype with a size.
+// decodeRaw reads n elements of a fixed-size datatype.
 func decodeRaw(raw []byte, d datatype, n int) (*Values, error) {
 	if len(raw) != n*d.size {
 		return nil, tidemill.Invalid("%d bytes where %d elements of %s have %d", "", len(raw), n, d.name, n*d.size)
@@ -195,7 +196,7 @@ func decodeRaw(raw []byte, d datatype, n int) (*Values, error) {
 		if d.kind == kindBool {
 			for i, x := range v.Ints {
 				if x > 1 {
-					return nil, tidemill.Invalid("row %d: byte %d is no BOOL", "0 or 1", i, x)
+					return nil, tidemill.Invalid("row %d: byte %d is not a valid BOOL", "0 or 1", i, x)
 				}
 			}
 		}
@@ -241,7 +242,7 @@ func rawFloats(dst []float64, raw []byte, d datatype) {
 	}
 }
 
-// half is the value of an IEEE 754 binary16.
+// half returns the value of an IEEE 754 binary16 number.
 func half(h uint16) float64 {
 	sign := 1.0
 	if h&0x8000 != 0 {
@@ -260,7 +261,7 @@ func half(h uint16) float64 {
 	return sign * math.Ldexp(1024+frac, exp-25)
 }
 
-// decodeBytes reads n elements, each a 4-byte little-endian length and so many bytes.
+// decodeBytes reads n elements, each a 4-byte little-endian length followed by that many bytes.
 func decodeBytes(raw []byte, n int) (*Values, error) {
 	if int64(len(raw)) < 4*int64(n) {
 		return nil, tidemill.Invalid("%d bytes, too few for %d elements of BYTES", "each has a length of 4 bytes before it", len(raw), n)
@@ -289,7 +290,7 @@ func decodeBytes(raw []byte, n int) (*Values, error) {
 	return v, nil
 }
 
-// element names an element for an error text: its row, and its place in the row of a list.
+// element describes element i for an error message: its row and, in a list, its position in the row.
 func (t *Input) element(i int) string {
 	if t.ragged != nil {
 		row, place := t.ragged.row(max(i, 0))
@@ -301,5 +302,5 @@ func (t *Input) element(i int) string {
 	return fmt.Sprintf("row %d", i)
 }
 
-// Quote writes what a client sent for an error text, shortened.
+// Quote shortens and quotes a client's string for an error message.
 func Quote(s string) string { return strconv.Quote(jsonread.Clip(s)) }

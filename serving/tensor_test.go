@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// column decodes a tensor for a column of a type and prints what came out.
+// decoded decodes a tensor for a column of the given type and formats the result.
 func decoded(t testing.TB, typ arrow.DataType, x Input) string {
 	t.Helper()
 	c, err := newColumn("c", typ)
@@ -235,10 +235,10 @@ func FuzzBytes(f *testing.F) {
 	})
 }
 
-// A number is a time in the column's unit, which metadata state. One that is a likely time in another unit alone is refused, however it is
-// sent.
+// A number is read as a time in the column's unit, which the metadata states. A number that is plausible only in
+// another unit is refused, however it is sent.
 func TestTimesInAnotherUnit(t *testing.T) {
-	const at = 1772499620 // seconds: 2026-03-03T01:00:20Z
+	const at = 1772499620 // 2026-03-03T01:00:20Z in Unix seconds
 	units := map[string]int64{"s": 1, "ms": 1e3, "us": 1e6, "ns": 1e9}
 	for _, unit := range []arrow.TimeUnit{arrow.Second, arrow.Millisecond, arrow.Microsecond, arrow.Nanosecond} {
 		c, err := newColumn("c", &arrow.TimestampType{Unit: unit})

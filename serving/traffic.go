@@ -13,34 +13,35 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Traffic is what a model's requests have come to since the server began.
+// Traffic holds the statistics of a model's requests since the server started.
 type Traffic struct {
 	Answered  int64
-	Refused   int64 // for want of time or room; they may be tried again
-	Wrong     int64 // could not be understood
+	Refused   int64 // requests refused because of overload; they may be retried
+	Wrong     int64 // invalid requests
 	Failed    int64
-	Cancelled int64 // by the client
-	Rows      int64 // predicted
+	Cancelled int64 // requests cancelled by the client
+	Rows      int64 // number of predicted rows
 	Last      time.Time
-	// Time that answered requests took in all, and of it what they waited and computed; and the time of the others.
+	// Took is the total time of the answered requests, of which Queued was spent waiting and Computed computing. Lost
+	// is the total time of all other requests.
 	Took, Queued, Computed, Lost time.Duration
-	// Latency counts the answered ones by the time they took: the first below FirstLatency, each next one below twice as much, the
-	// last one all others.
+	// Latency is a histogram of the answered requests' durations. The first bucket ends at FirstLatency, each further
+	// one ends at twice the previous bound, and the last is unbounded.
 	Latency [18]int64
 }
 
-// FirstLatency is the upper end of the first count of Traffic.Latency.
+// FirstLatency is the upper bound of the first bucket of Traffic.Latency.
 const FirstLatency = 50 * time.Microsecond
 
 // traffic counts a model's requests.
 type traffic struct {
 	answered, refused, wrong, failed, cancelled atomic.Int64
-	rows, last                                  atomic.Int64 // last: Unix milliseconds
+	rows, last                                  atomic.Int64 // last is the time of the last answer, in Unix milliseconds
 	took, queued, computed, lost                atomic.Int64
 	latency                                     [18]atomic.Int64
 }
 
-// done counts a request that ended with a, or with err.
+// done counts a request that ended with the answer a or the error err.
 func (t *traffic) done(a *Answer, err error, took time.Duration, at time.Time) {
 	took = max(0, took)
 	if err != nil {
@@ -73,7 +74,7 @@ func (t *traffic) kind(err error) *atomic.Int64 {
 	return &t.failed
 }
 
-// Traffic returns what became of a model's requests; nothing of a model that is not served.
+// Traffic returns the statistics of a model's requests. They are zero for a model that is not served.
 func (s *Server) Traffic(model string) Traffic {
 	var out Traffic
 	m := s.model(model)
@@ -94,18 +95,18 @@ func (s *Server) Traffic(model string) Traffic {
 	return out
 }
 
-// Trouble says why a model's last champion is not served here, or "".
+// Trouble returns the reason why this replica cannot serve a model's last champion, or "" if it can.
 func (s *Server) Trouble(model string) string {
 	if m := s.model(model); m != nil {
-		if t := m.trouble.Load(); t != nil {
+		if t := m.loadError.Load(); t != nil {
 			return *t
 		}
 	}
 	return ""
 }
 
-// Example returns a row that the model was tried with when it was made, as a JSON value for each column that a request needs.
-// It is empty where none was kept.
+// Example returns one of the champion's probe rows, as a JSON value for each input column. The result is empty if the
+// version has no probe rows.
 func (s *Server) Example(ctx context.Context, model string) (map[string]json.RawMessage, error) {
 	m, err := s.named(ctx, Describe, model)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// unit returns what the numbers of a column of times count since the beginning of 1970 in UTC: s, ms, us, ns or days. It is "" for other
-// columns.
+// unit returns the unit in which a time column counts from the Unix epoch: s, ms, us, ns or days. It returns "" for
+// other columns.
 func (c *column) unit() string {
 	switch t := c.elem.(type) {
 	case *arrow.TimestampType:
@@ -23,7 +23,7 @@ func (c *column) unit() string {
 	return ""
 }
 
-// second returns how many of the column's units a second has; less than 1 for days.
+// second returns the number of the column's units per second, which is less than 1 for days.
 func (c *column) second() float64 {
 	switch c.unit() {
 	case "days":
@@ -38,17 +38,17 @@ func (c *column) second() float64 {
 	return 1
 }
 
-// otherUnit reports a number that is hardly a time in the column's unit: one beyond the years 1800 to 2200, or one that is a few minutes or
-// days after the beginning of 1970 and a time since 1980 in a coarser unit. 20260303 is a date, not a number of seconds,
-// and 46214 is a spreadsheet's number of a day.
+// otherUnit reports whether x is implausible as a time in the column's unit. That is the case if it is outside the
+// years 1800 to 2200, or if it would be a time between 1980 and 2100 in a coarser unit. It also rejects numbers that
+// look like a date (20260303) or a spreadsheet's day number (46214).
 func (c *column) otherUnit(x int64) bool {
-	const since1800, until2200, since1980, until2100 = -5.4e9, 7.3e9, 3.15e8, 4.1e9 // seconds
+	const since1800, until2200, since1980, until2100 = -5.4e9, 7.3e9, 3.15e8, 4.1e9 // in Unix seconds
 	per := c.second()
 	if c.unit() == "" || x == 0 {
 		return false
 	}
 	if s := float64(x) / per; s < since1800 || s > until2200 {
-		return math.Abs(float64(x)) < math.MaxInt64 // which stand for infinity
+		return math.Abs(float64(x)) < math.MaxInt64 // the extreme int64 values are allowed, because they mean infinity
 	}
 	if c.isDayNumber(x) {
 		return true
@@ -65,8 +65,8 @@ func (c *column) otherUnit(x int64) bool {
 	return false
 }
 
-// isDayNumber reports whether x is more likely a spreadsheet's number of a day, counted from 1900, than a time in the column's unit: there it
-// would be in the first tenth of a second of 1970, or the date of an event after 2070.
+// isDayNumber reports whether x is more likely a spreadsheet's day number, counted from 1900, than a time in the
+// column's unit. In that unit it would be in the first tenth of a second of 1970, or an event date after 2070.
 func (c *column) isDayNumber(x int64) bool {
 	const year1927, year2000, year2119 = 10_000, 36_526, 80_000
 	if c.unit() == "days" {

@@ -24,8 +24,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// ask returns which version answers a request for version.
-func (w *world) ask(version string) (string, error) {
+// answeringVersion sends a request for version and returns the version that answered.
+func (w *world) answeringVersion(version string) (string, error) {
 	rows := predicttest.Rows(1, 1)
 	defer rows.Release()
 	c := typed("m", rows)
@@ -49,7 +49,7 @@ func value(t testing.TB, m prometheus.Metric) float64 {
 
 func (w *world) answers(version, want string) {
 	w.t.Helper()
-	if got, err := w.ask(version); got != want || err != nil {
+	if got, err := w.answeringVersion(version); got != want || err != nil {
 		w.t.Fatalf("version %q is answered by %q, %v; want %q", version, got, err, want)
 	}
 }
@@ -68,7 +68,7 @@ func TestPreviousVersionsStay(t *testing.T) {
 	w.answers("previous", "3")
 	w.answers("3", "3")
 	w.answers("2", "2")
-	if _, err := w.ask("1"); status.Code(err) != codes.NotFound {
+	if _, err := w.answeringVersion("1"); status.Code(err) != codes.NotFound {
 		t.Fatalf("version 1 was not let go: %v", err)
 	}
 	if v := <-retired; v != 1 {
@@ -89,7 +89,7 @@ func TestPreviousVersionsStay(t *testing.T) {
 		t.Errorf("%d metric families, %v", len(families), err)
 	}
 
-	// A rollback to a kept version is a flip without a load, and the only way back.
+	// A rollback is the only way back to an older version. If that version is still loaded, it is only a pointer swap.
 	w.crown("m", 2)
 	w.await(2)
 	w.answers("", "2")
@@ -98,7 +98,7 @@ func TestPreviousVersionsStay(t *testing.T) {
 	if got := value(t, m.loads.WithLabelValues("m", "loaded")); got != 4 {
 		t.Errorf("%v loads after a rollback to a version in memory", got)
 	}
-	// To one that left memory it is a load.
+	// A rollback to an unloaded version loads it again.
 	w.crown("m", 1)
 	w.await(1)
 	w.answers("", "1")
@@ -136,7 +136,7 @@ func TestPinnedVersionOutlivesItsRetirement(t *testing.T) {
 	}
 }
 
-// A version that cannot be served leaves the one that is, and the next good one takes over.
+// A version that cannot be served leaves the current one in place, and the next good version takes over.
 func TestBadVersionsAreNotServed(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}, Poll: 10 * time.Millisecond})
 	w.publish("m", 1)
@@ -156,11 +156,11 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 			t.Fatal("a bad version made the server unready")
 		}
 	}
-	// 2 was never written.
+	// Version 2 was never written.
 	before := failed()
 	w.crown("m", 2)
 	awaitFailure(before)
-	// 3 answers its probes differently, 4 is not finite.
+	// Version 3 predicts its probe rows differently, and version 4 is not finite.
 	parity := predicttest.Files(t, "m", 3)
 	parity.Probes.Expected[0] += 0.01
 	w.write(parity)
@@ -173,7 +173,7 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 	before = failed()
 	w.crown("m", 4)
 	awaitFailure(before)
-	// 5 loses a blob between publish and load.
+	// Version 5 loses a blob between publication and loading.
 	w.write(predicttest.Files(t, "m", 5))
 	it := w.store.List(nil)
 	for {
@@ -195,16 +195,16 @@ func TestBadVersionsAreNotServed(t *testing.T) {
 }
 
 func TestFencesAndOtherModels(t *testing.T) {
-	w := start(t, Config{}) // every model of the store
+	w := start(t, Config{}) // serves every model in the store
 	deadline := time.Now().Add(time.Minute)
-	for _, err := w.ask(""); status.Code(err) != codes.NotFound; _, err = w.ask("") {
-		// Until the store is looked through the model may be there.
+	for _, err := w.answeringVersion(""); status.Code(err) != codes.NotFound; _, err = w.answeringVersion("") {
+		// Until the store has been listed, the model may still exist.
 		if status.Code(err) != codes.Unavailable || time.Now().After(deadline) {
 			t.Fatal(err)
 		}
 	}
-	w.crown("m", 0) // a fence: the model is known and has nothing to serve
-	for _, err := w.ask(""); status.Code(err) != codes.Unavailable; _, err = w.ask("") {
+	w.crown("m", 0) // a fence record: the model exists but has no version to serve
+	for _, err := w.answeringVersion(""); status.Code(err) != codes.Unavailable; _, err = w.answeringVersion("") {
 		if time.Now().After(deadline) {
 			t.Fatal(err)
 		}
@@ -224,7 +224,7 @@ func TestFencesAndOtherModels(t *testing.T) {
 	}
 }
 
-// A replica that starts late serves the last champion at once, not those before it.
+// A replica that starts late serves the last champion at once, without serving the earlier ones first.
 func TestLateReplica(t *testing.T) {
 	first := start(t, Config{Models: []string{"m"}})
 	for v := int64(1); v <= 5; v++ {
@@ -269,8 +269,8 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-// A damaged champion record is passed over: who has applied it goes on, who starts serves what the one
-// before it says, and the next one counts.
+// A damaged champion record is skipped. A replica that has already applied it keeps serving, a starting replica uses
+// the previous record, and both apply the next record.
 func TestDamagedChampionRecord(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	w.publish("m", 1)
@@ -294,8 +294,8 @@ func TestDamagedChampionRecord(t *testing.T) {
 	late.await(3)
 }
 
-// A replica that starts while the champion's files are damaged serves the one before it, until the champion
-// can be loaded.
+// A replica that starts while the champion's files are damaged serves the previous champion, until the current one can
+// be loaded.
 func TestFormerChampionStandsIn(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	w.publish("m", 1)
@@ -322,13 +322,13 @@ func TestFormerChampionStandsIn(t *testing.T) {
 	late.answers("", "2")
 }
 
-// A replica that starts has the former versions that one has which has been there all along.
+// A newly started replica loads the same former champions as a long-running one.
 func TestFormerVersionsAfterRestart(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	for n := int64(1); n <= 4; n++ {
 		w.publish("m", n)
 	}
-	w.crown("m", 2) // back to an earlier one
+	w.crown("m", 2) // roll back to an earlier version
 	w.await(2)
 	want := w.server.model("m").versions()
 	live := make(chan int64, 10)
@@ -352,11 +352,11 @@ func TestFormerVersionsAfterRestart(t *testing.T) {
 	}
 }
 
-// While a version waits for its turn to be loaded, a newer one takes its place.
+// If a newer champion appears while a version waits for a load slot, the newer one is loaded instead.
 func TestNewerVersionIsLoadedFirst(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	w.publish("m", 1)
-	for range cap(w.server.loading) { // others load
+	for range cap(w.server.loading) { // occupy all load slots
 		w.server.loading <- struct{}{}
 	}
 	for n := int64(2); n <= 4; n++ {
@@ -372,7 +372,8 @@ func TestNewerVersionIsLoadedFirst(t *testing.T) {
 	}
 }
 
-// Versions that take over again and again answer as they did by themselves, also while the next one is read into memory that others left.
+// Versions that are swapped repeatedly keep giving the same predictions, even while the next one is loaded into reused
+// buffers.
 func TestAnswersWhileMemoryIsUsedAgain(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	rows := predicttest.Rows(20, 1)
@@ -380,7 +381,7 @@ func TestAnswersWhileMemoryIsUsedAgain(t *testing.T) {
 	want := map[int64][]float32{}
 	for n := int64(1); n <= 6; n++ {
 		f := predicttest.Files(t, "m", n)
-		for i := range 20_000 { // so many that their memory is kept
+		for i := range 20_000 { // enough rows that their buffers are kept for reuse
 			f.Tables[0].IDs = append(f.Tables[0].IDs, tidemill.Mix(uint64(i))|1<<63)
 			f.Tables[0].Weights = append(f.Tables[0].Weights, float32(n))
 		}
@@ -420,7 +421,7 @@ func TestAnswersWhileMemoryIsUsedAgain(t *testing.T) {
 	g.Wait()
 }
 
-// unique leaves out rows of ids that were there before.
+// unique removes the rows whose id has occurred earlier.
 func unique(ids []uint64, weights []float32) ([]uint64, []float32) {
 	seen, n := map[uint64]bool{}, 0
 	for i, id := range ids {
@@ -433,10 +434,10 @@ func unique(ids []uint64, weights []float32) ([]uint64, []float32) {
 	return ids[:n], weights[:n]
 }
 
-// While servers run, a thread more than there are processors reads requests.
+// While servers run, GOMAXPROCS is raised by one, so that a thread is free to read requests.
 func TestListen(t *testing.T) {
 	n := processors()
-	one, two := listen(), listen()
+	one, two := addNetworkThread(), addNetworkThread()
 	if got := runtime.GOMAXPROCS(0); got != n+1 || processors() != n {
 		t.Errorf("%d threads and %d processors, of %d", got, processors(), n)
 	}
@@ -447,8 +448,8 @@ func TestListen(t *testing.T) {
 	}
 }
 
-// A version that differs from a loaded one in a few rows is loaded as these, and answers as if it were whole. So it does where the
-// loaded one has left memory, and where these rows are damaged.
+// A version that differs from a loaded one in a few rows is loaded incrementally, and predicts as if it had been loaded
+// in full. It also predicts correctly if its base is no longer loaded, or if the incremental files are damaged.
 func TestDeltasAreLoaded(t *testing.T) {
 	w := start(t, Config{Models: []string{"m"}})
 	rows := predicttest.Rows(50, 1)

@@ -21,10 +21,10 @@ import (
 // maxBackoff is the longest wait before a version that failed to load is tried again.
 const maxBackoff = 30 * time.Second
 
-// memoryLasts is how long the memory of a version that went waits for the next one.
+// memoryLasts is how long the buffers of an unloaded version are kept for reuse by the next one.
 const memoryLasts = time.Minute
 
-// discover finds the models of the store, unless they were given, until ctx ends.
+// discover polls the store for models until ctx ends, unless Config.Models lists them.
 func (s *Server) discover(ctx context.Context, follow func(name string)) {
 	failed := false
 	timer := time.NewTimer(0)
@@ -58,7 +58,7 @@ func (s *Server) discover(ctx context.Context, follow func(name string)) {
 	}
 }
 
-// scan follows every model that the store has anything of.
+// scan calls follow for every model that has a directory in the store.
 func (s *Server) scan(ctx context.Context, follow func(name string)) error {
 	const root = "models/"
 	objects, listErr := s.cfg.Store.List(&blob.ListOptions{Prefix: root, Delimiter: "/"}).All(ctx)
@@ -71,19 +71,19 @@ func (s *Server) scan(ctx context.Context, follow func(name string)) error {
 	return listErr()
 }
 
-// follow applies a model's champion records until ctx ends. It is the one writer of what the
+// follow applies a model's champion records until ctx ends. It is the only goroutine that changes which version the
 // model serves.
 func (s *Server) follow(ctx context.Context, m *served) {
 	defer close(m.stopped)
 	chain, err := registry.Champions(s.cfg.Store, m.name)
-	if err != nil { // names were checked
+	if err != nil { // unexpected, because the model's name was already validated
 		s.log.Error("a model cannot be followed", "model", m.name, "error", err)
 		return
 	}
 	var (
 		core     Core
 		earlier  former
-		names    naming
+		names    labelState
 		complain string
 		backoff  time.Duration
 	)
@@ -92,13 +92,13 @@ func (s *Server) follow(ctx context.Context, m *served) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		told := false
+		hinted := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		case <-m.hint:
-			told = true
+			hinted = true
 		case d := <-m.deltas:
 			d.done <- s.arrive(ctx, m, d.Delta)
 			continue
@@ -111,28 +111,28 @@ func (s *Server) follow(ctx context.Context, m *served) {
 		}
 		err := s.catchUp(ctx, m, chain, &core, false)
 		if errors.Is(err, errRewritten) {
-			s.beginAgain(ctx, m)
-			core, earlier, names = Core{}, former{}, naming{}
+			s.unloadAfterRestore(ctx, m)
+			core, earlier, names = Core{}, former{}, labelState{}
 			if chain, err = registry.Champions(s.cfg.Store, m.name); err == nil {
 				err = s.catchUp(ctx, m, chain, &core, false)
 			}
 		}
-		s.name(ctx, m, &names, told)
+		s.refreshLabels(ctx, m, &names, hinted)
 		wait := s.cfg.Poll
 		if err != nil && ctx.Err() == nil {
-			// One record at a time is tried, so the same text means the same trouble.
+			// Only one record is tried at a time, so the same text means the same problem. Log it once.
 			if text := err.Error(); text != complain {
-				s.log.Error("the champion cannot be served; what served before still does", "model", m.name, "error", err)
+				s.log.Error("the champion cannot be served; the previous version keeps serving", "model", m.name, "error", err)
 				complain = text
-				told := status.Convert(rpc.ToStatus(err)).Message()
-				m.trouble.Store(&told)
+				reason := status.Convert(rpc.ToStatus(err)).Message()
+				m.loadError.Store(&reason)
 			}
 			backoff = min(max(2*backoff, s.cfg.Poll), maxBackoff)
 			wait = backoff
 		} else {
 			complain, backoff = "", 0
 			wait = max(wait, s.idle())
-			m.trouble.Store(nil)
+			m.loadError.Store(nil)
 			if more, err := s.loadFormer(ctx, m, chain, &earlier); err == nil && more {
 				wait = 0
 			}
@@ -147,19 +147,19 @@ func (s *Server) follow(ctx context.Context, m *served) {
 	}
 }
 
-// looksPerIdle is how many models are looked at in the time of Config.Idle, however many there are.
-const looksPerIdle = 30
+// pollsPerIdle is the maximum number of models that are polled per Config.Idle, however many models there are.
+const pollsPerIdle = 30
 
-// idle is how long a model is left alone of which nothing is heard.
+// idle returns the polling interval for a model that gets no hints.
 func (s *Server) idle() time.Duration {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.cfg.Idle * time.Duration(max(looksPerIdle, len(s.models))) / looksPerIdle
+	return s.cfg.Idle * time.Duration(max(pollsPerIdle, len(s.models))) / pollsPerIdle
 }
 
-// catchUp looks for a newer champion record and serves its version. Records in between are
-// skipped: only the last one counts. It returns also that this one is damaged, when it has made do
-// with the one before it. placed says that it is this model's turn to load a version.
+// catchUp reads the last champion record and serves its version, skipping any records in between. If the last record is
+// damaged, it applies the one before and still returns the error. placed is true if the caller already holds a load
+// slot.
 func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, core *Core, placed bool) error {
 	_, rec, damage := registry.LastChampion(ctx, chain)
 	if err := s.sameHistory(ctx, m, rec); err != nil {
@@ -169,7 +169,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 		return damage
 	}
 	m.awaited.Store(rec != nil)
-	m.looked.Store(true)
+	m.chainRead.Store(true)
 	if rec == nil && m.champion.Load() != nil {
 		gone, err := registry.Deleted(ctx, chain)
 		if err != nil || !gone {
@@ -177,7 +177,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 		}
 		m.clear()
 		m.applied = nil
-		s.keepUp(ctx, m, nil)
+		s.updateSubscription(ctx, m, nil)
 		s.metrics.version.DeleteLabelValues(m.name, "champion")
 		s.metrics.version.DeleteLabelValues(m.name, "previous")
 		s.health.SetServingStatus("model/"+m.name, healthpb.HealthCheckResponse_NOT_SERVING)
@@ -189,51 +189,52 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 		return damage
 	}
 	if !placed && !m.has(next) {
-		waited, done, err := s.place(ctx)
+		waited, done, err := s.acquireLoadSlot(ctx)
 		if err != nil {
 			return err
 		}
 		defer done()
-		if waited || len(m.hint) > 0 { // a newer record may have come since rec was read; its version is loaded instead
+		if waited || len(m.hint) > 0 { // a newer record may have been written since rec was read; load its version instead
 			return s.catchUp(ctx, m, chain, core, true)
 		}
 	}
-	m.anchored(rec.Anchor)
+	m.setAnchor(rec.Anchor)
 	start := s.cfg.Now()
 	if len(rec.Constant) > 0 {
-		if err := s.replace(ctx, m, rec, start); err != nil {
+		if err := s.serveConstant(ctx, m, rec, start); err != nil {
 			return err
 		}
 	} else if now := m.champion.Load(); now == nil || now.number != next || now.generation != 0 {
 		v := m.find(next)
 		if v == nil {
-			v = m.hold(next) // it has a label
+			v = m.pinLoaded(next) // it may already be loaded for a label
 		}
 		if v == nil {
 			var err error
 			if v, err = s.load(ctx, m, next); err != nil {
 				if now == nil && (errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrFull)) {
-					err = errors.Join(err, s.standIn(ctx, m, chain, rec))
+					err = errors.Join(err, s.serveFormerChampion(ctx, m, chain, rec))
 				}
 				return err
 			}
 		}
-		if takesUpdates(rec) && m.beyond(v) {
+		if takesUpdates(rec) && m.isAheadOf(v) {
 			before := m.advance(v)
-			s.log.Info("version is live, with what was learned since", "model", m.name, "version", v.number, "before", before, "took", s.cfg.Now().Sub(start))
+			s.log.Info("version is live, with newer live updates", "model", m.name, "version", v.number, "before", before, "took", s.cfg.Now().Sub(start))
 		} else {
 			s.live(m, v, start)
 		}
 	}
-	s.keepUp(ctx, m, rec)
+	s.updateSubscription(ctx, m, rec)
 	core.Live(rec)
 	m.applied = rec
 	return damage
 }
 
-// replace has the constant of rec answer in the place of its version, which says what requests look like.
-func (s *Server) replace(ctx context.Context, m *served, rec *tidemill.Champion, start time.Time) error {
-	v := m.champion.Load() // nobody else changes it
+// serveConstant makes the constant baseline of rec answer instead of its version. The version still defines the inputs
+// of requests.
+func (s *Server) serveConstant(ctx context.Context, m *served, rec *tidemill.Champion, start time.Time) error {
+	v := m.champion.Load() // only this goroutine changes the champion
 	if v == nil || v.number != rec.Version {
 		v = m.find(rec.Version)
 	}
@@ -247,17 +248,18 @@ func (s *Server) replace(ctx context.Context, m *served, rec *tidemill.Champion,
 	}
 	if len(rec.Constant) != v.model.Outputs() {
 		v.release()
-		return fmt.Errorf("champion record %d of model %s has a constant of %d values for %d outputs: %w", rec.Seq, m.name, len(rec.Constant), v.model.Outputs(), tidemill.ErrCorrupt)
+		return fmt.Errorf("champion record %d of model %s has a constant baseline of %d values for %d outputs: %w", rec.Seq, m.name, len(rec.Constant), v.model.Outputs(), tidemill.ErrCorrupt)
 	}
-	s.log.Warn("a constant answers in the place of a version", "model", m.name, "version", rec.Version, "why", rec.Why)
+	s.log.Warn("the constant baseline is serving instead of a version", "model", m.name, "version", rec.Version, "why", rec.Why)
 	s.live(m, newConstant(v, rec.Constant), start)
 	return nil
 }
 
-// standIn serves the newest former champion that can be loaded, for a replica that starts while the files of
-// rec's version are damaged, or larger than its memory. As a trainer does that finds them so, it goes back to lower numbers only: higher
-// ones were given up for this one. The champion is tried again, and serves once it can be loaded.
-func (s *Server) standIn(ctx context.Context, m *served, chain *snapshot.Chain, rec *tidemill.Champion) error {
+// serveFormerChampion serves the newest former champion that can be loaded. It is for a starting replica that finds
+// rec's version damaged or too large for its memory. Like the trainer in that case, it considers only lower version
+// numbers, because higher ones were rejected in favour of rec. The champion is retried, and serves once it can be
+// loaded.
+func (s *Server) serveFormerChampion(ctx context.Context, m *served, chain *snapshot.Chain, rec *tidemill.Champion) error {
 	start := s.cfg.Now()
 	for {
 		var err error
@@ -276,9 +278,9 @@ func (s *Server) standIn(ctx context.Context, m *served, chain *snapshot.Chain, 
 	}
 }
 
-// live flips m to v and tells everybody.
+// live makes v the champion of m, and updates metrics, log, health status and callbacks.
 func (s *Server) live(m *served, v *version, start time.Time) {
-	before := m.flip(v)
+	before := m.setChampion(v)
 	at := s.cfg.Now()
 	s.metrics.swap.WithLabelValues(m.name).Observe(at.Sub(start).Seconds())
 	s.metrics.deltas.WithLabelValues(m.name)
@@ -287,19 +289,19 @@ func (s *Server) live(m *served, v *version, start time.Time) {
 	s.log.Info("version is live", "model", m.name, "version", v.number, "before", before, "took", at.Sub(start))
 	s.health.SetServingStatus("model/"+m.name, healthpb.HealthCheckResponse_SERVING)
 	s.settle()
-	s.tellFresh(m, v)
+	s.reportFreshness(m, v)
 }
 
-// tellFresh tells what v knows, which answers from now on.
-func (s *Server) tellFresh(m *served, v *version) {
-	created, watermark := v.fresh()
+// reportFreshness updates the freshness metrics and calls the callback for v, which is now serving.
+func (s *Server) reportFreshness(m *served, v *version) {
+	created, watermark := v.freshness()
 	s.metrics.created.WithLabelValues(m.name).Set(float64(created.UnixMilli()) / 1e3)
-	s.metrics.knows.WithLabelValues(m.name).Set(float64(knows(created, watermark).UnixMilli()) / 1e3)
-	tell := s.cfg.OnLive
+	s.metrics.watermark.WithLabelValues(m.name).Set(float64(dataTime(created, watermark).UnixMilli()) / 1e3)
+	notify := s.cfg.OnLive
 	if v.generation != 0 {
-		tell = s.cfg.OnLearned
+		notify = s.cfg.OnLearned
 	}
-	if tell != nil && v.constant == nil {
-		tell(m.name, v.number, v.cut(), s.cfg.Now())
+	if notify != nil && v.constant == nil {
+		notify(m.name, v.number, v.cut(), s.cfg.Now())
 	}
 }

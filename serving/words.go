@@ -15,15 +15,15 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
-// wordsName is an output that requests may name, unless the version makes a column of that name. It has one JSON array for each row, with
-// the contribution of each word of the row's texts.
+// wordsName is the name of an optional output, unless the version computes a column of that name. For each row, it
+// holds a JSON array with the contribution of each word of the row's texts.
 const wordsName = "word_contributions"
 
-// wordContribution is an element of that array.
+// wordContribution is one element of the JSON array in the output wordsName.
 type wordContribution struct {
 	Column string `json:"column"`
 	Word   string `json:"word"`
-	Value  any    `json:"contribution"` // a number, or one for each class
+	Value  any    `json:"contribution"` // a single number, or one number per class
 }
 
 // texts returns one feature for each input column that the model splits into words.
@@ -72,7 +72,7 @@ func (v *version) explainWords(ctx context.Context, rows arrow.RecordBatch, s *p
 		}
 		text, err := json.Marshal(list)
 		if err != nil {
-			return nil, tidemill.Invalid("the contributions of the words of row %d are not finite", "its values are beyond what the model can compute with", i)
+			return nil, tidemill.Invalid("the contributions of the words of row %d are not finite", "its input values are too large for the model", i)
 		}
 		m.Raw = append(binary.LittleEndian.AppendUint32(m.Raw, uint32(len(text))), text...) //nolint:gosec // a request is smaller
 	}

@@ -15,7 +15,7 @@ func New(s *serving.Server) serving.Protocol {
 				serving.Respond(w, http.StatusOK, map[string]any{"models": s.Models(r.Context())})
 			},
 		},
-		// Its client asks here whether a server is alive. Browsers get a page, where the node has one.
+		// KServe's client checks liveness at this path. Browsers get the node's web page instead, if it has one.
 		{
 			Method: http.MethodGet, Path: "/", Verb: serving.Probe,
 			Handle: func(w http.ResponseWriter, _ *http.Request) {

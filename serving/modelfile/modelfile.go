@@ -29,7 +29,7 @@ type Model struct {
 	about  *serving.Description
 	spec   *tidemill.Spec
 	schema *arrow.Schema
-	turns  chan struct{} // holds a token for each running call, so that callers wait where the server would refuse them
+	turns  chan struct{} // semaphore for running calls, so that callers wait instead of being refused by the server
 }
 
 const maxConcurrent = 64
@@ -112,7 +112,7 @@ func (m *Model) columns(rows []Row) (map[string][]any, error) {
 			if columns[name][i] != nil {
 				return nil, tidemill.Invalid("row %d has column %q twice", "give it in one spelling", i, name)
 			}
-			if narrow, ok := value.(float32); ok { // its shortest decimal form would be read as another float64
+			if narrow, ok := value.(float32); ok { // widen first, because a float32's shortest decimal form parses as a different float64
 				value = float64(narrow)
 			}
 			columns[name][i] = value

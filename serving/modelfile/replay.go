@@ -35,7 +35,8 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	r := replay.Replay{Spec: m.spec}
 	err = r.AllRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
-			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < len(rows); i++ { // the given columns are complete
+			// skips the given columns, which are already complete
+			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < len(rows); i++ {
 				columns[f.Name] = append(columns[f.Name], json.RawMessage(source.AppendJSONValue(nil, with.Column(c), i)))
 			}
 		}
@@ -71,7 +72,7 @@ func (m *Model) batch(columns map[string][]any, rows int) (arrow.RecordBatch, er
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), arrays, int64(rows)), nil
 }
 
-// inUnit returns values with their times cut to the precision of type t. Arrow refuses finer times.
+// inUnit returns a copy of values with times truncated to the precision of type t. Arrow rejects more precise times.
 func inUnit(values []any, t arrow.DataType) []any {
 	out := slices.Clone(values)
 	for i, v := range out {

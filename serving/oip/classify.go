@@ -11,16 +11,16 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// answer is what a request gets: predictions, or labels where classes were asked for.
+// answer is the result of a request: predictions, or class labels if the request asked for classification.
 type answer struct {
 	*serving.Answer
-	outputs []string // that were requested; none means the prediction
-	labels  []string // [rows × width]
+	outputs []string // names of the requested outputs; empty means only the prediction
+	labels  []string // class labels, [rows × width]; nil unless classification was requested
 	width   int
-	fresh   bool // say how fresh the version is
+	fresh   bool // include the version's creation time and watermark in the response
 }
 
-// names are those of the answer's outputs, in their order.
+// names returns the names of the answer's outputs, in order.
 func (r *answer) names() []string {
 	if r.outputs == nil {
 		return []string{serving.OutputName}
@@ -28,7 +28,7 @@ func (r *answer) names() []string {
 	return r.outputs
 }
 
-// made returns the column of a name that the version has made; nil: it is the prediction.
+// made returns the extra output with the given name, or nil if the name refers to the prediction.
 func (r *answer) made(output string) *serving.Made {
 	for i := range r.Made {
 		if r.Made[i].Name == output {
@@ -38,7 +38,7 @@ func (r *answer) made(output string) *serving.Made {
 	return nil
 }
 
-// shape of the answer's tensor: [rows], or [rows, outputs] for more than one.
+// shape returns the shape of the prediction tensor: [rows], or [rows, outputs] if there are several outputs.
 func (r *answer) shape() []int64 {
 	switch {
 	case r.labels != nil:
@@ -49,19 +49,19 @@ func (r *answer) shape() []int64 {
 	return []int64{int64(r.Rows), int64(r.Outputs)}
 }
 
-// classify replaces the predictions by the most likely classes of each row, as clients of Triton ask for them: texts
+// classify replaces the predictions with each row's most likely classes, in Triton's format: strings
 // "score:index:label", the most likely first.
 func (r *answer) classify(most int) error {
 	names := r.Classes
 	if names == nil {
-		return tidemill.Invalid("parameter classification, and model %s predicts a number, not classes", "leave it out", r.Model)
+		return tidemill.Invalid("the parameter classification is set, but model %s predicts a number, not classes", "leave it out", r.Model)
 	}
 	r.width = min(most, len(names))
 	r.labels = make([]string, 0, r.Rows*r.width)
 	order := make([]int, len(names))
 	for i := range r.Rows {
 		scores := r.Values[i*r.Outputs : (i+1)*r.Outputs]
-		if r.Outputs == 1 { // the probability of the second of two
+		if r.Outputs == 1 { // a binary model outputs only the probability of the second class
 			scores = []float32{1 - scores[0], scores[0]}
 		}
 		for k := range order {
@@ -75,7 +75,7 @@ func (r *answer) classify(most int) error {
 	return nil
 }
 
-// datatype of the answer's tensor.
+// datatype returns the datatype of the prediction tensor.
 func (r *answer) datatype() string {
 	if r.labels != nil {
 		return "BYTES"
@@ -83,7 +83,7 @@ func (r *answer) datatype() string {
 	return r.Datatype()
 }
 
-// raw is the answer's tensor as bytes.
+// raw returns the prediction tensor in binary form.
 func (r *answer) raw() []byte {
 	var b []byte
 	if r.labels == nil && r.Offset == 0 {
@@ -98,13 +98,13 @@ func (r *answer) raw() []byte {
 	return b
 }
 
-// takeOutput checks a parameter of a requested output and applies it. One that would change the answer and is not understood
-// here is refused.
+// takeOutput validates and applies a parameter of a requested output. It rejects unsupported parameters that would
+// change the response.
 func (r *request) takeOutput(name string, p parameter) error {
 	switch name {
 	case paramClasses:
 		if p.kind != 'i' || p.i < 0 {
-			return tidemill.Invalid("parameter classification", "it is how many of the most likely classes to answer with")
+			return tidemill.Invalid("parameter classification", "give the number of most likely classes to return")
 		}
 		r.classes = int(min(p.i, 1<<20))
 	case "shared_memory_region", "shared_memory_byte_size", "shared_memory_offset":

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// computing is a version whose job computes columns of each row, its label too.
+// computing returns a version whose job has computed columns, including its label.
 func computing(t *testing.T) *snapshot.VersionFiles {
 	t.Helper()
 	spec := predicttest.Spec("m")
@@ -28,7 +28,8 @@ func computing(t *testing.T) *snapshot.VersionFiles {
 	return predicttest.Make(t, spec, 1)
 }
 
-// Each request is answered with columns that are computed of its own rows, and needs none that only the label is computed of.
+// Each request is answered with the columns computed from its own rows. It need not supply columns that only the label
+// depends on.
 func TestComputedColumns(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	files := computing(t)

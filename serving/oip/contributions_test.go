@@ -16,7 +16,8 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// Contributions add up to the log-odds of each prediction, over gRPC in both forms and over HTTP, and the same question gets the same answer.
+// Contributions sum to the log-odds of each prediction, over HTTP and in both gRPC encodings. A repeated request gets
+// the same contributions.
 func TestContributions(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.write(computing(t))

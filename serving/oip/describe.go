@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// serverMetadata and modelMetadata are the same over gRPC and HTTP; the tags are JSON's.
+// serverMetadata and modelMetadata are used for both gRPC and HTTP. The struct tags define the JSON form.
 type serverMetadata struct {
 	Name       string   `json:"name"`
 	Version    string   `json:"version"`
@@ -22,7 +22,7 @@ type modelMetadata struct {
 	Outputs  []tensorMetadata `json:"outputs"`
 	Optional []tensorMetadata `json:"optional_inputs,omitempty"`
 	Made     []tensorMetadata `json:"optional_outputs,omitempty"`
-	// Parameters say how fresh the version is, as those of an answer do.
+	// Parameters holds the version's creation time and watermark, as in an inference response.
 	Parameters map[string]int64 `json:"parameters,omitempty"`
 }
 
@@ -30,7 +30,7 @@ type tensorMetadata struct {
 	Name     string  `json:"name"`
 	Datatype string  `json:"datatype"`
 	Shape    []int64 `json:"shape"`
-	// Parameters of a time say in which unit its numbers are, and those of a multiclass prediction name its classes.
+	// Parameters gives the unit of a time input, or the class names of a multiclass prediction.
 	Parameters map[string]string `json:"parameters,omitempty"`
 }
 

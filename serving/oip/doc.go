@@ -1,6 +1,7 @@
-// Package oip speaks the Open Inference Protocol (KServe's second, Triton's, MLServer's) with those of Triton's extensions that its
-// tools ask for, over gRPC and HTTP: the stream's own columns in, one tensor a column, `prediction` out, with the version that
-// answered.
+// Package oip implements the Open Inference Protocol (KServe V2, also used by Triton and MLServer) over gRPC and HTTP,
+// with the Triton extensions that Triton's tools need. A request has one tensor for each column of the stream. The
+// response has the output `prediction` and names the version that answered.
 //
-// oip.go declares the routes and methods, grpc.go and http.go convert messages, infer.go reads and writes JSON with binary tensors.
+// oip.go declares the routes and methods, grpc.go and http.go convert messages, and infer.go reads and writes JSON with
+// binary tensors.
 package oip

@@ -25,11 +25,12 @@ import (
 )
 
 func register(g *grpc.Server, e *edge) {
-	g.RegisterService(rpc.Counted(described()), &inference{edge: e})
+	g.RegisterService(rpc.Counted(serviceDesc()), &inference{edge: e})
 }
 
-// described is the service, whose requests for predictions are read here where they are the usual ones.
-func described() *grpc.ServiceDesc {
+// serviceDesc returns the service description, with ModelInfer replaced by a handler that has a fast path for common
+// requests.
+func serviceDesc() *grpc.ServiceDesc {
 	d := pb.GRPCInferenceService_ServiceDesc
 	d.Methods = slices.Clone(d.Methods)
 	for i := range d.Methods {
@@ -48,12 +49,12 @@ func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.U
 	if err := dec(&in); err != nil {
 		return nil, err
 	}
-	q, _ := g.usual.Get().(*usual)
+	q, _ := g.fastRequests.Get().(*fastRequest)
 	if q == nil {
-		q = new(usual)
+		q = new(fastRequest)
 	}
-	defer g.usual.Put(q)
-	handle := func(ctx context.Context, _ any) (any, error) { return g.answerUsual(ctx, &q.req) }
+	defer g.fastRequests.Put(q)
+	handle := func(ctx context.Context, _ any) (any, error) { return g.answerFast(ctx, &q.req) }
 	if !q.read(in.Data) {
 		message := new(pb.ModelInferRequest)
 		if err := proto.Unmarshal(in.Data, message); err != nil {
@@ -67,7 +68,7 @@ func infer(srv any, ctx context.Context, dec func(any) error, interceptor grpc.U
 	return interceptor(ctx, &in, &grpc.UnaryServerInfo{Server: srv, FullMethod: pb.GRPCInferenceService_ModelInfer_FullMethodName}, handle)
 }
 
-func (g *inference) answerUsual(ctx context.Context, r *request) (any, error) {
+func (g *inference) answerFast(ctx context.Context, r *request) (any, error) {
 	a, err := g.answer(ctx, "grpc", r)
 	if err != nil {
 		return nil, err
@@ -78,7 +79,7 @@ func (g *inference) answerUsual(ctx context.Context, r *request) (any, error) {
 	return rpc.Encoded(a.message(r.call.ID)), nil
 }
 
-// methods are those of the service.
+// methods returns the verb of each method of the service.
 func methods() map[string]serving.Verb {
 	const service = "/inference.GRPCInferenceService/"
 	all := serving.Methods(&pb.GRPCInferenceService_ServiceDesc, serving.Describe)
@@ -91,7 +92,7 @@ func methods() map[string]serving.Verb {
 type inference struct {
 	pb.UnimplementedGRPCInferenceServiceServer
 	*edge
-	usual sync.Pool // of *usual
+	fastRequests sync.Pool // pool of *fastRequest
 }
 
 func (g *inference) ServerLive(context.Context, *pb.ServerLiveRequest) (*pb.ServerLiveResponse, error) {
@@ -105,7 +106,7 @@ func (g *inference) ServerReady(context.Context, *pb.ServerReadyRequest) (*pb.Se
 func (g *inference) ModelReady(ctx context.Context, r *pb.ModelReadyRequest) (*pb.ModelReadyResponse, error) {
 	ready, err := g.s.ModelReady(ctx, r.GetName(), r.GetVersion())
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return &pb.ModelReadyResponse{}, nil // clients wait with this for a model that will come
+		return &pb.ModelReadyResponse{}, nil // not an error, because clients poll this method for a model that does not exist yet
 	}
 	if err != nil {
 		return nil, err
@@ -159,7 +160,7 @@ func (g *inference) ModelInfer(ctx context.Context, in *pb.ModelInferRequest) (*
 	return toProto(resp, in.GetId(), len(in.GetRawInputContents()) > 0)
 }
 
-// toProto converts an answer; raw says that the request had raw contents.
+// toProto converts an answer to a response message. raw is true if the request had raw contents.
 func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) {
 	answer := &pb.ModelInferResponse{ModelName: resp.Model, ModelVersion: strconv.FormatInt(resp.Version, 10), Id: id}
 	for name, v := range resp.parameters() {
@@ -167,7 +168,7 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 			answer.Parameters = map[string]*pb.InferParameter{}
 		}
 		p := &pb.InferParameter{ParameterChoice: &pb.InferParameter_Int64Param{Int64Param: v}}
-		if truth(name) {
+		if isBoolParam(name) {
 			p = &pb.InferParameter{ParameterChoice: &pb.InferParameter_BoolParam{BoolParam: v != 0}}
 		}
 		answer.Parameters[name] = p
@@ -194,8 +195,7 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 			}
 		}
 		answer.Outputs = append(answer.Outputs, out)
-		// Typed contents only to those who sent some: the usual clients read numbers from raw
-		// contents alone.
+		// Use typed contents only if the request did, because the common clients read numbers only from raw contents.
 		switch {
 		case raw && made != nil:
 			answer.RawOutputContents = append(answer.RawOutputContents, made.Raw)
@@ -220,7 +220,7 @@ func toProto(resp *answer, id string, raw bool) (*pb.ModelInferResponse, error) 
 	return answer, nil
 }
 
-// contents are the typed ones of a column that a version has made.
+// contents converts an extra output to typed contents.
 func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 	col, err := tensor.Decode(m.Datatype, m.Raw, "", m.Elements(rows))
 	if err != nil {
@@ -247,7 +247,7 @@ func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 	return out, nil
 }
 
-// ModelStreamInfer answers each request of a stream in turn. One that fails does not end the stream.
+// ModelStreamInfer answers the requests of a stream in order. A failed request does not end the stream.
 func (g *inference) ModelStreamInfer(stream pb.GRPCInferenceService_ModelStreamInferServer) error {
 	for {
 		in, err := stream.Recv()
@@ -320,7 +320,7 @@ func rawFloat32(v []float32) []byte {
 	return b
 }
 
-// fromProto converts a request; it keeps the message's slices.
+// fromProto converts a request message. The result shares the message's slices.
 func fromProto(in *pb.ModelInferRequest) (*request, error) {
 	r := &request{call: serving.Call{Model: in.GetModelName(), Version: in.GetModelVersion(), ID: in.GetId()}}
 	for name, p := range in.GetParameters() {
@@ -340,7 +340,7 @@ func fromProto(in *pb.ModelInferRequest) (*request, error) {
 	if len(raw) > 0 && len(raw) != len(in.GetInputs()) {
 		return nil, tidemill.Invalid("%d raw_input_contents for %d inputs", "send one for each input", len(raw), len(in.GetInputs()))
 	}
-	r.call.Inputs = make([]serving.Input, 0, min(len(in.GetInputs()), maxInputs+1)) // with more the call is refused
+	r.call.Inputs = make([]serving.Input, 0, min(len(in.GetInputs()), maxInputs+1)) // a call with more inputs is refused anyway
 	for i, t := range in.GetInputs() {
 		if t.GetParameters()["shared_memory_region"] != nil {
 			return nil, errShared
@@ -387,7 +387,7 @@ func fromParameter(p *pb.InferParameter) parameter {
 	return parameter{}
 }
 
-// contentsSet is how many of the typed arrays have elements.
+// contentsSet returns the number of typed arrays in c that are not empty.
 func contentsSet(c *pb.InferTensorContents) int {
 	n := 0
 	for _, l := range [...]int{
@@ -401,7 +401,7 @@ func contentsSet(c *pb.InferTensorContents) int {
 	return n
 }
 
-// fromContents converts typed contents, which must be those of the datatype.
+// fromContents converts typed contents, which must match the tensor's datatype.
 func fromContents(t *pb.ModelInferRequest_InferInputTensor) (*serving.Values, error) {
 	c := t.GetContents()
 	lo, hi, whole, err := serving.DatatypeRange(t.GetDatatype())
@@ -469,7 +469,7 @@ func fromContents(t *pb.ModelInferRequest_InferInputTensor) (*serving.Values, er
 	if whole {
 		for i, x := range v.Ints {
 			if x < lo || x > hi {
-				return nil, tidemill.Invalid("input %s: element %d, %d, is no %s", "", serving.Quote(t.GetName()), i, x, t.GetDatatype())
+				return nil, tidemill.Invalid("input %s: element %d, %d, is not a valid %s", "", serving.Quote(t.GetName()), i, x, t.GetDatatype())
 			}
 		}
 	}

@@ -23,7 +23,7 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// rawOf writes typed contents of one array as raw bytes.
+// rawOf encodes typed contents as raw bytes.
 func rawOf(c *pb.InferTensorContents) (b []byte) {
 	for _, x := range c.GetFp64Contents() {
 		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(x))
@@ -85,7 +85,7 @@ func TestInferTypedAndRaw(t *testing.T) {
 	if len(resp.GetRawOutputContents()) != 1 || resp.GetOutputs()[0].GetContents() != nil || !slices.Equal(fromRaw(resp.GetRawOutputContents()[0]), want) {
 		t.Fatal("raw answer differs")
 	}
-	// Other widths of the same values.
+	// Send the same values in other numeric widths.
 	request = typed("m", rows)
 	small := &pb.InferTensorContents{}
 	for _, x := range request.Inputs[1].Contents.Int64Contents {
@@ -157,7 +157,8 @@ func TestMetadataHealthReflection(t *testing.T) {
 		want          codes.Code
 	}{{"x", "", codes.NotFound}, {"m", "9", codes.NotFound}, {"m", "x", codes.InvalidArgument}, {"", "", codes.InvalidArgument}, {"m", "0", codes.InvalidArgument},
 		{"m", "-1", codes.InvalidArgument}, {"m", "9223372036854775807", codes.NotFound}, {"m", "9223372036854775808", codes.InvalidArgument}, {"m", "+3", codes.InvalidArgument}} {
-		// Clients wait for a model by asking whether it is ready: what is not there is not.
+		// Clients poll ModelReady to wait for a model, so a missing model is reported as not ready instead of as an
+		// error.
 		ready, err := w.client.ModelReady(ctx, &pb.ModelReadyRequest{Name: c.name, Version: c.version})
 		if want := c.want; want == codes.NotFound && (err != nil || ready.GetReady()) || want != codes.NotFound && status.Code(err) != want {
 			t.Errorf("ModelReady(%q, %q): %v, %v, want %v", c.name, c.version, ready, err, want)
@@ -183,7 +184,7 @@ func TestMetadataHealthReflection(t *testing.T) {
 	}
 }
 
-// Each change makes a good request bad.
+// Each case makes one change that turns a valid request into an invalid one.
 func TestBadRequests(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.publish("m", 1)
@@ -319,7 +320,7 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("model %.20q: %v, want NotFound", name, err)
 		}
 	}
-	// What looks odd and is fine: embedded NUL, no text, -0, unknown parameters.
+	// These inputs are unusual but valid: an embedded NUL, an empty string, -0, and unknown parameters.
 	r := typed("m", rows)
 	r.Inputs[2].Contents.BytesContents[0] = []byte("a\x00b")
 	r.Inputs[2].Contents.BytesContents[1] = nil
@@ -331,7 +332,8 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// Versions swap while clients ask: every answer is exactly what the version it names gives.
+// Versions are swapped while clients send requests. Every response has exactly the predictions of the version that it
+// names.
 func TestSwapUnderLoad(t *testing.T) {
 	const versions = 12
 	w := start(t, serving.Config{Models: []string{"m"}})
@@ -389,7 +391,7 @@ func TestSwapUnderLoad(t *testing.T) {
 	for v := int64(2); v <= versions; v++ {
 		w.crown("m", v)
 		w.await(v)
-		for range 20 { // the load meets this version
+		for range 20 { // let some requests reach this version
 			select {
 			case <-asked:
 			case <-time.After(10 * time.Second):
@@ -401,7 +403,7 @@ func TestSwapUnderLoad(t *testing.T) {
 	wg.Wait()
 }
 
-// What Triton's tools ask for before and after they send requests.
+// The server supports the calls that Triton's tools make before and after they send requests.
 func TestTritonExtensions(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m", "later"}})
 	w.publish("m", 1)
@@ -445,8 +447,8 @@ func TestTritonExtensions(t *testing.T) {
 	}
 }
 
-// KServe's definition of the protocol and MLServer's have different maps as field 6 of a model's metadata: a client that decodes one of them
-// fails on the other.
+// KServe's and MLServer's definitions of the protocol have different maps as field 6 of the model metadata. A client
+// built for one fails to decode the other.
 func TestMetadataSuitClientsOfBothDefinitions(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.publish("m", 4)

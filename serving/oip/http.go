@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// headerLength is the length of the JSON before binary tensors.
+// headerLength is the HTTP header that gives the length of the JSON before the binary tensors.
 const headerLength = "Inference-Header-Content-Length"
 
 func (e *edge) live(w http.ResponseWriter, _ *http.Request) {
@@ -32,7 +32,7 @@ func (e *edge) repository(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		defer done()
 		if len(data) > 0 && json.Unmarshal(data, &want) != nil {
-			err = tidemill.Invalid("the body is no request for an index", `send nothing, or {"ready": true}`)
+			err = tidemill.Invalid("the body is not a valid index request", `send nothing, or {"ready": true}`)
 		}
 	}
 	respond(w, e.index(r.Context(), want.Ready), err)
@@ -96,18 +96,19 @@ func (e *edge) infer(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", strconv.Itoa(len(head)+len(tail)))
 	w.WriteHeader(http.StatusOK)
 	if _, err := w.Write(head); err == nil {
-		_, _ = w.Write(tail) // the client has gone
+		_, _ = w.Write(tail) // an error only means that the client has disconnected
 	}
 }
 
-// inferHTTP returns the answer to a request, in JSON and what follows it in binary, if anything does.
+// inferHTTP answers an HTTP inference request. head is the JSON of the response, and tail holds its binary tensors, if
+// any.
 func (e *edge) inferHTTP(w http.ResponseWriter, r *http.Request) (head, tail []byte, err error) {
 	start, model := time.Now(), r.PathValue("model")
 	refuse := func(err error) ([]byte, []byte, error) {
 		e.s.Refused(model, "http", start, err)
 		return nil, nil, err
 	}
-	if err := e.s.Known(r.Context(), serving.Predict, model); err != nil { // before the body is read
+	if err := e.s.Known(r.Context(), serving.Predict, model); err != nil { // check the model before reading the body
 		return refuse(err)
 	}
 	body, done, err := e.s.Body(w, r)

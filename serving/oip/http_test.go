@@ -25,7 +25,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// jsonBody is an infer request of rows in JSON, columns flat or nested as [n,1].
+// jsonBody returns a JSON inference request for rows, with columns that are flat or nested as [n,1].
 func jsonBody(rows arrow.RecordBatch, nested bool) string {
 	n := int(rows.NumRows())
 	var price, count, city, flag []string
@@ -45,7 +45,7 @@ func jsonBody(rows arrow.RecordBatch, nested bool) string {
 	return `{"id":"7","inputs":[` + strings.Join([]string{tensor("price", "FP64", price), tensor("count", "INT64", count), tensor("city", "BYTES", city), tensor("flag", "BOOL", flag)}, ",\n ") + `]}`
 }
 
-// binaryBody is the same with binary tensors behind the JSON, and its header's value.
+// binaryBody is like jsonBody with binary tensors after the JSON. It also returns the value of the length header.
 func binaryBody(rows arrow.RecordBatch, more string) (body []byte, header string) {
 	r := raw("m", rows)
 	head := `{"inputs":[`
@@ -73,7 +73,7 @@ type reply struct {
 	}
 }
 
-// post sends an infer request and returns the status and what came back.
+// post sends an inference request and returns the status and the response.
 func (w *world) post(path string, body []byte, header map[string]string) (int, reply, []byte) {
 	w.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, w.http.URL+path, bytes.NewReader(body))
@@ -175,7 +175,7 @@ func TestHTTPInfer(t *testing.T) {
 			t.Fatalf("%s: %v, want %v", more, got, want)
 		}
 	}
-	// A null is what it is in training: a missing value.
+	// A null is a missing value, as in training.
 	nulls := strings.Replace(body, `"shape":[20],"datatype":"FP64","data":[`, `"shape":[20],"datatype":"FP64","data":[null,`, 1)
 	first, rest, _ := strings.Cut(nulls, "null,")
 	_, rest, _ = strings.Cut(rest, ", ")
@@ -185,7 +185,7 @@ func TestHTTPInfer(t *testing.T) {
 	}
 }
 
-// A model that the server was told to serve is not ready rather than unknown, from the first request on.
+// A configured model is reported as not ready rather than unknown, even before Run is called.
 func TestConfiguredModelIsKnownBeforeRun(t *testing.T) {
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
@@ -293,7 +293,7 @@ func TestHTTPOptions(t *testing.T) {
 	}
 }
 
-// An index of models is asked for with little, and whatever else comes is refused.
+// The repository index accepts an empty or minimal body, and rejects anything else.
 func TestHTTPIndex(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.publish("m", 1)

@@ -15,27 +15,27 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// maxInputs bounds inputs, and outputs, while they are read.
+// maxInputs limits the number of inputs, and of outputs, while a request is parsed.
 const maxInputs = 4096
 
-// httpRequest is a request with what shapes its answer in JSON.
+// httpRequest is a request with the options that determine the encoding of its HTTP response.
 type httpRequest struct {
 	request
-	id    string
-	asked bool  // binary_data_output: tensors of the answer are binary
-	named []int // per requested output: binary_data as 1 or 0, -1 where it is not said
+	id              string
+	binaryOutput    bool  // value of the parameter binary_data_output: outputs are binary by default
+	binaryPerOutput []int // parameter binary_data of each requested output: 1, 0, or -1 if it is not given
 }
 
-// binary reports whether output i of the answer is to be binary.
+// binary reports whether output i of the response must be binary.
 func (r *httpRequest) binary(i int) bool {
-	if i < len(r.named) && r.named[i] >= 0 {
-		return r.named[i] == 1
+	if i < len(r.binaryPerOutput) && r.binaryPerOutput[i] >= 0 {
+		return r.binaryPerOutput[i] == 1
 	}
-	return r.asked
+	return r.binaryOutput
 }
 
-// parseInfer reads the body of an infer request: JSON, and after it, where the header
-// Inference-Header-Content-Length says how long the JSON is, binary tensors in input order.
+// parseInfer parses the body of an inference request. If the header Inference-Header-Content-Length is set, it gives
+// the length of the JSON, which is followed by binary tensors in input order.
 func parseInfer(body []byte, header []string) (*httpRequest, error) {
 	text, rest := body, []byte(nil)
 	switch len(header) {
@@ -87,11 +87,11 @@ type parser struct {
 	jsonread.Reader
 	req    *httpRequest
 	inputs bool
-	sizes  []int64 // of each input's binary data; -1: none
+	sizes  []int64 // size of each input's binary data; -1 if it has none
 }
 
 func (p *parser) top(key string) (err error) {
-	switch key { // some clients write null for what they leave out
+	switch key { // some clients send null for omitted fields
 	case "id", "parameters", "outputs":
 		if p.Word("null") {
 			return nil
@@ -107,7 +107,7 @@ func (p *parser) top(key string) (err error) {
 				return err
 			}
 			if name == "binary_data_output" {
-				p.req.asked = value.b
+				p.req.binaryOutput = value.b
 			}
 			return p.req.take(name, value)
 		})
@@ -231,11 +231,11 @@ func (p *parser) output() error {
 		return err
 	})
 	p.req.outputs = append(p.req.outputs, name)
-	p.req.named = append(p.req.named, binary)
+	p.req.binaryPerOutput = append(p.req.binaryPerOutput, binary)
 	return err
 }
 
-// parameter reads the value of a parameter. What is neither of the protocol's kinds has none.
+// parameter reads the value of a parameter. A value of a type that the protocol does not define gets kind 0.
 func (p *parser) parameter() (parameter, error) {
 	switch c := p.Next(); {
 	case c == 't' || c == 'f':
@@ -255,7 +255,7 @@ func (p *parser) parameter() (parameter, error) {
 	return parameter{}, err
 }
 
-// encodeInfer writes an answer: JSON, and the binary tensors that were asked for.
+// encodeInfer encodes a response as JSON, followed by the outputs that were requested in binary form.
 func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 	b := append([]byte(`{"model_name":`), quoteJSON(a.Model)...)
 	b = append(b, `,"model_version":"`...)
@@ -271,7 +271,7 @@ func encodeInfer(req *httpRequest, a *answer) (head, tail []byte, err error) {
 				b = append(b, ',')
 			}
 			b = append(append(b, quoteJSON(name)...), ':')
-			if truth(name) {
+			if isBoolParam(name) {
 				b = strconv.AppendBool(b, all[name] != 0)
 			} else {
 				b = strconv.AppendInt(b, all[name], 10)
@@ -344,13 +344,14 @@ func appendShape(b []byte, shape []int64) []byte {
 // jsonList returns names as a JSON array.
 func jsonList(names []string) string {
 	b, err := json.Marshal(names)
-	if err != nil { // strings always marshal
+	if err != nil { // cannot happen, because strings always marshal
 		panic(err)
 	}
 	return string(b)
 }
 
-// outputParameters returns the names and values of the parameters that name the elements of an output. m is nil for the prediction.
+// outputParameters returns the name and value of each parameter that describes the elements of an output. m is nil for
+// the prediction.
 func (r *answer) outputParameters(m *serving.Made) [][2]string {
 	switch {
 	case m == nil && r.Outputs > 1 && r.labels == nil:
@@ -368,7 +369,7 @@ func (r *answer) outputParameters(m *serving.Made) [][2]string {
 	return all
 }
 
-// appendParameters appends them as members of a JSON object.
+// appendParameters appends name-value pairs as members of a JSON object.
 func appendParameters(b []byte, all [][2]string) []byte {
 	for i, p := range all {
 		if i > 0 {
@@ -379,7 +380,7 @@ func appendParameters(b []byte, all [][2]string) []byte {
 	return b
 }
 
-// appendMade writes the elements of a column that the version has made.
+// appendMade appends the elements of an extra output as JSON.
 func appendMade(b []byte, m *serving.Made, rows int) ([]byte, error) {
 	col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, m.Elements(rows))
 	if err != nil {
@@ -419,7 +420,7 @@ func (r *answer) appendData(b []byte) []byte {
 	return b
 }
 
-// appendFloat writes the shortest text that reads back as x, which is finite.
+// appendFloat appends the shortest text that parses back to x, which must be finite.
 func appendFloat(b []byte, x float32) []byte {
 	format := byte('f')
 	if a := math.Abs(float64(x)); a != 0 && (a < 1e-6 || a >= 1e21) {
@@ -430,7 +431,7 @@ func appendFloat(b []byte, x float32) []byte {
 
 func quoteJSON(s string) []byte {
 	b, err := json.Marshal(s)
-	if err != nil { // a string always marshals
+	if err != nil { // cannot happen, because a string always marshals
 		panic(err)
 	}
 	return b

@@ -18,7 +18,7 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// Requests see the columns that the model made of their rows, where they name them.
+// A request can ask for the model's derived columns as outputs.
 func TestMadeColumns(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.write(computing(t))

@@ -14,7 +14,7 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// Over gRPC a parameter says which elements are missing; over HTTP they are null.
+// Over gRPC a parameter lists the missing elements; in JSON they are null.
 func TestNullsOverGRPC(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.publish("m", 4)
@@ -45,7 +45,7 @@ func TestNullsOverGRPC(t *testing.T) {
 			t.Errorf("prediction %v, over HTTP %v", got, want.Outputs[0].Data)
 		}
 	}
-	binary := func(nulls string) (int, reply) { // as tritonclient's HTTP client sends it
+	binary := func(nulls string) (int, reply) { // builds the request as tritonclient's HTTP client does
 		head, tail := `{"inputs":[`, []byte{}
 		for i, in := range raw("m", rows).Inputs {
 			data := raw("m", rows).RawInputContents[i]

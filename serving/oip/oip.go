@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// edge converts for a server.
+// edge adapts a serving.Server to the protocol.
 type edge struct{ s *serving.Server }
 
 // New returns the protocol for a server.
@@ -47,36 +47,40 @@ func New(s *serving.Server) serving.Protocol {
 type request struct {
 	call    serving.Call
 	timeout time.Duration
-	outputs []string // requested ones; none means all
-	classes int      // most likely classes to answer with, as text; 0: with the predictions
-	fresh   bool     // say in the answer how fresh its version is
+	outputs []string // names of the requested outputs; empty means only the prediction
+	classes int      // number of most likely classes to return as strings; 0 returns the predictions
+	fresh   bool     // include the version's creation time and watermark in the response
 }
 
-// paramConstant is the parameter of an answer that says that it is the same for all rows: what served has fallen behind a
-// constant prediction, and nothing does better yet. Its version is 0.
+// paramConstant is a response parameter that is true if the constant baseline answered, as version 0. This happens if
+// the serving version has become worse than the baseline and no better version exists yet.
 const paramConstant = "constant"
 
-// paramFresh, of a request, asks for paramCreated and paramWatermark in the answer: Unix milliseconds. Metadata has them too. paramStale comes unasked.
+// The request parameter paramFresh adds paramCreated and paramWatermark, in Unix milliseconds, to the response. The
+// model metadata always has them. paramStale is set on every stale response.
 const (
 	paramFresh     = "freshness"
 	paramCreated   = "created_ms"
 	paramWatermark = "watermark_ms"
 	paramStale     = "stale"
-	// paramUnit, of an input in metadata, is what a time counts since the beginning of 1970: s, ms, us, ns or days.
+	// paramUnit is a parameter of a time input in the metadata. It gives the unit since the Unix epoch: s, ms, us, ns
+	// or days.
 	paramUnit = "unit"
-	// paramMemory comes unasked where a model has columns that remember.
+	// paramMemory is set on the responses of a model with windowed aggregates; see serving.Answer.MemoryThrough.
 	paramMemory = "memory_through_ms"
-	// paramCut comes unasked where more was learned than the version of that number knows; see serving.Answer.
+	// paramCut is set on responses that include live updates; see serving.Answer.Cut.
 	paramCut = "cut"
-	// paramColumns, of the output contributions, names the columns that they are of: a JSON array.
+	// paramColumns is a parameter of the output contributions. It is a JSON array of the contributing columns' names.
 	paramColumns = "columns"
-	// paramClassNames and paramBackground, of the same output, are those of serving.Made. The classes are a JSON array.
+	// paramClassNames and paramBackground are parameters of the output contributions; see serving.Made. The class names
+	// are a JSON array.
 	paramClassNames, paramBackground = "classes", "background"
-	// paramVersion and paramMaxRows are in the metadata of a held version: its number, and the most rows of a request.
+	// paramVersion and paramMaxRows appear in the metadata of a held version. They give its number and the maximum
+	// number of rows per request.
 	paramVersion, paramMaxRows = "version", "max_rows"
 )
 
-// parameters are those of an answer: true, or a whole number.
+// parameters returns the boolean and integer parameters of a response. true is represented as 1.
 func (r *answer) parameters() map[string]int64 {
 	var all map[string]int64
 	set := func(name string, v int64) {
@@ -103,7 +107,7 @@ func (r *answer) parameters() map[string]int64 {
 	return all
 }
 
-// freshness adds when a version was made, and up to when it has seen every event, if that is known.
+// freshness adds the parameters for a version's creation time and, if it is known, its watermark.
 func freshness(all map[string]int64, created, watermark time.Time) {
 	all[paramCreated] = created.UnixMilli()
 	if !watermark.IsZero() {
@@ -111,10 +115,10 @@ func freshness(all map[string]int64, created, watermark time.Time) {
 	}
 }
 
-// truth reports whether a parameter of an answer is true or false.
-func truth(name string) bool { return name == paramConstant || name == paramStale }
+// isBoolParam reports whether the named response parameter is a boolean.
+func isBoolParam(name string) bool { return name == paramConstant || name == paramStale }
 
-// answer answers a request. protocol labels metrics.
+// answer runs a request. protocol is the label for metrics.
 func (e *edge) answer(ctx context.Context, protocol string, r *request) (*answer, error) {
 	start := time.Now()
 	for i, o := range r.outputs {
@@ -148,16 +152,16 @@ func noDatatype(input string) error {
 	return tidemill.Invalid("input %s has no datatype", "one of BOOL, INT8 to INT64, UINT8 to UINT64, FP16, BF16, FP32, FP64, BYTES", serving.Quote(input))
 }
 
-// Parameters that clients of the protocol send. Others are ignored, as the protocol wants.
+// Parameters that clients may send. Unknown ones are ignored, as the protocol requires.
 const (
-	paramTimeout  = "timeout" // microseconds
+	paramTimeout  = "timeout" // request timeout in microseconds
 	paramPriority = "priority"
-	paramLengths  = "lengths"        // of an input of lists: the length of each row
-	paramNulls    = "nulls"          // of an input: the positions of missing elements
-	paramClasses  = "classification" // of an output: how many of the most likely classes
+	paramLengths  = "lengths"        // parameter of a list input: the length of each row
+	paramNulls    = "nulls"          // parameter of an input: the positions of its missing elements
+	paramClasses  = "classification" // parameter of an output: the number of most likely classes to return
 )
 
-// parameter is a request parameter as either protocol gives it.
+// parameter is the value of a request parameter, from either gRPC or HTTP.
 type parameter struct {
 	kind byte // 'b' bool, 'i' whole number, 's' string, 'f' number
 	i    int64
@@ -165,7 +169,7 @@ type parameter struct {
 	s    string
 }
 
-// take checks a reserved parameter and applies it.
+// take validates and applies a request parameter.
 func (r *request) take(name string, p parameter) error {
 	want := ""
 	switch name {

@@ -37,11 +37,11 @@ type world struct {
 	client pb.GRPCInferenceServiceClient
 	conn   *grpc.ClientConn
 	http   *httptest.Server
-	live   chan int64 // versions as they become live
+	live   chan int64 // receives each version's number when it becomes live
 	seq    map[string]int64
 }
 
-// start runs a server over cfg, whose Store is filled in if nil.
+// start runs a server with cfg, and creates a store if cfg.Store is nil.
 func start(t testing.TB, cfg serving.Config) *world {
 	t.Helper()
 	w := &world{t: t, store: cfg.Store, live: make(chan int64, 1000), seq: map[string]int64{}}
@@ -51,7 +51,7 @@ func start(t testing.TB, cfg serving.Config) *world {
 	}
 	cfg.Store = w.store
 	if cfg.Poll == 0 {
-		cfg.Poll = time.Hour // tests hint
+		cfg.Poll = time.Hour // tests call Hint instead of waiting for a poll
 	}
 	if cfg.OnLive == nil {
 		cfg.OnLive = func(_ string, version int64, _ tidemill.Cut, _ time.Time) { w.live <- version }
@@ -157,7 +157,7 @@ func offline(t testing.TB, model string, n int64, rows arrow.RecordBatch) []floa
 	return p
 }
 
-// typed makes a request with typed contents of rows.
+// typed builds a request for rows with typed contents.
 func typed(model string, rows arrow.RecordBatch) *pb.ModelInferRequest {
 	n := rows.NumRows()
 	r := &pb.ModelInferRequest{ModelName: model, Id: "r1"}
@@ -176,7 +176,7 @@ func typed(model string, rows arrow.RecordBatch) *pb.ModelInferRequest {
 	return r
 }
 
-// raw makes the same request with raw contents.
+// raw builds a request for rows with raw contents.
 func raw(model string, rows arrow.RecordBatch) *pb.ModelInferRequest {
 	r := typed(model, rows)
 	for _, in := range r.Inputs {

@@ -8,23 +8,23 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// duration is a number of requests, and the time that they took, in JSON.
+// duration is the JSON form of a number of requests and their total time.
 type duration struct {
 	Count int64 `json:"count"`
 	NS    int64 `json:"ns"`
 }
 
-// modelStatistics is what Triton says of a model's requests.
+// modelStatistics holds a model's request statistics in Triton's format.
 type modelStatistics struct {
 	Name       string              `json:"name"`
 	Version    string              `json:"version"`
 	Last       int64               `json:"last_inference"`
-	Inferences int64               `json:"inference_count"` // rows
+	Inferences int64               `json:"inference_count"` // number of predicted rows
 	Executions int64               `json:"execution_count"`
 	Stats      map[string]duration `json:"inference_stats"`
 }
 
-// statistics returns those of one model, or with "" of all.
+// statistics returns the statistics of the named model, or of all models if name is empty.
 func (e *edge) statistics(ctx context.Context, name, version string) ([]modelStatistics, error) {
 	names := []string{name}
 	if name == "" {
@@ -35,7 +35,7 @@ func (e *edge) statistics(ctx context.Context, name, version string) ([]modelSta
 		d, err := e.s.Describe(ctx, n, version)
 		if err != nil {
 			if name == "" {
-				continue // it has no version yet
+				continue // the model has no version yet
 			}
 			return nil, err
 		}
@@ -56,7 +56,7 @@ func (e *edge) statistics(ctx context.Context, name, version string) ([]modelSta
 	return all, nil
 }
 
-// modelConfig describes a model as Triton's configurations do. Its tools want one before they begin.
+// modelConfig describes a model in Triton's configuration format. Triton's tools request it before they send traffic.
 type modelConfig struct {
 	Name     string         `json:"name"`
 	Platform string         `json:"platform"`
@@ -68,9 +68,9 @@ type modelConfig struct {
 
 type configTensor struct {
 	Name string  `json:"name"`
-	Type string  `json:"data_type"` // TYPE_FP32
-	Dims []int64 `json:"dims"`      // of a row
-	// Optional inputs are filled in where a request lacks them.
+	Type string  `json:"data_type"` // Triton's type name, such as TYPE_FP32
+	Dims []int64 `json:"dims"`      // dimensions of one row
+	// Optional is true if the server fills in the input when a request omits it.
 	Optional bool `json:"optional,omitempty"`
 }
 
@@ -103,7 +103,7 @@ func config(f serving.Field) configTensor {
 	return t
 }
 
-// indexed is a version of a model in the index of a repository.
+// indexed is one version of a model in the repository index.
 type indexed struct {
 	Name    string `json:"name"`
 	Version string `json:"version,omitempty"`
@@ -111,7 +111,7 @@ type indexed struct {
 	Reason  string `json:"reason,omitempty"`
 }
 
-// index lists every version that answers, and the models that have none yet unless only ready ones are wanted.
+// index lists every loaded version. Unless ready is set, it also lists the models that have no version yet.
 func (e *edge) index(ctx context.Context, ready bool) []indexed {
 	all := []indexed{}
 	for _, name := range e.s.Models(ctx) {

@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// stranger speaks HTTP/2 by hand.
+// stranger is a client that writes raw HTTP/2 frames.
 type stranger struct {
 	t      *testing.T
 	conn   net.Conn
@@ -77,7 +77,7 @@ func (s *stranger) open(path string, more ...string) (uint32, error) {
 	return id, err
 }
 
-// ended returns how the server ended a stream, or the connection: a gRPC status, or an HTTP/2 error code.
+// ended returns the gRPC status or HTTP/2 error code with which the server ended a stream or the connection.
 func (s *stranger) ended(id uint32) string {
 	for {
 		f, err := s.framer.ReadFrame()
@@ -103,7 +103,8 @@ func (s *stranger) ended(id uint32) string {
 
 const inferMethod = "/inference.GRPCInferenceService/ModelInfer"
 
-// Whatever strangers do on a connection of their own, others are answered, and memory and goroutines come back.
+// A misbehaving client on its own connection does not keep others from being answered, and leaks neither memory nor
+// goroutines.
 func TestStrangersHarmNobody(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.publish("m", 1)
@@ -130,7 +131,7 @@ func TestStrangersHarmNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := s.ended(id); got != "grpc-status 12" { // Unimplemented
+		if got := s.ended(id); got != "grpc-status 12" { // status 12 is Unimplemented
 			t.Errorf("it ends with %s", got)
 		}
 	})
@@ -149,7 +150,7 @@ func TestStrangersHarmNobody(t *testing.T) {
 				err = s.framer.WriteRSTStream(id, http2.ErrCodeCancel)
 			}
 			if err != nil {
-				break // the server has had enough
+				break // the server has closed the connection
 			}
 		}
 		good("resets")
@@ -177,7 +178,7 @@ func TestStrangersHarmNobody(t *testing.T) {
 		"a wrong wire type":   {[]byte{0x08, 0x01}, codes.InvalidArgument},
 		"groups within":       {bytes.Repeat([]byte{0x7b}, 100_000), codes.Internal},
 		"more than is taken":  {append([]byte{0x3a, 0x80, 0x80, 0x80, 0x28}, make([]byte, 80<<20)...), codes.ResourceExhausted},
-		"unknown fields only": {[]byte{0xf8, 0x07, 0x01}, codes.InvalidArgument}, // no model is named
+		"unknown fields only": {[]byte{0xf8, 0x07, 0x01}, codes.InvalidArgument}, // the request names no model
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -267,14 +268,14 @@ func TestStrangersHarmNobody(t *testing.T) {
 	t.Errorf("%d bytes and %d goroutines at first, %d and %d in the end", heap, goroutines, after, still)
 }
 
-// single is a reader that gives a byte at a time.
+// single returns a reader that yields one byte at a time.
 func single(s string) io.Reader { return &bytewise{strings.NewReader(s)} }
 
 type bytewise struct{ io.Reader }
 
 func (b *bytewise) Read(p []byte) (int, error) { return b.Reader.Read(p[:min(1, len(p))]) }
 
-// verbatim sends bytes as they are.
+// verbatim is a gRPC codec that sends bytes unchanged.
 type verbatim struct{}
 
 func (verbatim) Marshal(v any) ([]byte, error) {

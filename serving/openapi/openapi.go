@@ -24,20 +24,20 @@ func New(s *serving.Server) serving.Protocol {
 
 type object = map[string]any
 
-// mostModels bounds the document. Others are asked in the same way.
-const mostModels = 200
+// maxModels limits the number of models in the document. Further models are called in the same way.
+const maxModels = 200
 
 func describe(ctx context.Context, s *serving.Server) object {
 	version := cmp.Or(s.Version(), "devel")
 	paths, schemas := object{
 		"/v1/models":              object{"get": operation("models", "The models that are served", nil, object{"type": "object", "properties": object{"models": list(object{"type": "string"})}})},
 		"/v1/topics/{topic}/rows": object{"post": appendOperation()},
-		"/v2/health/ready":        object{"get": operation("ready", "Whether the server answers", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},
+		"/v2/health/ready":        object{"get": operation("ready", "Whether the server is ready", nil, object{"type": "object", "properties": object{"ready": object{"type": "boolean"}}})},
 	}, object{"Error": object{"type": "object", "properties": object{"error": object{"type": "string"}}, "required": []string{"error"}}}
 	for i, name := range s.Models(ctx) {
 		d, err := s.Describe(ctx, name, "")
-		if err != nil || i >= mostModels {
-			continue // it has no version yet
+		if err != nil || i >= maxModels {
+			continue // the model has no version yet, or the document is full
 		}
 		id := identifier(name)
 		columns, needs := object{}, []string{}
@@ -64,10 +64,10 @@ func describe(ctx context.Context, s *serving.Server) object {
 	}
 }
 
-// operation describes a request with a body, nil for none, and its answer.
+// operation describes an operation by the schemas of its request body (nil if it has none) and its response.
 func operation(id, summary string, body, answer object) object {
 	as := func(schema object) object { return object{"application/json": object{"schema": schema}} }
-	refused := object{"description": "The request is refused, and why", "content": as(object{"$ref": "#/components/schemas/Error"})}
+	refused := object{"description": "The request was refused; the body gives the reason", "content": as(object{"$ref": "#/components/schemas/Error"})}
 	o := object{"operationId": id, "summary": summary, "responses": object{"200": object{"description": "The answer", "content": as(answer)}, "default": refused}}
 	if body != nil {
 		o["requestBody"] = object{"required": true, "content": as(body)}
@@ -75,7 +75,7 @@ func operation(id, summary string, body, answer object) object {
 	return o
 }
 
-// appendOperation describes the route by which a node takes rows for a topic.
+// appendOperation describes the route that appends rows to a topic.
 func appendOperation() object {
 	text, count := object{"type": "string"}, object{"type": "integer"}
 	o := operation("append", "Append rows to a topic, which is created if necessary", nil, object{
@@ -104,7 +104,7 @@ func appendOperation() object {
 
 func list(of object) object { return object{"type": "array", "items": of} }
 
-// column is the schema of a column's values.
+// column returns the JSON schema of a column's values.
 func column(f serving.Field) object {
 	kind := "number"
 	switch {
@@ -123,8 +123,8 @@ func column(f serving.Field) object {
 	return object{"type": []string{kind, "null"}}
 }
 
-// identifier makes a model's name one of a schema, and of programs that are generated. Names have letters, digits, points, dashes and
-// underscores; others than letters and digits are written so that no two names become one.
+// identifier converts a model's name to an identifier for schemas and generated code. It escapes dots, dashes and
+// underscores, so that different names give different identifiers.
 func identifier(name string) string {
 	return strings.NewReplacer("_", "__", "-", "_d", ".", "_p").Replace(name)
 }

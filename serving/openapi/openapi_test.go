@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/serving/tfs"
 )
 
-// What the document says of a model is what its predictions need: a request that is made by the document is answered.
+// The document matches the model: a request that is built from the document is answered.
 func TestDocument(t *testing.T) {
 	store := memblob.OpenBucket(nil)
 	defer store.Close()

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// The lists of a column reach the server as they were written, whatever their lengths.
+// The lists of a column reach the server unchanged, whatever their lengths.
 func TestListsKeepTheirLengths(t *testing.T) {
 	d := &serving.Description{Inputs: []serving.Field{{Name: "tags", Shape: []int64{-1, -1}}, {Name: "n", Shape: []int64{-1}}}}
 	for _, c := range []struct {
@@ -26,7 +26,7 @@ func TestListsKeepTheirLengths(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if in, _, err := b.predicted(d); err != nil || string(in[0].JSON) != c.want || !slices.Equal(in[0].Shape, c.shape) {
+		if in, _, err := b.predictInputs(d); err != nil || string(in[0].JSON) != c.want || !slices.Equal(in[0].Shape, c.shape) {
 			t.Errorf("%s: %+v, %v", c.body, in, err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// An event is a request as it is: members of objects in it are the columns that they became in the topic.
+// An event can be sent unchanged as a request. Members of nested objects map to the same columns as in the topic.
 func TestEvents(t *testing.T) {
 	d := &serving.Description{Inputs: []serving.Field{{Name: "user.plan"}, {Name: "user.address.country"}, {Name: "minutes"}, {Name: "photo"}}}
 	for _, text := range []string{

@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// fromExamples makes columns of examples whose features are lists: []string, []float64, []int64, or nil. An example has
-// floats for every number and bytes for every text, whatever the column's type; a list of one element is that element, but
-// for columns of lists. All of them have the features of context too. grow is told what they take as text.
+// fromExamples converts examples to input columns. Each feature is a []string, []float64, []int64 or nil, regardless of
+// the column's type. A list of one element counts as that element, except in list columns. The features of context are
+// added to every example. grow is called with the size of the features as JSON text.
 func fromExamples(d *serving.Description, rows []map[string]any, context map[string]any, grow func(int64) error) ([]serving.Input, error) {
 	lists := map[string]bool{}
 	for _, f := range d.Takes() {
@@ -48,7 +48,7 @@ func fromExamples(d *serving.Description, rows []map[string]any, context map[str
 	return g.inputs()
 }
 
-// featureText writes a feature in JSON.
+// featureText encodes a feature as JSON.
 func featureText(name string, v any, list bool) (json.RawMessage, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -56,7 +56,7 @@ func featureText(name string, v any, list bool) (json.RawMessage, error) {
 	}
 	if list {
 		if words, ok := v.([]string); ok && slices.ContainsFunc(words, func(w string) bool { return !utf8.ValidString(w) }) {
-			return nil, tidemill.Invalid("feature %s has bytes that are no text", "lists hold text in UTF-8", strconv.Quote(shorten(name)))
+			return nil, tidemill.Invalid("feature %s has bytes that are not valid text", "lists hold text in UTF-8", strconv.Quote(shorten(name)))
 		}
 		return text, nil
 	}
@@ -73,10 +73,10 @@ func featureText(name string, v any, list bool) (json.RawMessage, error) {
 	case 0:
 		return json.RawMessage("null"), nil
 	case 1:
-		if words, ok := v.([]string); ok && !utf8.ValidString(words[0]) { // JSON has no such text
+		if words, ok := v.([]string); ok && !utf8.ValidString(words[0]) { // a JSON string cannot hold invalid UTF-8
 			return json.Marshal(map[string][]byte{"b64": []byte(words[0])})
 		}
 		return text[1 : len(text)-1], nil
 	}
-	return nil, tidemill.Invalid("feature %s has %d values", "the column has one a row", strconv.Quote(shorten(name)), n)
+	return nil, tidemill.Invalid("feature %s has %d values", "the column takes one value per row", strconv.Quote(shorten(name)), n)
 }

@@ -19,7 +19,7 @@ import (
 	pb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
 
-// edge converts for a server.
+// edge adapts a serving.Server to the protocol.
 type edge struct{ s *serving.Server }
 
 // New returns the protocol for a server.
@@ -45,8 +45,8 @@ type modelService struct {
 	s *serving.Server
 }
 
-// asked returns the model and version that a request names.
-func asked(m *pb.ModelSpec) (model, version string, err error) {
+// requestedVersion returns the model and version that a request names.
+func requestedVersion(m *pb.ModelSpec) (model, version string, err error) {
 	switch v := m.GetVersionChoice().(type) {
 	case *pb.ModelSpec_Version:
 		version = strconv.FormatInt(v.Version.GetValue(), 10)
@@ -56,20 +56,21 @@ func asked(m *pb.ModelSpec) (model, version string, err error) {
 	return m.GetName(), version, err
 }
 
-// used names the version that has answered.
-func used(model string, version int64) *pb.ModelSpec {
+// versionSpec returns the ModelSpec that identifies the answering version in a response.
+func versionSpec(model string, version int64) *pb.ModelSpec {
 	return &pb.ModelSpec{Name: model, VersionChoice: &pb.ModelSpec_Version{Version: wrapperspb.Int64(version)}, SignatureName: signature}
 }
 
-// answer describes what is asked for, makes the inputs and calls. make tells its second argument what they take beyond the message.
+// answer looks up the requested version, builds the inputs with make, and predicts. make passes to its second argument
+// the memory that the inputs need beyond the message.
 func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
-	made, start := false, time.Now() // made: a call, which counts itself
+	made, start := false, time.Now() // made is set once Server.Call runs, which counts the request itself
 	defer func() {
 		if err != nil && !made {
 			p.s.Refused(m.GetName(), protocolGRPC, start, err)
 		}
 	}()
-	model, version, err := asked(m)
+	model, version, err := requestedVersion(m)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,7 +80,7 @@ func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method 
 	if d, err = p.s.Consult(ctx, model, version); err != nil {
 		return nil, nil, err
 	}
-	if err := oneNumber(d, method); err != nil {
+	if err := checkMethod(d, method); err != nil {
 		return nil, nil, err
 	}
 	grown := p.s.Growth()
@@ -100,13 +101,13 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		}
 	}
 	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
-		if len(in.GetInputs()) > mostNames {
+		if len(in.GetInputs()) > maxNames {
 			return nil, manyNames()
 		}
 		inputs, takes := make([]serving.Input, 0, len(in.GetInputs())), d.Takes()
 		for name, t := range in.GetInputs() {
 			if name = d.Column(name); !slices.ContainsFunc(takes, func(f serving.Field) bool { return f.Name == name }) {
-				inputs = append(inputs, serving.Input{Name: name}) // serving ignores it, or says which name was meant
+				inputs = append(inputs, serving.Input{Name: name}) // package serving ignores the unknown name, or suggests the right one
 				continue
 			}
 			if dims := t.GetTensorShape().GetDim(); len(dims) > 0 && dims[0].GetSize() > int64(d.MaxRows) {
@@ -130,7 +131,7 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 	if a.Outputs > 1 {
 		out.TensorShape.Dim = append(out.TensorShape.Dim, &pb.TensorShapeProto_Dim{Size: int64(a.Outputs)})
 	}
-	return &pb.PredictResponse{Outputs: map[string]*pb.TensorProto{d.Output.Name: out}, ModelSpec: used(d.Model, a.Version)}, nil
+	return &pb.PredictResponse{Outputs: map[string]*pb.TensorProto{d.Output.Name: out}, ModelSpec: versionSpec(d.Model, a.Version)}, nil
 }
 
 // fromTensor reads the elements of a tensor. It keeps the message's slices.
@@ -173,7 +174,7 @@ func (p *predictionService) Classify(ctx context.Context, in *pb.ClassificationR
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ClassificationResponse{Result: classifications(d, a), ModelSpec: used(d.Model, a.Version)}, nil
+	return &pb.ClassificationResponse{Result: classifications(d, a), ModelSpec: versionSpec(d.Model, a.Version)}, nil
 }
 
 func classifications(d *serving.Description, a *serving.Answer) *pb.ClassificationResult {
@@ -193,18 +194,18 @@ func (p *predictionService) Regress(ctx context.Context, in *pb.RegressionReques
 	if err != nil {
 		return nil, err
 	}
-	return &pb.RegressionResponse{Result: regressions(a), ModelSpec: used(d.Model, a.Version)}, nil
+	return &pb.RegressionResponse{Result: regressions(a), ModelSpec: versionSpec(d.Model, a.Version)}, nil
 }
 
 func regressions(a *serving.Answer) *pb.RegressionResult {
 	r := &pb.RegressionResult{}
 	for _, x := range a.Values {
-		r.Regressions = append(r.Regressions, &pb.Regression{Value: float32(a.Offset + float64(x))}) // the message has no wider field
+		r.Regressions = append(r.Regressions, &pb.Regression{Value: float32(a.Offset + float64(x))}) // the message has no float64 field
 	}
 	return r
 }
 
-// maxTasks bounds the tasks of one request: each is a few bytes, and answers every example.
+// maxTasks limits the tasks of one request. A task takes only a few bytes to send, but predicts every example.
 const maxTasks = 16
 
 // MultiInference classifies and regresses the same examples.
@@ -234,7 +235,8 @@ func (p *predictionService) MultiInference(ctx context.Context, in *pb.MultiInfe
 	return resp, nil
 }
 
-// examples makes columns of the features of examples. A feature that an example lacks is missing there.
+// examples returns a function that converts the features of examples to input columns. A feature that an example lacks
+// is a missing value.
 func examples(in *pb.Input) func(*serving.Description, func(int64) error) ([]serving.Input, error) {
 	return func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 		list := in.GetExampleList().GetExamples()
@@ -275,7 +277,7 @@ func fromFeatures(features map[string]*pb.Feature) (map[string]any, error) {
 	return all, nil
 }
 
-// fromFeature returns the values of a feature: []string, []float64, []int64, or nil without any.
+// fromFeature returns the values of a feature as []string, []float64 or []int64, or nil if it has none.
 func fromFeature(f *pb.Feature) (any, error) {
 	switch k := f.GetKind().(type) {
 	case *pb.Feature_BytesList:
@@ -308,7 +310,7 @@ func (p *predictionService) GetModelMetadata(ctx context.Context, in *pb.GetMode
 			return nil, tidemill.Invalid("metadata_field %s", "ask for signature_def", strconv.Quote(shorten(name)))
 		}
 	}
-	model, version, err := asked(in.GetModelSpec())
+	model, version, err := requestedVersion(in.GetModelSpec())
 	if err != nil {
 		return nil, err
 	}
@@ -324,7 +326,7 @@ func (p *predictionService) GetModelMetadata(ctx context.Context, in *pb.GetMode
 	if err != nil {
 		return nil, err
 	}
-	spec := used(d.Model, d.Version)
+	spec := versionSpec(d.Model, d.Version)
 	spec.SignatureName = ""
 	return &pb.GetModelMetadataResponse{ModelSpec: spec, Metadata: map[string]*anypb.Any{field: packed}}, nil
 }
@@ -338,7 +340,7 @@ func toInfo(f serving.Field) *pb.TensorInfo {
 }
 
 func (m *modelService) GetModelStatus(ctx context.Context, in *pb.GetModelStatusRequest) (*pb.GetModelStatusResponse, error) {
-	model, version, err := asked(in.GetModelSpec())
+	model, version, err := requestedVersion(in.GetModelSpec())
 	if err != nil {
 		return nil, err
 	}

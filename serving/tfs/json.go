@@ -16,20 +16,21 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// maxWidth is the most elements of a row of a column of lists.
+// maxWidth is the maximum number of elements in one row of a list column.
 const maxWidth = 1 << 16
 
-// body is the JSON of a request to predict, classify or regress. Its parts are checked: no key comes twice, and texts are UTF-8.
+// body is the parsed JSON of a predict, classify or regress request. Its parts are validated: they have no duplicate
+// keys, and strings are UTF-8.
 type body struct {
 	signature string
-	instances []json.RawMessage // a row each: an object of values, or one value
-	inputs    json.RawMessage   // an object of columns, or one column
-	examples  []json.RawMessage // a row each, an object
+	instances []json.RawMessage // one element per row: an object of values, or a single value
+	inputs    json.RawMessage   // an object of columns, or a single column
+	examples  []json.RawMessage // one object per row
 	context   json.RawMessage   // an object of values that all examples share
-	rows      int               // that a request may have
+	rows      int               // maximum number of rows in a request
 }
 
-// parse reads a body for a model that takes so many rows at most. More than that are not kept.
+// parse parses a request body. It stops with an error after the given maximum number of rows.
 func parse(data []byte, rows int) (*body, error) {
 	b := &body{rows: rows}
 	r := jsonread.New(data)
@@ -51,10 +52,10 @@ func parse(data []byte, rows int) (*body, error) {
 		return err
 	})
 	if err != nil {
-		return nil, tidemill.Invalid("the body is no JSON that predicts: %s", `send {"instances": [{"COLUMN": VALUE, …}, …]}`, shorten(err.Error()))
+		return nil, tidemill.Invalid("the body is not a valid JSON prediction request: %s", `send {"instances": [{"COLUMN": VALUE, …}, …]}`, shorten(err.Error()))
 	}
 	if r.End() != nil {
-		return nil, tidemill.Invalid("the body goes on after its JSON", "")
+		return nil, tidemill.Invalid("the body has extra data after its JSON", "")
 	}
 	return b, nil
 }
@@ -63,7 +64,7 @@ func tooMany(rows int) error {
 	return tidemill.Invalid("more than %d rows", "send smaller batches, or raise serve.max_batch of the job", rows)
 }
 
-// elements reads an array, of which it keeps the texts, most at most.
+// elements returns the JSON text of each element of an array. It fails if there are more than most.
 func elements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
 	all := []json.RawMessage{}
 	err := r.Array(func(i int) error {
@@ -77,17 +78,17 @@ func elements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
 	return all, err
 }
 
-// grid collects the values of rows by column: of columns that the model has, and the names of others alone, so that little text does not
-// become much memory.
+// grid collects row values by column. It stores values only for the model's columns, and just the names of other
+// columns, so that a small request cannot take much memory.
 type grid struct {
 	d         *serving.Description
 	rows      int
-	at        map[string]int // places of columns, by each spelling that has occurred
-	respelled bool           // a name had another spelling than its column
+	at        map[string]int // column index, by each spelling of its name seen so far
+	respelled bool           // some name was spelled differently from its column
 	names     []string
-	lacks     []bool              // by place: rows may lack the column
-	lists     []bool              // by place: the column holds lists
-	values    [][]json.RawMessage // by place and row; nil without any
+	lacks     []bool              // whether the column may be filled with nulls if all rows lack it, indexed by column
+	lists     []bool              // whether the column holds lists, indexed by column
+	values    [][]json.RawMessage // values indexed by column and row; nil for a column without values
 }
 
 func newGrid(d *serving.Description, rows int) *grid {
@@ -103,17 +104,17 @@ func newGrid(d *serving.Description, rows int) *grid {
 	return g
 }
 
-// mostNames is how many names of columns a request may have.
-const mostNames = 4096
+// maxNames is the maximum number of column names in a request.
+const maxNames = 4096
 
 func manyNames() error {
-	return tidemill.Invalid("the request has more than %d columns", "send those of the model", mostNames)
+	return tidemill.Invalid("the request has more than %d columns", "send only the model's columns", maxNames)
 }
 
-// place returns the place of the column that a name means.
+// place returns the index of the column that a name refers to.
 func (g *grid) place(name string) (at int, ok bool) {
 	if at, ok = g.at[name]; !ok {
-		if at, ok = g.at[g.d.Column(name)]; ok && len(g.at) < mostNames {
+		if at, ok = g.at[g.d.Column(name)]; ok && len(g.at) < maxNames {
 			g.at[name] = at
 		}
 		g.respelled = g.respelled || ok
@@ -121,11 +122,11 @@ func (g *grid) place(name string) (at int, ok bool) {
 	return at, ok
 }
 
-// set notes a value.
+// set stores the value of the named column in a row.
 func (g *grid) set(row int, name string, v json.RawMessage) error {
 	at, ok := g.place(name)
 	switch {
-	case !ok && len(g.names) >= mostNames:
+	case !ok && len(g.names) >= maxNames:
 		return manyNames()
 	case !ok:
 		g.at[name] = len(g.names)
@@ -142,11 +143,12 @@ func (g *grid) set(row int, name string, v json.RawMessage) error {
 	return nil
 }
 
-// object notes the values of a row. Members of objects in it are columns such as user.plan, as in topics: an event is a request as it is.
+// object stores the values of a row. Members of nested objects become columns such as user.plan, as they do in topics,
+// so an event can be sent unchanged as a request.
 func (g *grid) object(row int, text []byte) error { return g.members(row, "", text, 0) }
 
-// mostDeep is how deep objects of an event may lie in each other, as in files.
-const mostDeep = 32
+// maxDepth is the maximum nesting depth of objects in a row, the same as for input files.
+const maxDepth = 32
 
 func (g *grid) members(row int, within string, text []byte, depth int) error {
 	r := jsonread.New(text)
@@ -159,21 +161,21 @@ func (g *grid) members(row int, within string, text []byte, depth int) error {
 		if _, own := g.at[name]; own || !object(v) || isBase64(v) {
 			return g.set(row, name, v)
 		}
-		if depth == mostDeep {
-			return tidemill.Invalid("objects lie more than %d deep", "send the columns of the model", mostDeep)
+		if depth == maxDepth {
+			return tidemill.Invalid("objects are nested more than %d deep", "send the columns of the model", maxDepth)
 		}
 		return g.members(row, name+".", v, depth+1)
 	})
 }
 
-// inputs makes a column of each name. A value that a row lacks is missing there, whether other rows have it or not; serving refuses a
-// request that has no column of the model at all.
+// inputs returns one input for each column name. A value that a row lacks is missing, whether or not other rows have
+// it. Package serving rejects a request that has none of the model's columns.
 func (g *grid) inputs() ([]serving.Input, error) {
 	var inputs []serving.Input
 	some := slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
 	for at, name := range g.names {
 		if at >= len(g.values) {
-			inputs = append(inputs, serving.Input{Name: name}) // serving ignores it, or says which name was meant
+			inputs = append(inputs, serving.Input{Name: name}) // package serving ignores the unknown name, or suggests the right one
 			continue
 		}
 		if g.values[at] == nil {
@@ -196,12 +198,12 @@ func (g *grid) inputs() ([]serving.Input, error) {
 	return inputs, nil
 }
 
-// few reads a small object.
-func few(text []byte) (map[string]json.RawMessage, error) {
+// readObject reads a JSON object with at most maxNames members.
+func readObject(text []byte) (map[string]json.RawMessage, error) {
 	all := map[string]json.RawMessage{}
 	r := jsonread.New(text)
 	return all, r.Object(func(key string) (err error) {
-		if len(all) == mostNames {
+		if len(all) == maxNames {
 			return manyNames()
 		}
 		all[key], err = r.Skip()
@@ -214,8 +216,8 @@ func elementsOf(text []byte, most int) ([]json.RawMessage, error) {
 	return elements(&r, most)
 }
 
-// predicted returns the inputs of a request to predict, and whether it has them by rows.
-func (b *body) predicted(d *serving.Description) (inputs []serving.Input, rows bool, err error) {
+// predictInputs returns the inputs of a predict request, and reports whether the request uses the row format.
+func (b *body) predictInputs(d *serving.Description) (inputs []serving.Input, rows bool, err error) {
 	switch {
 	case b.instances != nil && b.inputs != nil:
 		return nil, false, tidemill.Invalid("the request has instances and inputs", "send one of them")
@@ -233,7 +235,7 @@ func (b *body) predicted(d *serving.Description) (inputs []serving.Input, rows b
 			}
 			continue
 		}
-		name, err := only(d)
+		name, err := soleInput(d)
 		if err == nil {
 			err = g.set(i, name, row)
 		}
@@ -245,8 +247,8 @@ func (b *body) predicted(d *serving.Description) (inputs []serving.Input, rows b
 	return inputs, true, err
 }
 
-// exampled returns the inputs of a request to classify or regress.
-func (b *body) exampled(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
+// exampleInputs returns the inputs of a classify or regress request.
+func (b *body) exampleInputs(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 	if len(b.examples) == 0 {
 		return nil, tidemill.Invalid("the request has no examples", `send {"examples": [{"COLUMN": VALUE, …}, …]}`)
 	}
@@ -257,7 +259,7 @@ func (b *body) exampled(d *serving.Description, grow func(int64) error) ([]servi
 		}
 	}
 	if b.context != nil {
-		shared, err := few(b.context)
+		shared, err := readObject(b.context)
 		if err != nil {
 			return nil, err
 		}
@@ -268,7 +270,8 @@ func (b *body) exampled(d *serving.Description, grow func(int64) error) ([]servi
 	return g.inputs()
 }
 
-// share gives every row the values of a context, which none may have itself. grow is told what the rows have more by that.
+// share adds the values of a context to every row. No row may have its own value for these columns. grow is called with
+// the additional size.
 func (g *grid) share(context map[string]json.RawMessage, grow func(int64) error) error {
 	for _, name := range slices.Sorted(maps.Keys(context)) {
 		at, ok := g.place(name)
@@ -289,16 +292,16 @@ func (g *grid) share(context map[string]json.RawMessage, grow func(int64) error)
 	return nil
 }
 
-// columns returns the inputs of a request that has them by columns.
+// columns returns the inputs of a request in the columnar format.
 func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 	named := map[string]json.RawMessage{}
 	if object(b.inputs) {
 		var err error
-		if named, err = few(b.inputs); err != nil {
+		if named, err = readObject(b.inputs); err != nil {
 			return nil, err
 		}
 	} else {
-		name, err := only(d)
+		name, err := soleInput(d)
 		if err != nil {
 			return nil, err
 		}
@@ -307,7 +310,7 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 	inputs, g := make([]serving.Input, 0, len(named)), newGrid(d, 0)
 	for name, text := range named {
 		if !list(text) {
-			return nil, tidemill.Invalid("input %s is no array", "send a value for each row", strconv.Quote(shorten(name)))
+			return nil, tidemill.Invalid("input %s is not an array", "send a value for each row", strconv.Quote(shorten(name)))
 		}
 		values, err := elementsOf(text, b.rows)
 		if err != nil {
@@ -315,7 +318,7 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 		}
 		at, ok := g.place(name)
 		if !ok {
-			inputs = append(inputs, serving.Input{Name: name}) // serving ignores it, or says which name was meant
+			inputs = append(inputs, serving.Input{Name: name}) // package serving ignores the unknown name, or suggests the right one
 			continue
 		}
 		in, err := column(name, values, g.lists[at])
@@ -327,7 +330,7 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 	return inputs, nil
 }
 
-// listColumn makes an input of a list or a null for each row. The lists may differ in length.
+// listColumn builds an input from one list or null per row. The lists may differ in length.
 func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, error) {
 	width := 0
 	in.JSON = []byte{'['}
@@ -339,7 +342,7 @@ func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, erro
 			}
 			width = max(width, len(elements))
 		} else if !null(v) {
-			return in, tidemill.Invalid("input %s: row %d is no list", "write an array, or null", strconv.Quote(shorten(in.Name)), i)
+			return in, tidemill.Invalid("input %s: row %d is not a list", "write an array, or null", strconv.Quote(shorten(in.Name)), i)
 		}
 		if i > 0 {
 			in.JSON = append(in.JSON, ',')
@@ -350,7 +353,7 @@ func listColumn(in serving.Input, values []json.RawMessage) (serving.Input, erro
 	return in, nil
 }
 
-// column makes an input of one value a row. For a column that holds no lists, a client may write [x] for x.
+// column builds an input from one value per row. Unless the column holds lists, a client may write [x] for x.
 func column(name string, values []json.RawMessage, ofLists bool) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: []int64{int64(len(values))}}
 	if ofLists {
@@ -364,7 +367,7 @@ func column(name string, values []json.RawMessage, ofLists bool) (serving.Input,
 	for i, v := range values {
 		if !list(v) {
 			if lists && !null(v) {
-				return in, tidemill.Invalid("input %s: row %d is no array, and others are", "", strconv.Quote(shorten(name)), i)
+				return in, tidemill.Invalid("input %s: row %d is not an array, but other rows are", "", strconv.Quote(shorten(name)), i)
 			}
 			continue
 		}
@@ -373,7 +376,7 @@ func column(name string, values []json.RawMessage, ofLists bool) (serving.Input,
 			return in, tidemill.Invalid("input %s: row %d has more than %d elements", "", strconv.Quote(shorten(name)), i, maxWidth)
 		}
 		if !lists && i > 0 && !null(values[i-1]) || lists && len(elements) != width {
-			return in, tidemill.Invalid("input %s: row %d has %d elements, and others have another number", "send rows of one shape together", strconv.Quote(shorten(name)), i, len(elements))
+			return in, tidemill.Invalid("input %s: row %d has %d elements, but other rows have a different number", "send rows of one shape together", strconv.Quote(shorten(name)), i, len(elements))
 		}
 		width, lists = len(elements), true
 	}
@@ -386,7 +389,7 @@ func column(name string, values []json.RawMessage, ofLists bool) (serving.Input,
 			in.JSON = append(in.JSON, ',')
 		}
 		if v = bytes.TrimSpace(v); lists && width == 1 && list(v) {
-			v = v[1 : len(v)-1] // [x] is x
+			v = v[1 : len(v)-1] // unwrap [x] to x
 		}
 		in.JSON = append(in.JSON, v...)
 	}
@@ -394,7 +397,7 @@ func column(name string, values []json.RawMessage, ofLists bool) (serving.Input,
 	return in, nil
 }
 
-// binaries makes an input of values that are {"b64": "…"}, text or null.
+// binaries builds a BYTES input from values that are {"b64": "…"}, strings or null.
 func binaries(in serving.Input, values []json.RawMessage) (serving.Input, error) {
 	in.Datatype, in.Raw = "BYTES", []byte{}
 	var missing []string
@@ -403,12 +406,12 @@ func binaries(in serving.Input, values []json.RawMessage) (serving.Input, error)
 		if null(v) {
 			missing = append(missing, strconv.Itoa(i))
 		} else if object(v) {
-			coded, err := few(v)
+			coded, err := readObject(v)
 			if err != nil || len(coded) != 1 || coded["b64"] == nil {
-				return in, tidemill.Invalid("input %s: row %d is no {\"b64\": …} alone", "", strconv.Quote(shorten(in.Name)), i)
+				return in, tidemill.Invalid("input %s: row %d is an object other than {\"b64\": …}", "", strconv.Quote(shorten(in.Name)), i)
 			}
-			if json.Unmarshal(coded["b64"], &text) != nil || null(coded["b64"]) { // bytes are base64 in JSON
-				return in, tidemill.Invalid("input %s: row %d is no base64", "", strconv.Quote(shorten(in.Name)), i)
+			if json.Unmarshal(coded["b64"], &text) != nil || null(coded["b64"]) { // encoding/json decodes base64 into a []byte
+				return in, tidemill.Invalid("input %s: row %d is not valid base64", "", strconv.Quote(shorten(in.Name)), i)
 			}
 		} else {
 			var plain *string
@@ -433,15 +436,15 @@ func first(v []byte) byte {
 
 func object(v []byte) bool { return first(v) == '{' }
 func list(v []byte) bool   { return first(v) == '[' }
-func null(v []byte) bool   { c := first(v); return c == 'n' || c == 'N' } // NaN
+func null(v []byte) bool   { c := first(v); return c == 'n' || c == 'N' } // N starts NaN
 
-// isBase64 reports whether an object stands for bytes: {"b64": …} alone.
+// isBase64 reports whether an object encodes bytes, that is, whether "b64" is its only key.
 func isBase64(v []byte) bool {
 	keys, coded := 0, false
 	r := jsonread.New(v)
 	err := r.Object(func(key string) error {
 		if keys++; keys > 1 {
-			return errors.New("a row") // whose other keys need not be read for this
+			return errors.New("a row") // stop early: an object with a second key is a row
 		}
 		coded = key == "b64"
 		_, err := r.Skip()
@@ -450,7 +453,7 @@ func isBase64(v []byte) bool {
 	return err == nil && coded
 }
 
-// predictions writes an answer as JSON values, a row each.
+// predictions encodes an answer as a JSON array with one value per row.
 func predictions(a *serving.Answer) json.RawMessage {
 	b := []byte{'['}
 	for i := range a.Rows {
@@ -478,7 +481,7 @@ func predictions(a *serving.Answer) json.RawMessage {
 	return append(b, ']')
 }
 
-// number writes the shortest text that reads back as x; predictions are finite.
+// number appends the shortest text that parses back to x, which must be finite.
 func number[T float32 | float64](b []byte, x T) []byte {
 	text, err := json.Marshal(x)
 	if err != nil {

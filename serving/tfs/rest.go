@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// protocol is what metrics call requests of this edge.
+// protocolREST and protocolGRPC are the protocol labels in metrics.
 const protocolREST, protocolGRPC = "tfs-http", "tfs-grpc"
 
-// routes are the REST routes: of a model, of one of its versions, and of a label.
+// routes returns the REST routes for a model, for a version number and for a label.
 func (e *edge) routes() []serving.Route {
 	var all []serving.Route
 	for _, of := range []string{"/v1/models/{model}", "/v1/models/{model}/versions/{version}", "/v1/models/{model}/labels/{label}"} {
@@ -40,7 +40,7 @@ func (e *edge) predict(w http.ResponseWriter, r *http.Request) {
 	e.get(w, r, func(c *caller, ctx context.Context) (any, error) { return c.answer(w, r.WithContext(ctx), verb) })
 }
 
-// get answers a request with what do returns.
+// get responds to a request with the result of do.
 func (e *edge) get(w http.ResponseWriter, r *http.Request, do func(*caller, context.Context) (any, error)) {
 	c := &caller{s: e.s, model: r.PathValue("model"), version: r.PathValue("version")}
 	var err error
@@ -58,7 +58,7 @@ func (e *edge) get(w http.ResponseWriter, r *http.Request, do func(*caller, cont
 	serving.Respond(w, http.StatusOK, v)
 }
 
-// caller is a request to one version of a model.
+// caller identifies the model and version that a REST request addresses.
 type caller struct {
 	s              *serving.Server
 	model, version string
@@ -66,13 +66,13 @@ type caller struct {
 
 // answer predicts, classifies or regresses.
 func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
-	made, start := false, time.Now() // made: a call, which counts itself
+	made, start := false, time.Now() // made is set once Server.Call runs, which counts the request itself
 	defer func() {
 		if err != nil && !made {
 			c.s.Refused(c.model, protocolREST, start, err)
 		}
 	}()
-	d, err := c.s.Consult(r.Context(), c.model, c.version) // before the body is read
+	d, err := c.s.Consult(r.Context(), c.model, c.version) // check the model before reading the body
 	if err != nil {
 		return nil, err
 	}
@@ -93,17 +93,17 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 	if err := checkSignature(b.signature); err != nil {
 		return nil, err
 	}
-	if err := oneNumber(d, verb); err != nil {
+	if err := checkMethod(d, verb); err != nil {
 		return nil, err
 	}
 	rows := true
 	var inputs []serving.Input
 	if verb == "predict" {
-		inputs, rows, err = b.predicted(d)
+		inputs, rows, err = b.predictInputs(d)
 	} else {
 		grown := c.s.Growth()
 		defer grown.Release()
-		inputs, err = b.exampled(d, grown.Add)
+		inputs, err = b.exampleInputs(d, grown.Add)
 	}
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func classified(d *serving.Description, a *serving.Answer) [][][2]any {
 	return all
 }
 
-// status is TensorFlow Serving's answer about a model's versions, with the fields of KServe's beside it.
+// status returns the status of a model's versions in TensorFlow Serving's format, with KServe's fields added.
 func (c *caller) status(ctx context.Context) (any, error) {
 	type reason struct {
 		Code    string `json:"error_code"`
@@ -161,7 +161,7 @@ func (c *caller) status(ctx context.Context) (any, error) {
 	}{all, d.Model, !c.s.Leaving()}, nil
 }
 
-// versionsOf returns the versions that a status is about: the one asked for, or all that answer.
+// versionsOf returns the versions that a status lists: the requested one, or else all loaded ones.
 func versionsOf(d *serving.Description, asked string) []int64 {
 	if asked != "" {
 		return []int64{d.Version}

@@ -10,15 +10,15 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// methodPredict is the method of the one signature.
+// methodPredict is the method name of a version's only signature.
 const methodPredict = "tensorflow/serving/predict"
 
-// dtype is a TensorFlow type as it is called there, and in the Open Inference Protocol.
+// dtype is a TensorFlow type, with its names in TensorFlow and in the Open Inference Protocol.
 type dtype struct {
 	number   int32
 	name     string
 	datatype string
-	size     int // bytes of an element; 0: of any length
+	size     int // size of an element in bytes; 0 if it varies
 }
 
 var dtypes = []dtype{
@@ -40,20 +40,21 @@ func typeOf(datatype string) dtype {
 
 func typeName(datatype string) string { return typeOf(datatype).name }
 
-// values are a tensor's elements as TensorFlow's clients send them: as bytes, or in the field of their type.
+// values holds a tensor's elements as TensorFlow's clients send them: as raw bytes, or in the field for their type.
 type values struct {
-	number int32 // of the type
+	number int32 // TensorFlow's number for the element type
 	shape  []int64
 	raw    []byte
-	bits   []uint64 // typed elements, as the bits of the type
-	wide   bool     // a typed element is beyond what the type holds
+	bits   []uint64 // bit patterns of the typed elements
+	wide   bool     // a typed element is out of range for its type
 	text   [][]byte
 }
 
-// maxElements bounds a tensor.
+// maxElements is the maximum number of elements in a tensor.
 const maxElements = 1 << 24
 
-// input makes a column of a tensor. Its last element may stand for more than are sent: grow is told what they take, and refuses too much.
+// input converts a tensor to an input column. If the tensor has fewer elements than its shape, the last one is
+// repeated. grow is called with the size of the repeats, and may reject it.
 func (v *values) input(name string, grow func(int64) error) (serving.Input, error) {
 	in := serving.Input{Name: name, Shape: v.shape}
 	var t dtype
@@ -77,7 +78,7 @@ func (v *values) input(name string, grow func(int64) error) (serving.Input, erro
 		n *= d
 	}
 	if v.wide {
-		return in, tidemill.Invalid("input %s has an element that is no %s", "", strconv.Quote(shorten(name)), t.name)
+		return in, tidemill.Invalid("input %s has an element that is not a valid %s", "", strconv.Quote(shorten(name)), t.name)
 	}
 	if len(v.raw) > 0 && t.size > 0 {
 		if len(v.bits) > 0 {
@@ -101,7 +102,7 @@ func (v *values) input(name string, grow func(int64) error) (serving.Input, erro
 	}
 	in.Raw = make([]byte, 0, n*int64(max(t.size, 4)))
 	for i := range n {
-		at := min(i, got-1) // the last element stands for the rest
+		at := min(i, got-1) // the last element fills the remaining positions
 		if t.size == 0 {
 			in.Raw = binary.LittleEndian.AppendUint32(in.Raw, uint32(len(v.text[at])))
 			in.Raw = append(in.Raw, v.text[at]...)
@@ -114,7 +115,7 @@ func (v *values) input(name string, grow func(int64) error) (serving.Input, erro
 	return in, nil
 }
 
-// bits returns the elements of a typed field by what f makes of each.
+// bits converts the elements of a typed field with f.
 func bits[T any](elements []T, f func(T) uint64) []uint64 {
 	out := make([]uint64, len(elements))
 	for i, x := range elements {
@@ -123,7 +124,8 @@ func bits[T any](elements []T, f func(T) uint64) []uint64 {
 	return out
 }
 
-// narrow returns the elements of a field that holds several types of at most 32 bits, and whether one is not between lo and hi.
+// narrow converts the elements of an int32 field that carries a narrower type. wide reports whether an element is
+// outside [lo, hi].
 func narrow(elements []int32, lo, hi int32) (out []uint64, wide bool) {
 	for _, x := range elements {
 		wide = wide || x < lo || x > hi

@@ -37,7 +37,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start serves version 3 of model m by both protocols, and returns what it predicts of rows.
+// start serves version 3 of model m over REST and gRPC, and returns its expected predictions for rows.
 func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientConn, want []float32) {
 	t.Helper()
 	store := memblob.OpenBucket(nil)
@@ -98,13 +98,13 @@ func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientC
 	return web.URL, conn, want
 }
 
-// row is a row as JSON, each value between open and end.
+// row formats row i as JSON, with each value enclosed in open and end.
 func row(rows arrow.RecordBatch, i int, open, end string) string {
 	return fmt.Sprintf(`{"price":%[1]s%[3]v%[2]s,"count":%[1]s%[4]d%[2]s,"city":%[1]s%[5]q%[2]s,"flag":%[1]s%[6]v%[2]s}`, open, end,
 		rows.Column(0).(*array.Float64).Value(i), rows.Column(1).(*array.Int64).Value(i), rows.Column(2).(*array.String).Value(i), rows.Column(3).(*array.Boolean).Value(i))
 }
 
-// post returns the status and the one member of the answer to body.
+// post sends body, and returns the status and the only member of the response.
 func post(t *testing.T, url, body string) (code int, member string, value json.RawMessage) {
 	t.Helper()
 	resp, err := http.Post(url, "application/json", strings.NewReader(body))
@@ -193,7 +193,8 @@ func TestREST(t *testing.T) {
 		t.Errorf("the classes' scores add up to %v", sum)
 	}
 
-	// Bytes in base64 are the text that they encode; a value that only some rows have is missing in the others.
+	// A base64 value is equivalent to the text that it encodes. A value that only some rows have is missing in the
+	// others.
 	one := `{"price":1,"count":2,"city":%s,"flag":true}`
 	_, _, text := post(t, model+":predict", fmt.Sprintf(`{"instances":[`+one+`]}`, `"Oslo"`))
 	_, _, encoded := post(t, model+":predict", fmt.Sprintf(`{"instances":[`+one+`]}`, `{"b64":"T3Nsbw=="}`))
@@ -223,10 +224,10 @@ func TestRESTRefuses(t *testing.T) {
 		{"m:predict", `{"instances":[[1,2,3]]}`, 400, "values without names"},
 		{"m:predict", `{"instances":[]}`, 400, "no instances"},
 		{"m:predict", `{"instances":[{"price":[1,2],"count":2,"city":"Oslo","flag":true}]}`, 400, "2 elements per row"},
-		{"m:predict", `{"inputs":{"price":1}}`, 400, "no array"},
+		{"m:predict", `{"inputs":{"price":1}}`, 400, "not an array"},
 		{"m:predict", `{"inputs":{"price":[1]},"instances":[]}`, 400, "instances and inputs"},
-		{"m:predict", `{"instances":`, 400, "no JSON that predicts"},
-		{"m:predict", good + good, 400, "goes on"},
+		{"m:predict", `{"instances":`, 400, "not a valid JSON prediction request"},
+		{"m:predict", good + good, 400, "extra data"},
 		{"m:predict", `{"instances":[{"price":1,"price":2}]}`, 400, "given twice"},
 		{"m:predict", "{\"instances\":[{\"city\":\"\xff\"}]}", 400, "UTF-8"},
 		{"m:predict", `{"instances":[` + strings.Repeat("[", 120) + strings.Repeat("]", 120) + `]}`, 400, "nested"},
@@ -237,15 +238,15 @@ func TestRESTRefuses(t *testing.T) {
 		{"m:predict", `{"instances":[{"price":1,"count":2,"city":"Oslo","flag":true},{"price":1,"count":2.5,"city":"Oslo","flag":true}]}`, 400, "count\\\": row 1"},
 		{"m:predict", `{"instances":[{"price":1,"count":2,"city":"Oslo","flag":true},{"price":"dear","count":2,"city":"Oslo","flag":true}]}`, 400, "price\\\": row 1"},
 		{"m:predict", `{"instances":[{"price":1,"count":18446744073709551616,"city":"Oslo","flag":true}]}`, 400, "count"},
-		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"!"},"flag":true}]}`, 400, "no base64"},
-		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"AA==","x":1},"flag":true}]}`, 400, "alone"},
-		{"m:predict", `{"instances":[{"price":[1]},{"price":[1,2]}]}`, 400, "another number"},
-		{"m:predict", `{"instances":[{"price":[1]},{"price":1}]}`, 400, "no array"},
+		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"!"},"flag":true}]}`, 400, "not valid base64"},
+		{"m:predict", `{"instances":[{"price":1,"count":2,"city":{"b64":"AA==","x":1},"flag":true}]}`, 400, "an object other than"},
+		{"m:predict", `{"instances":[{"price":[1]},{"price":[1,2]}]}`, 400, "a different number"},
+		{"m:predict", `{"instances":[{"price":[1]},{"price":1}]}`, 400, "not an array"},
 		{"m:predict", `{}`, 400, "no instances"},
-		{"m:predict", "\ufeff" + good, 400, "no JSON that predicts"},
-		{"m:predict", good[:len(good)-1], 400, "no JSON that predicts"},
-		{"m:predict", "", 400, "no JSON that predicts"},
-		{"m:predict", "null", 400, "no JSON that predicts"},
+		{"m:predict", "\ufeff" + good, 400, "not a valid JSON prediction request"},
+		{"m:predict", good[:len(good)-1], 400, "not a valid JSON prediction request"},
+		{"m:predict", "", 400, "not a valid JSON prediction request"},
+		{"m:predict", "null", 400, "not a valid JSON prediction request"},
 		{"m/versions/0:predict", good, 400, "whole number"},
 		{"m/versions/-1:predict", good, 400, "whole number"},
 		{"m/versions/1/labels/champion:predict", good, 404, "no such route"},
@@ -286,7 +287,7 @@ func TestRESTDescribes(t *testing.T) {
 	}
 }
 
-// tensors are rows as TensorFlow's clients send them: numbers from arrays as bytes, others by their fields.
+// tensors encodes rows as TensorFlow's clients do: numeric arrays as raw bytes, and other values in typed fields.
 func tensors(rows arrow.RecordBatch) map[string]*pb.TensorProto {
 	n := int(rows.NumRows())
 	shape := &pb.TensorShapeProto{Dim: []*pb.TensorShapeProto_Dim{{Size: int64(n)}, {Size: 1}}}
@@ -327,7 +328,7 @@ func TestGRPC(t *testing.T) {
 			"flag":  {},
 		}}})
 	}
-	// A flag that every example lacks is missing, as null is.
+	// A flag that every example lacks is a missing value, like null.
 	both, err := client.MultiInference(t.Context(), &pb.MultiInferenceRequest{
 		Tasks: []*pb.InferenceTask{{ModelSpec: spec, MethodName: "tensorflow/serving/classify"}, {ModelSpec: spec, MethodName: "tensorflow/serving/regress"}},
 		Input: &pb.Input{Kind: &pb.Input_ExampleList{ExampleList: &pb.ExampleList{Examples: list}}},
@@ -380,10 +381,10 @@ func TestGRPCRefuses(t *testing.T) {
 		{"15 bytes", codes.InvalidArgument, func(r *pb.PredictRequest) {
 			r.Inputs["count"].Int64Val, r.Inputs["count"].TensorContent = nil, make([]byte, 15)
 		}},
-		{"no DT_INT8", codes.InvalidArgument, func(r *pb.PredictRequest) {
+		{"not a valid DT_INT8", codes.InvalidArgument, func(r *pb.PredictRequest) {
 			r.Inputs["count"].Dtype, r.Inputs["count"].IntVal = pb.DataType_DT_INT8, []int32{1, 300}
 		}},
-		{"no DT_HALF", codes.InvalidArgument, func(r *pb.PredictRequest) {
+		{"not a valid DT_HALF", codes.InvalidArgument, func(r *pb.PredictRequest) {
 			r.Inputs["price"].Dtype, r.Inputs["price"].HalfVal = pb.DataType_DT_HALF, []int32{1, 70000}
 		}},
 		{"shape [-2 1]", codes.InvalidArgument, func(r *pb.PredictRequest) { r.Inputs["count"].TensorShape.Dim[0].Size = -2 }},
@@ -410,7 +411,7 @@ func TestGRPCRefuses(t *testing.T) {
 	}
 }
 
-// A tensor may have fewer elements than its shape wants: the last one stands for the rest.
+// A tensor may have fewer elements than its shape requires. The last element is then repeated.
 func TestShortTensors(t *testing.T) {
 	for _, n := range []int{1, 2, 5} {
 		v := &values{number: 1, shape: []int64{5}, bits: bits([]float32{1, 2, 3, 4, 5}[:n], floatBits)}
@@ -438,7 +439,7 @@ func FuzzPredicted(f *testing.F) {
 		if err != nil {
 			return
 		}
-		inputs, _, err := b.predicted(d)
+		inputs, _, err := b.predictInputs(d)
 		if err != nil {
 			return
 		}
@@ -450,7 +451,8 @@ func FuzzPredicted(f *testing.F) {
 	})
 }
 
-// Clients write rows as people and programs write files, and a column that a row lacks means the same alone and beside other rows.
+// Request values are parsed by the same rules as input files. A column that a row lacks has the same meaning whether
+// the row is sent alone or with others.
 func TestRowsAreReadLikeFiles(t *testing.T) {
 	rows := predicttest.Rows(1, 1)
 	defer rows.Release()
@@ -477,7 +479,7 @@ func TestRowsAreReadLikeFiles(t *testing.T) {
 			t.Errorf("%s: %v, want %v", row, got, want)
 		}
 		if strings.Contains(row, "[") {
-			continue // the rows of a request have one shape
+			continue // all rows of a request must have the same shape
 		}
 		if got := ask(full, row, full); got[0] != want || got[1] != want || got[2] != want {
 			t.Errorf("%s beside others: %v, want %v", row, got, want)

@@ -1,5 +1,5 @@
-// Package tfspb is the generated gRPC surface of TensorFlow Serving and the parts of TensorFlow's messages that it
-// needs. serving/tfs converts it to serving's types at the edge; nothing else uses it.
+// Package tfspb holds the generated gRPC code of TensorFlow Serving and the TensorFlow messages that it needs. Package
+// serving/tfs converts them to the types of package serving.
 package tfspb
 
 //go:generate protoc -I.. --go_out=.. --go_opt=paths=source_relative --go-grpc_out=.. --go-grpc_opt=paths=source_relative tfspb/tensorflow.proto tfspb/serving.proto

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// Those who are refused come back one after the other, however many there are, and nobody waits for long.
+// The retries of refused requests are spread over time, and no delay is long, however many requests are refused.
 func TestReturns(t *testing.T) {
-	r := newReturns(2)
+	r := newRetryPacer(2)
 	now := time.Unix(1000, 0)
 	var last time.Duration
 	for i := range 400 {
 		after := r.after(now)
-		if i > 0 && after != last+r.each || after < soonest || after > latest {
+		if i > 0 && after != last+r.each || after < minRetryAfter || after > maxRetryAfter {
 			t.Fatalf("the refused one %d comes after %v, the one before it after %v", i, after, last)
 		}
 		last = after
 	}
 	for range 10_000 {
-		if after := r.after(now); after < latest/2 || after > latest {
+		if after := r.after(now); after < maxRetryAfter/2 || after > maxRetryAfter {
 			t.Fatalf("one of very many comes after %v", after)
 		}
 	}
-	if after := r.after(now.Add(time.Minute)); after != soonest {
+	if after := r.after(now.Add(time.Minute)); after != minRetryAfter {
 		t.Errorf("the first one after a calm minute comes after %v", after)
 	}
 }

@@ -22,10 +22,11 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// past is what a model's columns remember, for requests. It begins with what the job remembered at its newest snapshot and follows
-// the log from there, beside the requests, whether the job trains or not. Versions whose columns remember the same share one.
-type past struct {
-	of       string // what it remembers
+// windowState holds the state of a model's windowed aggregates for requests. It starts from the job's newest snapshot
+// and then follows the topic in the background, whether or not the job is training. Versions with the same aggregate
+// definitions share one windowState.
+type windowState struct {
+	key      string // encoded definition of the aggregates; versions with equal keys share the state
 	spec     *tidemill.Spec
 	job      string
 	plan     *windowed.Plan
@@ -33,32 +34,34 @@ type past struct {
 	log      *slog.Logger
 	store    *blob.Bucket
 	src      source.Stream
-	// labels has the windows over the label, if this past follows a topic without labels (stream.follow). It follows the job's own topic.
-	labels *past
+	// labels holds the aggregates over the label if this state follows a topic without labels (stream.follow). It
+	// follows the job's own topic.
+	labels *windowState
 
-	mu    sync.RWMutex // guards pages; those who look share it
+	mu    sync.RWMutex // guards pages; requests take the read lock
 	pages []*windowed.Pages
 
-	next    tidemill.Cut // of the goroutine that follows
-	through atomic.Int64 // when the newest row was appended that it knows, Unix milliseconds; 0: none
-	deaf    atomic.Bool  // the log cannot be read
-	ready   chan struct{}
-	grown   chan struct{} // capacity 1: the job has got further partitions
-	lookers sync.Pool     // holds *windowed.Looker
+	next         tidemill.Cut // next offsets to read; owned by the following goroutine
+	through      atomic.Int64 // append time of the newest included row, in Unix milliseconds; 0 if none
+	disconnected atomic.Bool  // the topic cannot be read at present
+	ready        chan struct{}
+	grown        chan struct{} // signals that the job has more partitions; capacity 1
+	lookers      sync.Pool     // pool of *windowed.Looker
 
-	users      int // guarded by served.mu
-	partitions int // the most that a version's cut had; guarded by served.mu
+	users      int // number of versions that use this state; guarded by served.mu
+	partitions int // largest number of partitions in any version's cut; guarded by served.mu
 	stop       context.CancelFunc
 }
 
-// Times of following.
+// Limits for following a topic.
 const (
-	followRows = 512              // rows are remembered at a time: requests wait meanwhile
-	patience   = 30 * time.Second // that a version waits to know the rows that are there when it is loaded
+	followRows     = 512              // number of rows added at a time; requests are blocked meanwhile
+	catchUpTimeout = 30 * time.Second // longest time that a new version waits for its aggregates to catch up with the topic
 )
 
-// remember returns the memory that a version's requests need, nil where it has no columns that remember. forget gives it back.
-func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*past, error) {
+// acquireWindows returns the window state that a version's requests need, or nil if the version has no windowed
+// aggregates. The caller must pass it to releaseWindows later.
+func (s *Server) acquireWindows(ctx context.Context, m *served, p *predict.Model) (*windowState, error) {
 	plan := p.Memory()
 	if !plan.Aggregates() || s.standalone {
 		return nil, nil
@@ -69,15 +72,15 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 		return nil, err
 	}
 	m.mu.Lock()
-	f := m.past
-	if f == nil || f.of != string(of) {
-		if f, err = s.newPast(m.name, p); err != nil {
+	f := m.windows
+	if f == nil || f.key != string(of) {
+		if f, err = s.newWindowState(m.name, p); err != nil {
 			m.mu.Unlock()
 			return nil, err
 		}
 		var fctx context.Context
 		fctx, f.stop = context.WithCancel(ctx)
-		f.of, m.past = string(of), f
+		f.key, m.windows = string(of), f
 		for part := f; part != nil; part = part.labels {
 			m.following.Go(func() { part.follow(fctx) })
 		}
@@ -93,16 +96,16 @@ func (s *Server) remember(ctx context.Context, m *served, p *predict.Model) (*pa
 		f.partitions = n
 	}
 	m.mu.Unlock()
-	late := time.NewTimer(patience)
+	late := time.NewTimer(catchUpTimeout)
 	defer late.Stop()
 	for part := f; part != nil; part = part.labels {
 		select {
 		case <-part.ready:
 		case <-late.C:
-			f.log.Warn("a version serves before its memory has caught up with the log")
+			f.log.Warn("a version is serving before its windowed aggregates have caught up with the topic")
 			return f, nil
 		case <-ctx.Done():
-			m.forget(f)
+			m.releaseWindows(f)
 			return nil, ctx.Err()
 		}
 	}
@@ -117,10 +120,10 @@ func labelOf(plan *windowed.Plan, spec *tidemill.Spec) *tidemill.LabelSpec {
 	return &spec.Label
 }
 
-// newPast returns the empty past of a version.
-func (s *Server) newPast(name string, p *predict.Model) (*past, error) {
-	part := func(spec *tidemill.Spec, plan *windowed.Plan) *past {
-		f := &past{
+// newWindowState returns an empty window state for a version.
+func (s *Server) newWindowState(name string, p *predict.Model) (*windowState, error) {
+	part := func(spec *tidemill.Spec, plan *windowed.Plan) *windowState {
+		f := &windowState{
 			spec: spec, job: p.Version().Job, plan: plan, features: p.Features(), log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
@@ -144,8 +147,8 @@ func (s *Server) newPast(name string, p *predict.Model) (*past, error) {
 	return f, nil
 }
 
-// forget takes one user of a memory away, which ends with the last.
-func (m *served) forget(f *past) {
+// releaseWindows removes one user of a window state. After the last user, the state stops following the topic.
+func (m *served) releaseWindows(f *windowState) {
 	if f == nil {
 		return
 	}
@@ -153,14 +156,14 @@ func (m *served) forget(f *past) {
 	defer m.mu.Unlock()
 	if f.users--; f.users == 0 {
 		f.stop()
-		if m.past == f {
-			m.past = nil
+		if m.windows == f {
+			m.windows = nil
 		}
 	}
 }
 
-// follow keeps the memory up with the log until ctx ends.
-func (f *past) follow(ctx context.Context) {
+// follow keeps the window state up to date with the topic until ctx ends.
+func (f *windowState) follow(ctx context.Context) {
 	complained := false
 	for ctx.Err() == nil {
 		err := f.read(ctx)
@@ -170,18 +173,18 @@ func (f *past) follow(ctx context.Context) {
 		if errors.Is(err, errGrown) {
 			continue
 		}
-		f.deaf.Store(true)
+		f.disconnected.Store(true)
 		f.caughtUp()
 		if !complained {
-			f.log.Warn("the log cannot be followed; columns remember what was known before", "err", err)
+			f.log.Warn("cannot read the topic; windowed aggregates are not being updated", "err", err)
 			complained = true
 		}
 		retry.Sleep(ctx, time.Second)
 	}
 }
 
-// caughtUp lets versions serve that wait for the memory. The goroutine that follows alone calls it.
-func (f *past) caughtUp() {
+// caughtUp unblocks the versions that wait for the window state. Only the following goroutine calls it.
+func (f *windowState) caughtUp() {
 	select {
 	case <-f.ready:
 	default:
@@ -191,14 +194,14 @@ func (f *past) caughtUp() {
 
 var (
 	errNoLog = errors.New("this process has no stream")
-	errGrown = errors.New("the topic has got further partitions")
+	errGrown = errors.New("the topic has new partitions")
 )
 
 // merges reports whether the job reads its topic as one log. It then has one set of pages for all partitions.
-func (f *past) merges() bool { return f.spec.Train.Lanes > 0 }
+func (f *windowState) merges() bool { return f.spec.Train.Lanes > 0 }
 
-// read remembers the rows of the topic until something fails.
-func (f *past) read(ctx context.Context) error {
+// read adds the topic's rows to the window state until an error occurs.
+func (f *windowState) read(ctx context.Context) error {
 	events := f.spec.Stream
 	if events.Follow != "" {
 		events.Topic = events.Follow
@@ -226,10 +229,10 @@ func (f *past) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := f.begin(ctx, topic, &info); err != nil {
+	if err := f.initOffsets(ctx, topic, &info); err != nil {
 		return err
 	}
-	if err := f.date(ctx, topic, &info); err != nil {
+	if err := f.findNewestAppend(ctx, topic, &info); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -279,9 +282,9 @@ func (f *past) read(ctx context.Context) error {
 			})
 		})
 	}
-	look := time.NewTicker(time.Minute) // for partitions that came
-	defer look.Stop()
-	f.deaf.Store(false)
+	recheck := time.NewTicker(time.Minute) // checks for new partitions
+	defer recheck.Stop()
+	f.disconnected.Store(false)
 	for {
 		if f.next.Max(info.Next).Rows() == f.next.Rows() {
 			f.caughtUp()
@@ -293,7 +296,7 @@ func (f *past) read(ctx context.Context) error {
 			}
 		case err := <-broken:
 			return err
-		case <-look.C:
+		case <-recheck.C:
 			if err := f.checkPartitions(ctx, topic); err != nil {
 				return err
 			}
@@ -305,24 +308,24 @@ func (f *past) read(ctx context.Context) error {
 	}
 }
 
-// piece is rows of one partition, or of the merged log.
+// piece is a batch of rows from one partition or from the merged log.
 type piece struct {
 	tidemill.Batch
-	cut tidemill.Cut // after rows of the merged log; nil for those of a partition
+	cut tidemill.Cut // position after these rows in the merged log; nil for rows of one partition
 }
 
-// mergeConfig says how the partitions are merged from f.next on.
-func (f *past) mergeConfig(info *source.Info) merged.Config {
+// mergeConfig returns the configuration for merging the partitions, starting at f.next.
+func (f *windowState) mergeConfig(info *source.Info) merged.Config {
 	s := *f.spec
-	if s.Stream.Follow != "" { // these cuts are of the job's own topic
+	if s.Stream.Follow != "" { // these cuts refer to the job's own topic, not to the followed one
 		s.Stream.Offsets, s.Train.Backlog = nil, nil
 	}
-	s.Train.Linger = 0 // a request counts a row as soon as it can
+	s.Train.Linger = 0 // rows should reach the aggregates without delay
 	return merged.Following(&s, info.Schema, f.next.Clone(), nil)
 }
 
-// checkPartitions returns errGrown if the topic has partitions that are not read.
-func (f *past) checkPartitions(ctx context.Context, topic source.Topic) error {
+// checkPartitions returns errGrown if the topic has partitions that are not being read.
+func (f *windowState) checkPartitions(ctx context.Context, topic source.Topic) error {
 	now, err := topic.Info(ctx)
 	if err == nil && now.Partitions > len(f.next) {
 		return errGrown
@@ -330,8 +333,9 @@ func (f *past) checkPartitions(ctx context.Context, topic source.Topic) error {
 	return err
 }
 
-// begin fills in where partitions are read from that nothing is known of: one window back.
-func (f *past) begin(ctx context.Context, topic source.Topic, info *source.Info) error {
+// initOffsets sets the start offsets of the partitions that have no state yet. They start one longest window before the
+// present.
+func (f *windowState) initOffsets(ctx context.Context, topic source.Topic, info *source.Info) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for p := len(f.next); p < info.Partitions; p++ {
@@ -346,15 +350,15 @@ func (f *past) begin(ctx context.Context, topic source.Topic, info *source.Info)
 	}
 	for p, first := range info.First {
 		if f.next[p] < first {
-			f.log.Warn("rows that columns remember have been dropped", "partition", p, "from", f.next[p], "to", first)
+			f.log.Warn("rows that windowed aggregates need are no longer in the topic", "partition", p, "from", f.next[p], "to", first)
 			f.next[p] = first
 		}
 	}
 	return nil
 }
 
-// date finds out when the newest row was appended that a snapshot knows of.
-func (f *past) date(ctx context.Context, topic source.Topic, info *source.Info) error {
+// findNewestAppend determines the append time of the newest row that the restored snapshot includes.
+func (f *windowState) findNewestAppend(ctx context.Context, topic source.Topic, info *source.Info) error {
 	if f.through.Load() > 0 {
 		return nil
 	}
@@ -372,20 +376,20 @@ func (f *past) date(ctx context.Context, topic source.Topic, info *source.Info) 
 			return err
 		}
 		b.Rows.Release()
-		f.knew(b.Appended)
+		f.noteAppended(b.Appended)
 	}
 	return nil
 }
 
-// knew notes that a row of that time is known.
-func (f *past) knew(appended time.Time) {
+// noteAppended records that the state includes a row with the given append time.
+func (f *windowState) noteAppended(appended time.Time) {
 	if !appended.IsZero() {
 		f.through.Store(max(f.through.Load(), appended.UnixMilli()))
 	}
 }
 
-// take remembers rows.
-func (f *past) take(b piece) error {
+// take adds rows to the window state.
+func (f *windowState) take(b piece) error {
 	f.mu.Lock()
 	err := f.plan.Note(f.features, f.pages[b.Partition], b.Batch)
 	f.mu.Unlock()
@@ -395,14 +399,15 @@ func (f *past) take(b piece) error {
 	if f.next[b.Partition] = b.Range.Next; b.cut != nil {
 		f.next = b.cut
 	}
-	f.knew(b.Appended)
+	f.noteAppended(b.Appended)
 	return nil
 }
 
-// look returns a request's rows with the columns that they lack. The caller releases both.
-func (f *past) look(rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
+// addAggregates returns a request's rows with the windowed aggregates that they lack. The caller releases both rows and
+// the result.
+func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
 	if f.labels != nil {
-		with, err := f.labels.look(rows, now)
+		with, err := f.labels.addAggregates(rows, now)
 		if err != nil {
 			return nil, err
 		}
@@ -416,8 +421,8 @@ func (f *past) look(rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, e
 	return f.plan.Look(l, f.pages, rows, now.UnixMilli())
 }
 
-// knows returns when the newest row was appended that the memory has, if there is one.
-func (f *past) knows() time.Time {
+// newestAppend returns the append time of the newest row in the state, or zero if there is none.
+func (f *windowState) newestAppend() time.Time {
 	if ms := f.through.Load(); ms > 0 {
 		return time.UnixMilli(ms)
 	}

@@ -15,22 +15,22 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
-// This file fills in the event time of a request's rows where the request leaves it out: they happen now.
+// This file fills in the current time as the event time of request rows that omit it.
 
-// timeColumn returns which of a model's columns holds the event time, if a request may leave it out; "" otherwise. It is the job's
-// time.column, or else the only column of times among those that the model reads.
+// timeColumn returns the name of the model's event time column if a request may omit it, and otherwise "". That column
+// is the job's time.column, or else the only time column that the model reads.
 func timeColumn(m *predict.Model) string {
 	spec, columns := m.Spec(), m.Columns()
 	if len(columns) < 2 {
-		return "" // a request would be empty
+		return "" // a request without the only column would be empty
 	}
 	parts := func(name string) bool {
 		return slices.ContainsFunc(spec.Features, func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part != "" })
 	}
-	dated := func(name string) bool { // a date of birth is not now
+	dated := func(name string) bool { // a date such as a date of birth must not default to now
 		return spec.Choice != nil && slices.ContainsFunc(spec.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.Name == name && u.As == tidemill.AsDate })
 	}
-	named := m.InStream(spec.Time.Column) // else the job names none, or computes it of one
+	named := m.InStream(spec.Time.Column) // false if the job has no time column or computes it from another
 	var times []feature.Column
 	for _, c := range columns {
 		if c.Name == spec.Time.Column || !named && !dated(c.Name) && (isTime(c.Type) || parts(c.Name)) {
@@ -44,7 +44,8 @@ func timeColumn(m *predict.Model) string {
 	if isTime(times[0].Type) {
 		return name
 	}
-	// Whole numbers and text are written in many ways, which matter unless only the hour and the weekday are read.
+	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such
+	// as the hour and weekday.
 	other := func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part == "" }
 	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().Computed()) > 0 {
 		return ""
@@ -68,11 +69,12 @@ func isTime(t arrow.DataType) bool {
 	return false
 }
 
-// moment returns t as the column holds it: a number, or text. Times that were written without a zone are what the job's clocks show.
-func (c *column) moment(t time.Time) (int64, string) {
+// encodeTime returns t in the column's representation, either as a number or as a string. A column without a time zone
+// gets the job's local time.
+func (c *column) encodeTime(t time.Time) (int64, string) {
 	switch elem := c.elem.(type) {
 	case *arrow.TimestampType:
-		t = c.shown(t)
+		t = c.localTime(t)
 		switch elem.Unit {
 		case arrow.Second:
 			return t.Unix(), ""
@@ -94,14 +96,15 @@ func (c *column) moment(t time.Time) (int64, string) {
 	return t.UnixMilli(), ""
 }
 
-// date adds the event time to the inputs of a request that lacks it. place is what arrange returned, and is brought up to date.
-func (v *version) date(inputs []Input, place []int, rows int, now time.Time) []Input {
+// addEventTime appends the current time as the event time to a request that lacks it. place is the result of arrange,
+// and is updated.
+func (v *version) addEventTime(inputs []Input, place []int, rows int, now time.Time) []Input {
 	at := slices.IndexFunc(v.columns, func(c column) bool { return c.role == roleNow })
 	if at < 0 || place[at] != 0 {
 		return inputs
 	}
 	c := &v.columns[at]
-	number, text := c.moment(now)
+	number, text := c.encodeTime(now)
 	var one []byte
 	if c.datatype == "BYTES" {
 		one = append(binary.LittleEndian.AppendUint32(nil, uint32(len(text))), text...)
@@ -112,13 +115,14 @@ func (v *version) date(inputs []Input, place []int, rows int, now time.Time) []I
 	return append(inputs, Input{Name: c.name, Datatype: c.datatype, Shape: []int64{int64(rows)}, Raw: slices.Repeat(one, rows)})
 }
 
-// dated returns a column of event times with now where a row has none. It takes arr over, and the caller releases what is returned.
-func (c *column) dated(arr arrow.Array, now time.Time) arrow.Array {
+// fillEventTimes replaces the nulls in a column of event times with now. It takes ownership of arr, and the caller
+// releases the result.
+func (c *column) fillEventTimes(arr arrow.Array, now time.Time) arrow.Array {
 	if arr.NullN() == 0 {
 		return arr
 	}
 	defer arr.Release()
-	number, text := c.moment(now)
+	number, text := c.encodeTime(now)
 	b := array.NewBuilder(memory.DefaultAllocator, c.elem)
 	defer b.Release()
 	b.Reserve(arr.Len())

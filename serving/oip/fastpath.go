@@ -11,33 +11,35 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// usual is a request as most clients send it: tensors in binary, without parameters. For a row of many columns decoding the message takes
-// longer than to predict; here the names of the last request are used again where they are the same, and values are read where they lie.
-type usual struct {
+// fastRequest is a fast decoder for the common form of a request: binary tensors without parameters. For a row with
+// many columns, the generated decoder takes longer than the prediction. fastRequest reuses the previous request's names
+// if they are unchanged, and does not copy values.
+type fastRequest struct {
 	req    request
 	shapes []int64
 }
 
-// Fields of ModelInferRequest, of its input tensors, and of ModelInferResponse with its outputs.
+// Field numbers of ModelInferRequest, ModelInferResponse and their tensors.
 const (
 	fieldModel, fieldVersion, fieldID = 1, 2, 3
-	fieldTensors                      = 5 // inputs, or outputs
+	fieldTensors                      = 5 // inputs of a request, or outputs of a response
 	fieldRequestRaw, fieldAnswerRaw   = 7, 6
 
 	fieldName, fieldDatatype, fieldShape = 1, 2, 3
 
 	fieldOutputParameters = 4
 	fieldAnswerParameters = 4
-	fieldKey, fieldValue  = 1, 2 // of an entry
-	fieldText             = 3    // of an InferParameter
+	fieldKey, fieldValue  = 1, 2 // key and value of a map entry
+	fieldText             = 3    // string value of an InferParameter
 )
 
-// read reads an encoded ModelInferRequest, whose bytes it keeps. It returns false for what fromProto is to convert, or to refuse.
-func (u *usual) read(b []byte) bool {
+// read decodes a ModelInferRequest, and retains b. It returns false for an unusual or invalid request, which fromProto
+// must then handle.
+func (u *fastRequest) read(b []byte) bool {
 	old := u.req.call
 	inputs, raw := old.Inputs[:0], 0
 	u.shapes = u.shapes[:0]
-	u.req = request{call: serving.Call{Inputs: inputs}} // whatever comes of it
+	u.req = request{call: serving.Call{Inputs: inputs}} // reset the request even if decoding fails
 	c := &u.req.call
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)
@@ -62,7 +64,7 @@ func (u *usual) read(b []byte) bool {
 				return false
 			}
 			if len(inputs) < cap(inputs) {
-				inputs = inputs[:len(inputs)+1] // with the names that were there
+				inputs = inputs[:len(inputs)+1] // keeps the previous request's names for reuse
 			} else {
 				inputs = append(inputs, serving.Input{})
 			}
@@ -83,8 +85,8 @@ func (u *usual) read(b []byte) bool {
 	return raw > 0 && raw == len(inputs)
 }
 
-// tensor reads one input, but for its values.
-func (u *usual) tensor(in *serving.Input, b []byte) bool {
+// tensor decodes one input, except for its values.
+func (u *fastRequest) tensor(in *serving.Input, b []byte) bool {
 	name, datatype := in.Name, in.Datatype
 	*in = serving.Input{}
 	from := len(u.shapes)
@@ -123,7 +125,7 @@ func (u *usual) tensor(in *serving.Input, b []byte) bool {
 	return in.Datatype != ""
 }
 
-// same returns v as text: old, if that is the same.
+// same converts v to a string, reusing old if it is equal. It also reports whether the string is valid UTF-8.
 func same(old string, v []byte) (string, bool) {
 	if old == string(v) {
 		return old, true
@@ -131,7 +133,8 @@ func same(old string, v []byte) (string, bool) {
 	return string(v), utf8.Valid(v)
 }
 
-// message encodes predictions as a ModelInferResponse without parameters but the cut, with raw contents.
+// message encodes predictions as a ModelInferResponse with raw contents. The only response parameter that it supports
+// is the cut.
 func (r *answer) message(id string) []byte {
 	var shape, version [20]byte
 	dims := shape[:0]
@@ -141,7 +144,7 @@ func (r *answer) message(id string) []byte {
 	texts := func(b []byte, field protowire.Number, v string) []byte {
 		return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), v)
 	}
-	// parameter appends an entry of a map: its key, and a parameter that has a text.
+	// parameter appends a map entry with a key and a string parameter.
 	parameter := func(b []byte, field protowire.Number, key, v string) []byte {
 		text := protowire.SizeTag(fieldText) + protowire.SizeBytes(len(v))
 		b = protowire.AppendTag(b, field, protowire.BytesType)
@@ -155,7 +158,7 @@ func (r *answer) message(id string) []byte {
 	for _, p := range r.outputParameters(nil) {
 		classes = parameter(classes, fieldOutputParameters, p[0], p[1])
 	}
-	size := 2 + len(serving.OutputName) + 2 + len(r.datatype()) + 2 + len(dims) + len(classes) // each length takes one byte
+	size := 2 + len(serving.OutputName) + 2 + len(r.datatype()) + 2 + len(dims) + len(classes) // each tag and each length takes one byte
 	b := make([]byte, 0, 64+len(r.Model)+len(id)+size+4*len(r.Values))
 	b = texts(b, fieldModel, r.Model)
 	b = protowire.AppendTag(b, fieldVersion, protowire.BytesType)

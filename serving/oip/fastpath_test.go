@@ -12,9 +12,10 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// What is read as usual is what the generated message says, whatever was read before; all else is left to it.
+// If the fast decoder accepts a request, its result equals that of the generated decoder, regardless of earlier
+// requests.
 func TestUsualIsTheMessage(t *testing.T) {
-	u, read := new(usual), 0
+	u, read := new(fastRequest), 0
 	rapid.Check(t, func(r *rapid.T) {
 		text := func(what string) string {
 			return rapid.SampledFrom([]string{"", "a", "b", "é", "longer"}).Draw(r, what)

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// hours returns rows of every hour of a week, their times as a column of type typ.
+// hours returns rows for every hour of a week, with a time column of type typ.
 func hours(t *testing.T, typ arrow.DataType) arrow.RecordBatch {
 	t.Helper()
 	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{
@@ -44,13 +44,13 @@ func hours(t *testing.T, typ arrow.DataType) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// A request that leaves the event time out is answered as one of now, in every protocol and for every type that times have.
+// A request without an event time is answered as if it had the current time, in every protocol and for every time type.
 func TestRequestsWithoutTime(t *testing.T) {
 	named := tidemill.TimeSpec{Column: "ts"}
 	for name, c := range map[string]struct {
 		typ  arrow.DataType
 		time tidemill.TimeSpec
-		expr string // of column at, which is read in the place of ts
+		expr string // expression for the computed column "at", which the model reads instead of ts
 	}{
 		"timestamp":               {typ: arrow.FixedWidthTypes.Timestamp_us},
 		"timestamp of the job":    {typ: arrow.FixedWidthTypes.Timestamp_ns, time: named},
@@ -149,7 +149,8 @@ func TestRequestsWithoutTime(t *testing.T) {
 	}
 }
 
-// A time is needed where the model reads two and the job does not say which one is the event's, or where it could be written in several ways.
+// A request must supply the time if the model does not identify a single event time column, or if the time's encoding
+// is ambiguous.
 func TestRequestsNeedTheirTime(t *testing.T) {
 	for name, features := range map[string][]tidemill.FeatureSpec{
 		"as a number":    {{Name: "price", Column: "price"}, {Name: "ts", Column: "ts"}},
@@ -159,7 +160,7 @@ func TestRequestsNeedTheirTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			spec := predicttest.Spec("m")
 			spec.Features = features
-			if name == "no event's" { // as of birth
+			if name == "no event's" { // the column is a plain date, such as a date of birth
 				spec.Choice = &tidemill.Choice{Columns: []tidemill.ColumnUse{{Name: "ts", As: tidemill.AsDate}}}
 			}
 			rows := hours(t, arrow.PrimitiveTypes.Int64)
