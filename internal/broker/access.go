@@ -14,24 +14,25 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Access says who this side is to a server that is somebody else's. One way is enough. Files are read
-// again for each connection, so that what is in them can be changed.
+// Access holds the credentials for an external NATS server. Only one authentication method may be set. Files are reread
+// for each connection, so their contents can be rotated.
 type Access struct {
 	User         string `json:"user,omitempty"`
 	PasswordFile string `json:"password_file,omitempty"`
 	TokenFile    string `json:"token_file,omitempty"`
-	NKeyFile     string `json:"nkey_file,omitempty"`        // of the seed
-	Credentials  string `json:"credentials_file,omitempty"` // a .creds file
+	NKeyFile     string `json:"nkey_file,omitempty"`        // path of the file with the NKey seed
+	Credentials  string `json:"credentials_file,omitempty"` // path of a NATS .creds file
 
 	TLS AccessTLS `json:"tls,omitzero"`
 
-	// What stood in the address. It is kept where only the node's owner can read, and printed nowhere.
+	// Password and Token are secrets taken from the server's URL. They are stored only in a file that the node's owner
+	// alone can read, and are never printed.
 	Password string `json:"password,omitempty"`
 	Token    string `json:"token,omitempty"`
 }
 
-// AccessTLS names PEM files: the authority of the server's certificate, and what this side shows. All
-// may be empty: the system's authorities then decide, where the server asks for TLS.
+// AccessTLS holds the paths of PEM files: the CA of the server's certificate, and the client's certificate and key. All
+// may be empty. Without a CA, the system's trusted CAs are used if the server requires TLS.
 type AccessTLS struct {
 	CA   string `json:"ca,omitempty"`
 	Cert string `json:"cert,omitempty"`
@@ -40,7 +41,7 @@ type AccessTLS struct {
 
 func (t AccessTLS) options() ([]nats.Option, error) {
 	if (t.Cert == "") != (t.Key == "") {
-		return nil, tidemill.Invalid("a certificate for the stream and no key, or a key alone", "give both --stream-tls-cert and --stream-tls-key")
+		return nil, tidemill.Invalid("the stream's client certificate and key must be given together", "give both --stream-tls-cert and --stream-tls-key")
 	}
 	var opts []nats.Option
 	for _, name := range []string{t.CA, t.Cert, t.Key} {
@@ -60,10 +61,10 @@ func (t AccessTLS) options() ([]nats.Option, error) {
 	return opts, nil
 }
 
-// Address takes addresses of one or several servers, HOST:PORT or URLs with commas between them, apart:
-// into URLs that can be shown to anybody, and the access that they name, which is added to a.
+// Address parses a comma-separated list of server addresses, each HOST:PORT or a URL. It returns the URLs without
+// credentials, so that they are safe to display, and a copy of a with the credentials from the URLs.
 func Address(addresses string, a Access) (string, Access, error) {
-	const remedy = "such as nats://HOST:4222, or several with commas between them; a password with special characters belongs into a file"
+	const remedy = "give nats://HOST:4222, or several such URLs separated by commas; put a password with special characters into a file"
 	var clean []string
 	for i, s := range strings.Split(addresses, ",") {
 		s = strings.TrimSpace(s)
@@ -75,8 +76,8 @@ func Address(addresses string, a Access) (string, Access, error) {
 		}
 		u, err := url.Parse(s)
 		if err != nil || u.Hostname() == "" {
-			// What is wrong is not repeated: it may hold a password.
-			return "", a, tidemill.Invalid("address %d of the stream is no URL", remedy, i+1)
+			// The error omits the address, because it may contain a password.
+			return "", a, tidemill.Invalid("address %d of the stream is not a valid URL", remedy, i+1)
 		}
 		if u.User != nil {
 			with := Access{Token: u.User.Username()}
@@ -85,7 +86,7 @@ func Address(addresses string, a Access) (string, Access, error) {
 			}
 			with.TLS = a.TLS
 			if a != (Access{TLS: a.TLS}) && a != with {
-				return "", a, tidemill.Invalid("the addresses of the stream and its flags name several users", "name one, in one way")
+				return "", a, tidemill.Invalid("the stream's addresses and flags specify different credentials", "specify one user, in one place")
 			}
 			a = with
 			u.User = nil
@@ -98,18 +99,18 @@ func Address(addresses string, a Access) (string, Access, error) {
 	return strings.Join(clean, ","), a, nil
 }
 
-// options are those of a connection with this access.
+// options returns the NATS connection options for TLS and authentication.
 func (a Access) options() ([]nats.Option, error) {
 	secure, err := a.TLS.options()
 	if err != nil || a == (Access{TLS: a.TLS}) {
 		return secure, err
 	}
-	who, err := a.who()
-	return append(secure, who...), err
+	auth, err := a.authOptions()
+	return append(secure, auth...), err
 }
 
-// who are the options that sign in.
-func (a Access) who() ([]nats.Option, error) {
+// authOptions returns the NATS connection options for the configured authentication method.
+func (a Access) authOptions() ([]nats.Option, error) {
 	ways := 0
 	for _, given := range []bool{a.User != "" || a.PasswordFile != "", a.TokenFile != "" || a.Token != "", a.NKeyFile != "", a.Credentials != ""} {
 		if given {
@@ -117,7 +118,7 @@ func (a Access) who() ([]nats.Option, error) {
 		}
 	}
 	if ways > 1 {
-		return nil, tidemill.Invalid("several ways to sign in to the stream", "give a user with a password file, or a token, an nkey or a credentials file")
+		return nil, tidemill.Invalid("more than one authentication method is set for the stream", "give a user with a password file, or a token, an nkey or a credentials file")
 	}
 	for _, name := range []string{a.PasswordFile, a.TokenFile, a.NKeyFile, a.Credentials} {
 		if name == "" {
@@ -133,32 +134,32 @@ func (a Access) who() ([]nats.Option, error) {
 	case a.NKeyFile != "":
 		o, err := nats.NkeyOptionFromSeed(a.NKeyFile)
 		if err != nil {
-			return nil, &tidemill.InputError{Place: tidemill.Place{File: a.NKeyFile}, What: "this is no nkey seed", Remedy: "it begins with SU; nk -gen user makes one"}
+			return nil, &tidemill.InputError{Place: tidemill.Place{File: a.NKeyFile}, What: "the file does not contain an NKey seed", Remedy: "a seed begins with SU; create one with nk -gen user"}
 		}
 		return []nats.Option{o}, nil
 	case a.TokenFile != "" || a.Token != "":
 		return []nats.Option{nats.TokenHandler(func() string { return orSecret(a.Token, a.TokenFile) })}, nil
 	case a.User == "":
-		return nil, tidemill.Invalid("a password for the stream and no user", "name the user too")
+		return nil, tidemill.Invalid("a password is set for the stream, but no user", "name the user too")
 	}
 	return []nats.Option{nats.UserInfoHandler(func() (string, string) { return a.User, orSecret(a.Password, a.PasswordFile) })}, nil
 }
 
-// secret reads a file of one secret.
+// secret reads a secret from a file, without the trailing newline. An empty file is an error.
 func secret(name string) (string, error) {
 	b, err := os.ReadFile(name)
 	if err != nil {
-		return "", &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("what signs in to the stream cannot be read: %v", pathless(err)), Remedy: "check the name and who may read it"}
+		return "", &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("cannot read the stream's credentials file: %v", pathless(err)), Remedy: "check the file's path and permissions"}
 	}
 	s := strings.TrimRight(string(b), "\r\n")
 	if s == "" {
-		return "", &tidemill.InputError{Place: tidemill.Place{File: name}, What: "what signs in to the stream is empty", Remedy: "write the secret into it"}
+		return "", &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the stream's credentials file is empty", Remedy: "write the secret into it"}
 	}
 	return s, nil
 }
 
-// orSecret returns given, or what is in the file; nothing while that cannot be read, which the server
-// then refuses.
+// orSecret returns the secret in file. If no file is named or it cannot be read, orSecret returns given, which may be
+// empty; the server then rejects the connection.
 func orSecret(given, file string) string {
 	if file == "" {
 		return given
@@ -170,7 +171,7 @@ func orSecret(given, file string) string {
 	return s
 }
 
-// absolute names the files so that a command in another folder finds them.
+// absolute returns a copy of a with absolute file paths, so that commands run in another directory find the files.
 func (a Access) absolute() Access {
 	for _, name := range []*string{&a.PasswordFile, &a.TokenFile, &a.NKeyFile, &a.Credentials, &a.TLS.CA, &a.TLS.Cert, &a.TLS.Key} {
 		if *name == "" {
@@ -185,8 +186,8 @@ func (a Access) absolute() Access {
 
 const accessName = "stream-access.json"
 
-// WriteAccess keeps a in a node's data directory, for commands that its owner gives on this machine:
-// nobody else can read it.
+// WriteAccess stores the credentials in a node's data directory, for commands that the node's owner runs on this
+// machine. Only the owner can read the file.
 func WriteAccess(dir string, a Access) error {
 	name := filepath.Join(dir, accessName)
 	if a == (Access{}) {
@@ -197,9 +198,9 @@ func WriteAccess(dir string, a Access) error {
 	}
 	b, err := json.MarshalIndent(a.absolute(), "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode the stream's access: %w", err)
+		return fmt.Errorf("encode the stream's credentials: %w", err)
 	}
-	f, err := os.CreateTemp(dir, accessName+".*") // which makes it 0600
+	f, err := os.CreateTemp(dir, accessName+".*") // CreateTemp creates the file with mode 0600
 	if err != nil {
 		return err
 	}
@@ -213,7 +214,8 @@ func WriteAccess(dir string, a Access) error {
 	return err
 }
 
-// ReadAccess reads what WriteAccess kept; nothing where there is none, or it is somebody else's.
+// ReadAccess reads the credentials that WriteAccess stored. It returns the zero Access if the file does not exist or
+// belongs to another user.
 func ReadAccess(dir string) (Access, error) {
 	var a Access
 	b, err := os.ReadFile(filepath.Join(dir, accessName))

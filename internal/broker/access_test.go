@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// outside starts a server that is not Tidemill's own and returns its address.
+// outside starts an external NATS server and returns its address.
 func outside(t *testing.T, opts server.Options) string {
 	t.Helper()
 	opts.Host, opts.Port, opts.NoSigs = "127.0.0.1", server.RANDOM_PORT, true
@@ -35,7 +35,7 @@ func outside(t *testing.T, opts server.Options) string {
 	return srv.Addr().String()
 }
 
-// identity is a key pair as nk makes it.
+// identity creates an NKey pair, as the nk tool does.
 func identity(t *testing.T, make func() (nkeys.KeyPair, error)) (kp nkeys.KeyPair, public string, seed []byte) {
 	t.Helper()
 	kp, err := make()
@@ -50,7 +50,7 @@ func identity(t *testing.T, make func() (nkeys.KeyPair, error)) (kp nkeys.KeyPai
 	return kp, public, seed
 }
 
-// signed starts a server whose accounts are an operator's, and returns a user's credentials file.
+// signed starts a server in operator (JWT) mode, and returns its address and the contents of a user's credentials file.
 func signed(t *testing.T) (addr string, creds []byte) {
 	t.Helper()
 	operator, opub, _ := identity(t, nkeys.CreateOperator)
@@ -75,7 +75,7 @@ func signed(t *testing.T) (addr string, creds []byte) {
 	return outside(t, server.Options{TrustedOperators: []*jwt.OperatorClaims{oc}, AccountResolver: known}), creds
 }
 
-// TestAccess signs in in each way that NATS has, with what is right, what is wrong, and nothing.
+// TestAccess tries each NATS authentication method with correct, wrong and missing credentials.
 func TestAccess(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string, text []byte) string {
@@ -103,7 +103,7 @@ func TestAccess(t *testing.T) {
 		"credentials": {byCreds, Access{Credentials: file("creds", creds)}, Access{Credentials: file("stranger", stranger)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			// One of several addresses is enough.
+			// Dial succeeds if just one of several addresses is reachable.
 			nc, err := Dial(t.Context(), "127.0.0.1:1,"+c.addr, DialConfig{Access: c.right, ReconnectWait: time.Millisecond})
 			if err != nil {
 				t.Fatal(err)
@@ -127,7 +127,7 @@ func TestAccess(t *testing.T) {
 	nc.Close()
 }
 
-// TestAccessTLS: a server with an authority of its own, with and without a certificate to show.
+// TestAccessTLS connects to a server with a private CA, with and without a client certificate.
 func TestAccessTLS(t *testing.T) {
 	dir := t.TempDir()
 	if err := rpc.DevCA(dir, []string{"127.0.0.1"}); err != nil {
@@ -159,7 +159,7 @@ func TestAccessTLS(t *testing.T) {
 	}
 }
 
-// TestAddress: what can be shown holds no secret, and neither does an error.
+// TestAddress checks that neither the returned URLs nor error messages contain secrets.
 func TestAddress(t *testing.T) {
 	shown, a, err := Address(" u:secret@h1:4222, nats://u:secret@h2:4222", Access{})
 	if err != nil || shown != "nats://h1:4222,nats://h2:4222" || a != (Access{User: "u", Password: "secret"}) {
@@ -177,7 +177,7 @@ func TestAddress(t *testing.T) {
 	}
 }
 
-// TestAccessKept: commands of the same owner find how their node signs in, and nobody else does.
+// TestAccessKept checks that stored credentials can be read back by their owner, and by no other user.
 func TestAccessKept(t *testing.T) {
 	dir := t.TempDir()
 	want := Access{User: "u", Password: "secret"}
@@ -199,7 +199,7 @@ func TestAccessKept(t *testing.T) {
 	}
 }
 
-// TestOldServer: one that cannot keep leases is refused when it is dialled, not when it is used.
+// TestOldServer checks that Dial itself rejects a server that is too old to support leases.
 func TestOldServer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

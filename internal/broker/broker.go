@@ -22,16 +22,16 @@ type Broker struct {
 	srv         *server.Server
 	lock        *os.File
 	quarantined []Quarantine
-	broken      chan string // holds the first line that says so
+	broken      chan string // receives the first log line that reports an unrecoverable write failure
 
 	mu     sync.Mutex
-	conns  map[*nats.Conn]chan struct{} // guarded by mu; the channel closes with the connection
+	conns  map[*nats.Conn]chan struct{} // open connections, each with a channel that is closed when it closes; guarded by mu
 	closed bool                         // guarded by mu
 }
 
-// Start opens the store and returns once the server takes connections. A store or stream
-// that does not open is moved aside first; see Quarantined. A folder that another broker
-// uses is tidemill.ErrConflict; a port in use is tidemill.ErrInvalid.
+// Start opens the store and returns once the server accepts connections. A store or stream that fails to open is first
+// moved aside; see Quarantined. Start returns tidemill.ErrConflict if another broker uses the directory, and
+// tidemill.ErrInvalid if the port is in use.
 func Start(cfg Config) (*Broker, error) {
 	host, port, err := cfg.validate()
 	if err != nil {
@@ -49,8 +49,8 @@ func Start(cfg Config) (*Broker, error) {
 		unlockDir(lock)
 		return nil, err
 	}
-	if err := b.holdRoom(); err != nil { // on a disk that is full
-		cfg.Logger.Warn("the stream has less room for records than it should", "err", err)
+	if err := b.reserveForRecords(); err != nil { // this fails if the disk is full
+		cfg.Logger.Warn("cannot reserve stream space for job records", "err", err)
 	}
 	if err := b.Bound(cfg.MaxStore); err != nil {
 		return nil, errors.Join(err, b.Close())
@@ -58,7 +58,7 @@ func Start(cfg Config) (*Broker, error) {
 	return b, nil
 }
 
-// start runs the server, moving aside what does not open, until nothing more is found.
+// start starts the server. It quarantines any store or streams that fail to open, and retries.
 func (b *Broker) start(host string, port int) error {
 	moved, err := quarantineBadMeta(b.cfg.Dir)
 	b.report(moved)
@@ -99,7 +99,7 @@ func (b *Broker) start(host string, port int) error {
 		}
 		stop(srv)
 		if attempt == attempts {
-			return fmt.Errorf("%d streams of the broker do not open: %w", len(missing), tidemill.ErrCorrupt)
+			return fmt.Errorf("%d streams of the broker cannot be opened: %w", len(missing), tidemill.ErrCorrupt)
 		}
 		moved, err := quarantineStreams(b.cfg.Dir, missing, "the server did not open it")
 		b.report(moved)
@@ -117,10 +117,10 @@ func (b *Broker) report(moved []Quarantine) {
 	b.quarantined = append(b.quarantined, moved...)
 }
 
-// storeError is the server's refusal of its store, as opposed to its address.
+// storeError reports that the server failed to start because of its store, not its listen address.
 type storeError struct{ reason string }
 
-func (e *storeError) Error() string { return "the store does not open: " + e.reason }
+func (e *storeError) Error() string { return "the store cannot be opened: " + e.reason }
 func (e *storeError) Unwrap() error { return tidemill.ErrCorrupt }
 
 func (b *Broker) run(host string, port int) (*server.Server, error) {
@@ -142,10 +142,10 @@ func (b *Broker) run(host string, port int) (*server.Server, error) {
 		StoreDir:               b.cfg.Dir,
 		SyncAlways:             !b.cfg.Unsynced,
 		JetStreamMaxMemory:     b.cfg.MaxMemory,
-		JetStreamMaxStore:      beyond, // Bound is nearer
+		JetStreamMaxStore:      unlimitedStore, // Broker.Bound sets the effective limit
 	}
 	if b.cfg.Allow != nil {
-		opts.CustomClientAuthentication = &authority{b.cfg.Allow, b.cfg.Logger}
+		opts.CustomClientAuthentication = &authenticator{b.cfg.Allow, b.cfg.Logger}
 	}
 	srv, err := server.NewServer(opts)
 	if err != nil {
@@ -154,8 +154,8 @@ func (b *Broker) run(host string, port int) (*server.Server, error) {
 	fatal := make(chan string, 1)
 	srv.SetLogger(&logger{log: b.cfg.Logger, fatal: fatal, broken: b.broken}, false, false)
 	go srv.Start()
-	// The server says when it takes connections, not why it never will: that comes as a
-	// fatal line. So ask in slices.
+	// The server reports readiness, but it reports a failed start only through a fatal log line. So poll for both at
+	// short intervals.
 	const slice = 50 * time.Millisecond
 	for end := time.Now().Add(b.cfg.StartTimeout); ; {
 		ready := srv.ReadyForConnections(slice)
@@ -177,26 +177,27 @@ func (b *Broker) run(host string, port int) (*server.Server, error) {
 }
 
 func stop(srv *server.Server) {
-	dismiss(srv)
+	drainClients(srv)
 	srv.Shutdown()
 	srv.WaitForShutdown()
 }
 
-// dismiss sends clients away and waits until what they have asked of streams is done. The server's own
-// shutdown misses a stream that is being made meanwhile, and leaves its files open.
-func dismiss(srv *server.Server) {
+// drainClients disconnects all clients and waits for their JetStream API requests to finish. The server's own shutdown
+// misses a stream that is still being created, and leaves its files open.
+func drainClients(srv *server.Server) {
 	if conns, err := srv.Connz(&server.ConnzOptions{Limit: 1 << 20}); err == nil {
 		for _, c := range conns.Conns {
-			_ = srv.DisconnectClientByID(c.Cid) // gone already
+			_ = srv.DisconnectClientByID(c.Cid) // fails only if the client has already disconnected
 		}
 	}
-	// A busy machine may read what a client had sent long after it is gone. No room means no stream.
+	// On a busy machine the server may read a client's request long after it disconnected. A storage limit of zero
+	// makes such a request fail to create a stream.
 	if a := srv.GlobalAccount(); a != nil {
 		_ = a.UpdateJetStreamLimits(map[string]server.JetStreamAccountLimits{"": {MaxStreams: -1, MaxConsumers: -1}})
 	}
-	// Other requests may be read as late: nothing new has to come for a while.
-	asked, since := uint64(0), time.Now()
-	end := since.Add(dismissTimeout)
+	// Other requests can be read late too, so wait until no new request has arrived for 20 ms.
+	requests, since := uint64(0), time.Now()
+	end := since.Add(drainClientsTimeout)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for range tick.C {
@@ -205,18 +206,18 @@ func dismiss(srv *server.Server) {
 		switch {
 		case err != nil || now.After(end):
 			return
-		case info.API.Inflight > 0 || info.API.Total != asked: // however late this tick is
-			asked, since = info.API.Total, now
+		case info.API.Inflight > 0 || info.API.Total != requests: // activity restarts the wait, even if this tick was delayed
+			requests, since = info.API.Total, now
 		case now.Sub(since) > 20*time.Millisecond:
 			return
 		}
 	}
 }
 
-// Quarantined tells what Start moved aside.
+// Quarantined returns the parts of the store that Start moved aside.
 func (b *Broker) Quarantined() []Quarantine { return append([]Quarantine(nil), b.quarantined...) }
 
-// URL is where other processes dial, or "" when the broker does not listen.
+// URL returns the address at which other processes connect, or "" if the broker does not listen.
 func (b *Broker) URL() string {
 	if b.cfg.Listen == "" {
 		return ""
@@ -224,10 +225,9 @@ func (b *Broker) URL() string {
 	return b.srv.ClientURL()
 }
 
-// Broken waits until the server has failed to write what it has to keep, or ctx ends, which is nil. From
-// such a failure on the server refuses to write until it is started again: what it had acknowledged is on
-// disk, and nothing else is. The error wraps tidemill.ErrFull when the disk is full, else
-// tidemill.ErrUnavailable.
+// Broken blocks until the server fails to write to its store, and returns the error. It returns nil if ctx ends first.
+// After such a failure the server rejects writes until it is restarted; only acknowledged data is on disk. The error
+// wraps tidemill.ErrFull if the disk is full, and tidemill.ErrUnavailable otherwise.
 func (b *Broker) Broken(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -236,16 +236,16 @@ func (b *Broker) Broken(ctx context.Context) error {
 		if strings.Contains(line, "no space left") {
 			return fmt.Errorf("the stream's disk is full; free space and start the node again: %w", tidemill.ErrFull)
 		}
-		return fmt.Errorf("the stream's disk cannot be written; mend it and start the node again: %w (%s)", tidemill.ErrUnavailable, line)
+		return fmt.Errorf("the stream's disk cannot be written; fix the disk and start the node again: %w (%s)", tidemill.ErrUnavailable, line)
 	}
 }
 
-// maxPending is how much may be on its way to one connection before the server takes it for one that has stopped reading: the readers of a
-// thousand partitions share a connection, and each may have asked for a message of MaxPayload.
+// maxPending is the number of bytes that may be queued for one connection before the server drops it as a slow
+// consumer. It is large because the readers of a thousand partitions can share a connection, and each may have
+// requested a message of MaxPayload bytes.
 const maxPending = 1 << 30
 
-// Conn returns a new connection inside this process. The caller may close it; Close drains
-// it otherwise.
+// Conn returns a new in-process connection. The caller may close it; otherwise Broker.Close drains it.
 func (b *Broker) Conn(ctx context.Context) (*nats.Conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -273,11 +273,11 @@ func (b *Broker) Conn(ctx context.Context) (*nats.Conn, error) {
 
 const drainTimeout = 2 * time.Second
 
-// dismissTimeout bounds how long Close waits for the streams that clients were making: as long as a busy disk may take.
-const dismissTimeout = 30 * time.Second
+// drainClientsTimeout limits how long Close waits for streams that are still being created. It allows for a busy disk.
+const drainClientsTimeout = 30 * time.Second
 
-// Close drains the connections that Conn gave, stops the server and waits until its store
-// is closed. Everything acknowledged is on disk. Closing again does nothing.
+// Close drains the connections returned by Conn, stops the server and waits until its store is closed. All acknowledged
+// data is then on disk. Further calls do nothing.
 func (b *Broker) Close() error {
 	b.mu.Lock()
 	if b.closed {
@@ -310,7 +310,7 @@ func (b *Broker) Close() error {
 	return unlockDir(b.lock)
 }
 
-// pathless drops the path from a file error: texts reach clients.
+// pathless reduces the path in a file error to its base name, because error texts are sent to clients.
 func pathless(err error) error {
 	if pe, ok := errors.AsType[*os.PathError](err); ok {
 		return fmt.Errorf("%s %s: %w", pe.Op, filepath.Base(pe.Path), pe.Err)

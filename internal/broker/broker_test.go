@@ -46,7 +46,7 @@ func jet(t *testing.T, b *Broker) jetstream.JetStream {
 	return js
 }
 
-// fill makes streams A and B with one message each.
+// fill creates streams A and B with one message each.
 func fill(t *testing.T, b *Broker) {
 	t.Helper()
 	js := jet(t, b)
@@ -159,7 +159,7 @@ func TestConfigRefusals(t *testing.T) {
 	}
 }
 
-// TestQuarantine damages a store in every place that the server would pass over, or refuse.
+// TestQuarantine damages a store in every way that would make the server skip a stream or fail to start.
 func TestQuarantine(t *testing.T) {
 	streamA := filepath.Join("jetstream", "$G", "streams", "A")
 	for _, c := range []struct {
@@ -240,8 +240,7 @@ func remove(t *testing.T, path string) {
 	}
 }
 
-// What the server does not come back from by itself is told, once, with its kind; other errors
-// are not.
+// Broken reports an unrecoverable server error once, with the right error kind. It ignores other errors.
 func TestBroken(t *testing.T) {
 	for _, c := range []struct {
 		line string

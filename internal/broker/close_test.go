@@ -10,7 +10,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Whoever makes streams while the broker closes leaves nothing open behind it.
+// Closing the broker while clients are creating streams leaves nothing open.
 func TestCloseWhileStreamsAreMade(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	for range 20 {

@@ -11,41 +11,42 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Defaults of Config.
+// Default values of the fields of Config.
 const (
 	DefaultMaxMemory    = 64 << 20
 	DefaultMaxStore     = 8 << 30
 	DefaultStartTimeout = 5 * time.Minute
 )
 
-// MaxPayload is the largest message the broker takes, in bytes.
+// MaxPayload is the size of the largest message that the broker accepts, in bytes.
 const MaxPayload = 8 << 20
 
-// Config of a Broker. Dir is required.
+// Config configures a Broker. Dir is required.
 type Config struct {
-	// Dir is the store's folder, made when missing. One broker at a time may use it.
+	// Dir is the store's directory, which is created if necessary. Only one broker at a time may use it.
 	Dir string
-	// Listen is "" for connections from this process alone, or host:port; an empty host is
-	// the loopback address, port 0 a free one.
+	// Listen is the host:port to listen on, or "" to allow only in-process connections. An empty host means the
+	// loopback address, and port 0 selects a free port.
 	Listen string
 	// MaxMemory bounds memory-storage streams and buckets, in bytes; 0 means 64 MiB.
 	MaxMemory int64
-	// MaxStore bounds what topics keep on disk, in bytes; 0 means 8 GiB. Topics reserve their share
-	// of it as they grow; at the bound they refuse rows and keep what they have, and records are
-	// written all the same. Broker.Bound changes it.
+	// MaxStore limits the disk space of topics, in bytes; 0 means 8 GiB. Topics reserve parts of it as they grow. At
+	// the limit they reject new rows and keep their existing ones, but records can still be written. Broker.Bound
+	// changes the limit.
 	MaxStore int64
-	// TLS, when given, is required of every connection from outside the process.
+	// TLS, if set, is required for every connection from outside the process.
 	TLS *tls.Config
-	// Allow, when given, says what a connection from outside the process may do, by its TLS; an
-	// error, which is logged, refuses it. Nil allows everything. It needs TLS. Connections from
-	// this process may do everything.
+	// Allow, if set, returns the permissions of an external connection, based on its TLS state. An error is logged and
+	// rejects the connection. Allow requires TLS. If it is nil, everything is permitted, as it always is for in-process
+	// connections.
 	Allow func(tls.ConnectionState) (Permissions, error)
 	// StartTimeout bounds opening the store, which takes about a second per GB after a
 	// crash; 0 means 5 minutes.
 	StartTimeout time.Duration
-	// Unsynced leaves it to the caller to have everything on disk once the broker is closed: for filling a new store.
+	// Unsynced turns off syncing of writes, to fill a new store quickly. The caller must sync the files after closing
+	// the broker.
 	Unsynced bool
-	// Logger receives what the server reports; nil discards it.
+	// Logger receives the server's log output; nil discards it.
 	Logger *slog.Logger
 }
 
@@ -54,7 +55,7 @@ func (c *Config) validate() (host string, port int, err error) {
 		return "", 0, tidemill.Invalid("the broker has no folder", "set Dir")
 	}
 	if c.MaxMemory < 0 || c.MaxStore < 0 || c.StartTimeout < 0 {
-		return "", 0, tidemill.Invalid("a negative limit", "use 0 for the default")
+		return "", 0, tidemill.Invalid("a limit of the broker is negative", "use 0 for the default")
 	}
 	c.MaxMemory = cmp.Or(c.MaxMemory, DefaultMaxMemory)
 	c.MaxStore = cmp.Or(c.MaxStore, DefaultMaxStore)
@@ -63,7 +64,7 @@ func (c *Config) validate() (host string, port int, err error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Allow != nil && c.TLS == nil {
-		return "", 0, tidemill.Invalid("permissions by certificate, and no TLS", "set TLS")
+		return "", 0, tidemill.Invalid("permissions by certificate require TLS", "set TLS")
 	}
 	if c.Listen == "" {
 		return "", 0, nil
@@ -77,6 +78,6 @@ func (c *Config) validate() (host string, port int, err error) {
 		return "", 0, tidemill.Invalid("port %q in listen address %q", "use 0 to 65535", p, c.Listen)
 	}
 	h = cmp.Or(h, "127.0.0.1")
-	port = cmp.Or(port, -1) // what the server calls a free port
+	port = cmp.Or(port, -1) // the NATS server uses -1 to request a free port
 	return h, port, nil
 }

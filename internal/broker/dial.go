@@ -14,27 +14,30 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// DialConfig of an outside connection. The zero value is usable.
+// DialConfig configures a connection to an external server. The zero value is usable.
 type DialConfig struct {
-	// Name shows in the server's list of connections.
+	// Name identifies the client in the server's list of connections.
 	Name string
-	// TLS is asked for the configuration of each connection, also when it is made again. It is
-	// needed for servers that ask for TLS; nil is plain text.
+	// TLS is called for the TLS configuration of each connection, including reconnections. It is needed for servers
+	// that require TLS. If it is nil, the connection is unencrypted.
 	TLS func() (*tls.Config, error)
-	// Access says who this side is.
+	// Access holds the client's credentials.
 	Access Access
-	// ReconnectWait is the pause between attempts after a loss; 0 means 250 ms.
+	// ReconnectWait is the pause between attempts to reconnect; 0 means 250 ms.
 	ReconnectWait time.Duration
-	// Refused is how long servers are tried at whose addresses nobody listens; 0: until the context ends.
+	// Refused is how long Dial keeps retrying while no server is listening. If it is 0, Dial retries until the context
+	// ends.
 	Refused time.Duration
-	// Logger reports losses and returns; nil discards them.
+	// Logger receives messages about lost and restored connections; nil discards them.
 	Logger *slog.Logger
 }
 
-// Dial connects to the NATS server at url, one or several comma-separated addresses, trying
-// until ctx ends, and logging why not meanwhile. A server that refuses the certificate or the
-// credentials is tidemill.ErrDenied at once, and one that is too old tidemill.ErrInvalid. Once made, the connection comes back by itself for ever; requests during a
-// loss wait for it or fail with their own context. The caller closes it.
+// Dial connects to the NATS server at url, which may list several comma-separated addresses. It retries until ctx ends,
+// and logs the failures. It returns tidemill.ErrDenied at once if the server rejects the certificate or credentials,
+// and tidemill.ErrInvalid if the server is too old.
+//
+// The connection reconnects automatically and without limit. While it is down, requests wait for it or fail when their
+// own context ends. The caller must close it.
 func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	wait := cfg.ReconnectWait
 	if wait <= 0 {
@@ -44,13 +47,13 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	who, err := access.options()
+	accessOptions, err := access.options()
 	if err != nil {
 		return nil, err
 	}
-	opts := append(connOptions(cfg), who...)
+	opts := append(connOptions(cfg), accessOptions...)
 	if cfg.TLS != nil && access.TLS == (AccessTLS{}) {
-		secure, err := secured(cfg.TLS)
+		secure, err := tlsOption(cfg.TLS)
 		if err != nil {
 			return nil, err
 		}
@@ -65,29 +68,29 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	for try := 1; ; try++ {
 		nc, err := nats.Connect(url, opts...)
 		if err == nil {
-			if err := recent(nc); err != nil {
+			if err := checkServerVersion(nc); err != nil {
 				nc.Close()
 				return nil, err
 			}
 			return nc, nil
 		}
 		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
-			how := "it was shown no credentials"
+			how := "no credentials were given"
 			if access != (Access{TLS: AccessTLS{CA: access.TLS.CA}}) || cfg.TLS != nil {
-				how = "its log says why"
+				how = "see the server's log for the reason"
 			}
 			return nil, fmt.Errorf("the stream does not let this certificate or these credentials in; %s: %w: %w", how, tidemill.ErrDenied, err)
 		}
 		if stranger := (x509.UnknownAuthorityError{}); errors.As(err, &stranger) && cfg.TLS == nil {
-			return nil, tidemill.Invalid("no authority that this machine knows has signed the stream's certificate", "name the PEM file of the one that has with --stream-tls-ca")
+			return nil, tidemill.Invalid("no authority that this machine trusts has signed the stream's certificate", "give the authority's PEM file with --stream-tls-ca")
 		}
 		last = err
 		if cfg.Refused > 0 && errors.Is(err, nats.ErrNoServers) && time.Since(began) > cfg.Refused {
-			return nil, fmt.Errorf("dial the stream: nobody listens there: %w", tidemill.ErrUnavailable)
+			return nil, fmt.Errorf("dial the stream: no server is listening at that address: %w", tidemill.ErrUnavailable)
 		}
-		// Each line means twice the waiting of the one before.
+		// Log attempts 1, 2, 4, 8 and so on.
 		if try&(try-1) == 0 {
-			log.Info("the stream cannot be reached yet; trying on", "attempts", try, "err", err)
+			log.Info("the stream cannot be reached yet; retrying", "attempts", try, "err", err)
 		}
 		t := time.NewTimer(wait)
 		select {
@@ -99,21 +102,21 @@ func Dial(ctx context.Context, url string, cfg DialConfig) (*nats.Conn, error) {
 	}
 }
 
-// Oldest version of a server that will do: entries of leases have a TTL of their own since then.
+// The oldest supported NATS server version. It introduced per-message TTLs, which leases need.
 const oldestMajor, oldestMinor = 2, 11
 
-// recent returns an error unless the server that nc has reached is recent enough.
-func recent(nc *nats.Conn) error {
+// checkServerVersion returns an error if the server that nc is connected to is too old.
+func checkServerVersion(nc *nats.Conn) error {
 	v := nc.ConnectedServerVersion()
 	var major, minor int
 	if _, err := fmt.Sscanf(v, "%d.%d.", &major, &minor); err != nil || major > oldestMajor || major == oldestMajor && minor >= oldestMinor {
-		return nil // one whose version says nothing is somebody's own build
+		return nil // a version that cannot be parsed is assumed to be a custom build, and is accepted
 	}
 	return tidemill.Invalid("the NATS server at %s has version %s", fmt.Sprintf("Tidemill needs %d.%d or later: upgrade it, or use a node's own stream", oldestMajor, oldestMinor), nc.ConnectedAddr(), v)
 }
 
-// secured makes each connection with the configuration of its moment.
-func secured(config func() (*tls.Config, error)) (nats.Option, error) {
+// tlsOption returns an option that calls config for each connection, so that renewed certificates take effect.
+func tlsOption(config func() (*tls.Config, error)) (nats.Option, error) {
 	now, err := config()
 	if err != nil {
 		return nil, err
@@ -130,7 +133,7 @@ func secured(config func() (*tls.Config, error)) (nats.Option, error) {
 		case len(c.Certificates) > 0:
 			return &c.Certificates[0], nil
 		}
-		return &tls.Certificate{}, nil // none to show
+		return &tls.Certificate{}, nil // send no client certificate
 	}
 	return func(o *nats.Options) error {
 		o.Secure, o.TLSConfig = true, base
@@ -159,25 +162,25 @@ func connOptions(cfg DialConfig) []nats.Option {
 		nats.Name("tidemill " + cfg.Name),
 		nats.Timeout(3 * time.Second),
 		nats.MaxReconnects(-1),
-		nats.IgnoreAuthErrorAbort(), // certificates may be on their way
+		nats.IgnoreAuthErrorAbort(), // keep reconnecting, because new certificates may be about to be installed
 		nats.ReconnectWait(cfg.ReconnectWait),
 		nats.ReconnectJitter(cfg.ReconnectWait/4, cfg.ReconnectWait/4),
 		nats.PingInterval(10 * time.Second),
-		// A subscription whose messages are asked for one after the other has room for so many, and there is one for each partition
-		// that is read: the library's own number takes half a megabyte.
+		// Limit the queue of each synchronous subscription. There is one subscription per partition being read, and the
+		// library's default queue takes half a megabyte.
 		nats.SyncQueueLen(4096),
 		nats.MaxPingsOutstanding(2),
-		// A request that was sent into a loss must fail or be sent again by its owner, who
-		// knows whether that is safe; it must not leave the process minutes later.
+		// Do not buffer requests while disconnected, because they could be sent minutes later. Such a request must
+		// fail, and only its caller can decide whether a retry is safe.
 		nats.ReconnectBufSize(-1),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
 			if err != nil {
 				log.Warn("stream connection lost", "err", err)
 			}
 		}),
-		nats.ReconnectHandler(func(*nats.Conn) { log.Info("stream connection is back") }),
+		nats.ReconnectHandler(func(*nats.Conn) { log.Info("stream connection restored") }),
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {
-			log.Warn("stream connection", "err", err)
+			log.Warn("stream connection error", "err", err)
 		}),
 	}
 	return opts

@@ -1,13 +1,12 @@
-// Package broker runs the embedded NATS server that carries a node's streams, key-value
-// buckets and events when no outside one is given, and dials outside ones.
+// Package broker runs the embedded NATS server that holds a node's streams, key-value buckets and events if no external
+// server is configured. It also connects to external servers.
 //
-// Start opens a store folder and returns a running Broker; Conn connects to it inside the
-// process, URL tells other processes where it listens; Close stops it in the order that
-// loses nothing: connections drained, then the server, then its store.
+// Start opens a store directory and returns a running Broker. Conn connects to it within the process, and URL returns
+// its address for other processes. Close drains the connections, then stops the server, then closes its store, so that
+// no data is lost.
 //
-// Invariant: what was acknowledged is on disk. Every write is synced before it is
-// acknowledged, and a store that does not open is moved aside, whole and named in the log
-// and in Broker.Quarantined, never repaired in place and never deleted.
+// Every write is synced to disk before it is acknowledged. A store that fails to open is moved aside intact, and is
+// reported in the log and by Broker.Quarantined. It is never repaired in place or deleted.
 //
-// It is one server. A cluster is the user's own NATS, dialled with Dial.
+// The embedded broker is a single server. For a cluster, users run their own NATS servers, to which Dial connects.
 package broker

@@ -8,7 +8,8 @@ import (
 	"path/filepath"
 )
 
-// lockDir opens the lock file; here nothing stops a second broker on the same folder.
+// lockDir opens the lock file without locking it. On this platform, nothing prevents a second broker from using the
+// directory.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// lockDir takes the folder for this process; the system frees it when the process ends,
-// however it ends.
+// lockDir takes an exclusive lock on the directory. The operating system releases it when the process exits for any
+// reason.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

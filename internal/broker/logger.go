@@ -12,64 +12,67 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// logger passes the server's lines on, and the first fatal one to fatal: an embedded server
-// must not end the process.
+// logger forwards the NATS server's log lines to slog. It sends the first fatal line to a channel, because an embedded
+// server must not exit the process.
 type logger struct {
 	log    *slog.Logger
-	fatal  chan<- string // holds one
-	broken chan<- string // holds one
+	fatal  chan<- string // receives the first fatal line; capacity 1
+	broken chan<- string // receives the first line about an unrecoverable write failure; capacity 1
 
-	mu   sync.Mutex
-	said map[string]*repeats // guarded by mu; by what was said, without who it was about
+	mu     sync.Mutex
+	recent map[string]*repeats // recently logged lines, keyed by their text without client addresses; guarded by mu
 }
 
-// repeats of one line since it was logged.
+// repeats records when a line was last logged, and how often it has been suppressed since.
 type repeats struct {
-	at   time.Time
-	more int
+	at         time.Time
+	suppressed int
 }
 
 const (
-	sayAgain  = time.Minute
-	mostLines = 256
+	repeatInterval  = time.Minute
+	maxTrackedLines = 256
 )
 
-// who is what differs between lines of one reason: somebody who tries on and on fills no disk.
-var who = regexp.MustCompile(`[0-9.]+:[0-9]+|\[[0-9a-f:]+\]:[0-9]+|cid:[0-9]+`)
+// clientID matches the client addresses and ids in a log line. They are ignored when detecting repeats, so that a
+// client that keeps retrying cannot fill the disk.
+var clientID = regexp.MustCompile(`[0-9.]+:[0-9]+|\[[0-9a-f:]+\]:[0-9]+|cid:[0-9]+`)
 
-// again returns s, with how often it was left out, or "" when it was logged within a minute.
-func (l *logger) again(s string) string {
-	key, now := who.ReplaceAllString(s, ""), time.Now()
+// throttle returns "" if the line s was logged within the last minute. Otherwise it returns s, with the number of
+// suppressed repeats appended.
+func (l *logger) throttle(s string) string {
+	key, now := clientID.ReplaceAllString(s, ""), time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.said[key]
-	if r != nil && now.Sub(r.at) < sayAgain {
-		r.more++
+	r := l.recent[key]
+	if r != nil && now.Sub(r.at) < repeatInterval {
+		r.suppressed++
 		return ""
 	}
-	if l.said == nil || len(l.said) >= mostLines {
-		l.said = map[string]*repeats{}
+	if l.recent == nil || len(l.recent) >= maxTrackedLines {
+		l.recent = map[string]*repeats{}
 	}
-	l.said[key] = &repeats{at: now}
-	if r != nil && r.more > 0 {
-		s += fmt.Sprintf(" (and %d times since it was said last)", r.more)
+	l.recent[key] = &repeats{at: now}
+	if r != nil && r.suppressed > 0 {
+		s += fmt.Sprintf(" (repeated %d times since it was last logged)", r.suppressed)
 	}
 	return s
 }
 
-// say logs a line at most once a minute.
-func (l *logger) say(level slog.Level, s string) {
-	if s = l.again(s); s != "" {
+// logThrottled logs a line, but each distinct line at most once a minute.
+func (l *logger) logThrottled(level slog.Level, s string) {
+	if s = l.throttle(s); s != "" {
 		l.log.Log(context.Background(), level, s)
 	}
 }
 
 func (l *logger) Noticef(format string, v ...any) { l.log.Debug(line(format, v)) }
-func (l *logger) Warnf(format string, v ...any)   { l.say(slog.LevelWarn, line(format, v)) }
+func (l *logger) Warnf(format string, v ...any)   { l.logThrottled(slog.LevelWarn, line(format, v)) }
 func (l *logger) Debugf(format string, v ...any)  {}
 func (l *logger) Tracef(format string, v ...any)  {}
 
-// Errorf also tells of what the server does not come back from by itself.
+// Errorf logs an error. If it is a write failure from which the server cannot recover, Errorf also sends it to
+// l.broken.
 func (l *logger) Errorf(format string, v ...any) {
 	s := line(format, v)
 	for _, sign := range []string{"Critical write error", "JetStream failed to store a msg", "will be DISABLED"} {
@@ -80,7 +83,7 @@ func (l *logger) Errorf(format string, v ...any) {
 			}
 		}
 	}
-	l.say(slog.LevelError, s)
+	l.logThrottled(slog.LevelError, s)
 }
 
 func (l *logger) Fatalf(format string, v ...any) {
@@ -96,8 +99,8 @@ func line(format string, v []any) string {
 	return "broker: " + strings.TrimSpace(fmt.Sprintf(format, v...))
 }
 
-// classify turns a fatal line into an error: the address is the caller's mistake, all else
-// the store's.
+// classify converts a fatal log line into an error: tidemill.ErrInvalid if the listen address is unusable, and a
+// storeError otherwise.
 func classify(reason, listen string) error {
 	if strings.Contains(reason, "listening on port") || strings.Contains(reason, "address already in use") {
 		return tidemill.Invalid("the broker cannot listen on %s", "free the port, or use port 0", listen)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Who tries on and on, from port after port, is in the log once a minute.
+// A client that keeps retrying from different ports is logged only once a minute.
 func TestRepeatedLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
@@ -19,7 +19,7 @@ func TestRepeatedLines(t *testing.T) {
 			<-time.After(time.Second)
 		}
 		l.Errorf("something else")
-		if n := strings.Count(out.String(), "\n"); n != 4 || strings.Count(out.String(), "and 59 times") != 2 {
+		if n := strings.Count(out.String(), "\n"); n != 4 || strings.Count(out.String(), "repeated 59 times") != 2 {
 			t.Errorf("%d lines:\n%s", n, &out)
 		}
 	})

@@ -8,24 +8,24 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// Permissions are what a connection may do, as subjects with wildcards. What Publish and
-// Subscribe do not name is refused, and so is what the Deny lists do.
+// Permissions lists the NATS subjects, with wildcards, that a connection may use. A subject is denied if Publish or
+// Subscribe does not list it, or if PublishDeny does.
 type Permissions struct {
 	Publish, PublishDeny []string
 	Subscribe            []string
 }
 
-// authority decides on each new connection.
-type authority struct {
+// authenticator accepts or rejects each new connection and assigns its permissions.
+type authenticator struct {
 	allow func(tls.ConnectionState) (Permissions, error)
 	log   *slog.Logger
 }
 
 // Check implements server.Authentication.
-func (a *authority) Check(c server.ClientAuthentication) bool {
+func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	state := c.GetTLSConnectionState()
 	if state == nil {
-		// The server demands TLS of everybody but this process itself.
+		// Only in-process connections lack TLS, and they are always allowed.
 		return true
 	}
 	p, err := a.allow(*state)

@@ -15,10 +15,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// Quarantine is a part of the store that Start moved aside because it does not open.
+// Quarantine describes a part of the store that Start moved aside because it could not be opened.
 type Quarantine struct {
-	What  string // the part, relative to the store's folder
-	Where string // where it lies now, relative to the store's parent folder
+	What  string // original path, relative to the store's directory
+	Where string // new path, relative to the parent of the store's directory
 	Why   string
 }
 
@@ -30,8 +30,8 @@ const (
 	metaSum    = "meta.sum"
 )
 
-// aside moves rel of dir into the sibling folder DIR-quarantine.
-func aside(dir, rel, why string) (Quarantine, error) {
+// moveAside moves the path rel, relative to dir, into the sibling directory DIR-quarantine.
+func moveAside(dir, rel, why string) (Quarantine, error) {
 	base := filepath.Base(filepath.Clean(dir)) + "-quarantine"
 	side := filepath.Join(filepath.Dir(filepath.Clean(dir)), base)
 	if err := os.MkdirAll(side, 0o700); err != nil {
@@ -51,7 +51,7 @@ func aside(dir, rel, why string) (Quarantine, error) {
 	}
 }
 
-// eachStream calls f with every stream's folder, relative to dir, in order.
+// eachStream calls f for each stream in order, with the stream's directory relative to dir.
 func eachStream(dir string, f func(rel, account, name string) error) error {
 	accounts, err := os.ReadDir(filepath.Join(dir, storeDir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -64,7 +64,7 @@ func eachStream(dir string, f func(rel, account, name string) error) error {
 		rel := filepath.Join(storeDir, a.Name(), streamsDir)
 		streams, err := os.ReadDir(filepath.Join(dir, rel))
 		if err != nil {
-			continue // not an account
+			continue // the entry is not an account directory
 		}
 		for _, s := range streams {
 			// A leading dot marks a stream that was being deleted.
@@ -79,10 +79,10 @@ func eachStream(dir string, f func(rel, account, name string) error) error {
 	return nil
 }
 
-// quarantineBadMeta moves aside the streams that the server would pass over with a warning.
+// quarantineBadMeta moves aside streams with damaged metadata, which the server would skip with only a warning.
 func quarantineBadMeta(dir string) (moved []Quarantine, err error) {
 	if fi, err := os.Lstat(filepath.Join(dir, storeDir)); err == nil && !fi.IsDir() {
-		q, err := aside(dir, storeDir, "it is not a folder")
+		q, err := moveAside(dir, storeDir, "it is not a folder")
 		return append(moved, q), err
 	}
 	err = eachStream(dir, func(rel, _, name string) error {
@@ -90,7 +90,7 @@ func quarantineBadMeta(dir string) (moved []Quarantine, err error) {
 		if why == "" {
 			return nil
 		}
-		q, err := aside(dir, rel, why)
+		q, err := moveAside(dir, rel, why)
 		if err == nil {
 			moved = append(moved, q)
 		}
@@ -99,33 +99,33 @@ func quarantineBadMeta(dir string) (moved []Quarantine, err error) {
 	return moved, err
 }
 
-// badMeta says what is wrong with a stream's description, or "".
+// badMeta describes the problem with a stream's metadata file, or returns "" if it is valid.
 func badMeta(folder, name string) string {
 	meta, err := os.ReadFile(filepath.Join(folder, metaFile))
 	if err != nil {
-		return "its description cannot be read"
+		return "its metadata file cannot be read"
 	}
 	sum, err := os.ReadFile(filepath.Join(folder, metaSum))
 	if err != nil {
-		return "its description has no checksum"
+		return "its metadata file has no checksum"
 	}
 	key := sha256.Sum256([]byte(name))
 	h, err := highwayhash.NewDigest64(key[:])
 	if err != nil {
-		return "" // cannot happen with a 32-byte key; the server decides then
+		return "" // cannot happen with a 32-byte key; leave the check to the server
 	}
 	h.Write(meta)
 	if hex.EncodeToString(h.Sum(nil)) != string(sum) {
-		return "its description does not match its checksum"
+		return "its metadata file does not match its checksum"
 	}
 	if !json.Valid(meta) {
-		return "its description cannot be parsed"
+		return "its metadata file cannot be parsed"
 	}
 	return ""
 }
 
 func quarantineStore(dir, why string) ([]Quarantine, error) {
-	q, err := aside(dir, storeDir, why)
+	q, err := moveAside(dir, storeDir, why)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func quarantineStore(dir, why string) ([]Quarantine, error) {
 
 func quarantineStreams(dir string, rels []string, why string) (moved []Quarantine, err error) {
 	for _, rel := range rels {
-		q, err := aside(dir, rel, why)
+		q, err := moveAside(dir, rel, why)
 		if err != nil {
 			return moved, err
 		}
@@ -148,7 +148,8 @@ type loss struct {
 	messages, bytes uint64
 }
 
-// unopened returns the streams that lay on disk before the server started and are not served, and what the others lost.
+// unopened returns the streams that existed on disk before the server started but are not being served. It also returns
+// the messages that the served streams have lost.
 func unopened(srv *server.Server, dir string, before map[string]bool) (missing []string, lost []loss, err error) {
 	info, err := srv.Jsz(&server.JSzOptions{Accounts: true, Streams: true, Limit: 1 << 20})
 	if err != nil {
@@ -172,7 +173,7 @@ func unopened(srv *server.Server, dir string, before map[string]bool) (missing [
 	return missing, lost, err
 }
 
-// storedStreams returns the folders of the streams in a store. Only those that were there before the server started can have failed to
+// storedStreams returns the folders of the streams in a store. Only streams that existed before the server started can have failed to
 // open: clients connect at once, and a stream that one of them is just creating has a folder before the server lists it.
 func storedStreams(dir string) (map[string]bool, error) {
 	stored := map[string]bool{}

@@ -9,13 +9,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// header is the JSON that an encoded Delta begins with: what it is of, and how much of everything follows.
+// header is the JSON at the start of an encoded Delta. It holds the metadata and the lengths of the arrays that follow.
 type header struct {
 	Facts
 	Tables     []tableHeader `json:"tables,omitempty"`
 	Blocks     []blockHeader `json:"blocks,omitempty"`
-	Transforms int           `json:"transforms,omitempty"` // bytes
-	Expected   int           `json:"expected,omitempty"`   // values
+	Transforms int           `json:"transforms,omitempty"` // length of Delta.Transforms, in bytes
+	Expected   int           `json:"expected,omitempty"`   // number of values in Delta.Expected
 }
 
 type tableHeader struct {
@@ -31,7 +31,7 @@ type blockHeader struct {
 	Values int `json:"values"`
 }
 
-// AppendBinary appends d in the form of docs/format/delta.md.
+// AppendBinary appends the encoding of d to b. The format is in docs/format/delta.md.
 func (d *Delta) AppendBinary(b []byte) ([]byte, error) {
 	h := header{Facts: d.Facts, Transforms: len(d.Transforms), Expected: len(d.Expected)}
 	for _, t := range d.Tables {
@@ -72,13 +72,14 @@ func appendFloats(b []byte, v []float32) []byte {
 	return b
 }
 
-// Decode reads what AppendBinary wrote; bytes that are none wrap tidemill.ErrCorrupt. The Delta may keep b.
+// Decode decodes the output of AppendBinary. For malformed input, the error wraps tidemill.ErrCorrupt. The Delta may
+// refer to b.
 func Decode(b []byte) (*Delta, error) {
 	bad := func(format string, args ...any) (*Delta, error) {
 		return nil, fmt.Errorf("delta is %w: "+format, append([]any{tidemill.ErrCorrupt}, args...)...)
 	}
 	if len(b) < 4 || uint64(len(b)-4) < uint64(binary.LittleEndian.Uint32(b)) {
-		return bad("%d bytes have no header", len(b))
+		return bad("%d bytes are too few for its header", len(b))
 	}
 	n := int(binary.LittleEndian.Uint32(b))
 	var h header
@@ -99,7 +100,7 @@ func Decode(b []byte) (*Delta, error) {
 	d.Transforms = r.take(h.Transforms, 1)
 	d.Expected = r.floats(h.Expected, 1)
 	if r.short || len(r.left) > 0 {
-		return bad("it has not as many bytes as its header says")
+		return bad("its size does not match its header")
 	}
 	return d, nil
 }
@@ -107,7 +108,7 @@ func Decode(b []byte) (*Delta, error) {
 // maxDim bounds the width of rows, so that sizes do not overflow.
 const maxDim = 1 << 20
 
-// reader takes one array after the other; what it allocates is bounded by what there is.
+// reader decodes consecutive arrays from a buffer. It never allocates more than the remaining bytes can fill.
 type reader struct {
 	left  []byte
 	short bool

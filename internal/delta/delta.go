@@ -7,31 +7,32 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Delta is what changed of a model's parameters between two cuts of its job. Nothing changes it once it is joined.
+// Delta holds the model parameters that changed between two cuts of a job. It is immutable once Join has returned it.
 type Delta struct {
 	Facts
-	Tables     []Table   // in layout order, without those that are not served
+	Tables     []Table   // changes of each served table, in layout order
 	Blocks     []Block   // all blocks of all dense tensors
-	Transforms []byte    // what the feature transforms, or the engine, have learned; whole
-	Expected   []float32 // answers to the probe rows of the versions; added by the judge
+	Transforms []byte    // complete learned state of the feature transforms or the engine
+	Expected   []float32 // predictions for the version's probe rows; added by the judge
 }
 
-// Facts say what a Delta is of.
+// Facts is the metadata of a Delta: its job and the range of rows that it covers.
 type Facts struct {
 	Job     string `json:"job,omitempty"`
 	Lineage string `json:"lineage,omitempty"`
-	// Classes is the number of classes of a job that can add some, and otherwise 0.
+	// Classes is the number of classes if the job can add classes, and otherwise 0.
 	Classes int `json:"classes,omitempty"`
-	// Generation of the job. States of two generations have nothing to do with each other, unless they are committed.
+	// Generation is the job's generation. Uncommitted states of different generations are unrelated.
 	Generation uint64 `json:"generation"`
-	// From and Cut are the offsets between which rows were trained, by the job's partitions.
+	// From and Cut are the offsets between which rows were trained, indexed by the job's partitions.
 	From     tidemill.Cut `json:"from,omitempty"`
 	Cut      tidemill.Cut `json:"cut"`
 	Examples int64        `json:"examples"`
-	// Watermark: every event up to then is included, Unix milliseconds; 0: not known. Made is when the state was captured.
+	// Watermark is the event time up to which all events are included, or 0 if unknown. Made is the time at which the
+	// state was captured. Both are in Unix milliseconds.
 	Watermark int64 `json:"watermark_ms,omitempty"`
 	Made      int64 `json:"made_ms"`
-	// Newest are the newest event times by partition, from the server that knows them.
+	// Newest holds the newest event time of each partition. Only the parameter server that tracks these times sets it.
 	Newest []int64 `json:"newest_ms,omitempty"`
 }
 
@@ -40,13 +41,13 @@ func (f *Facts) Fits(lineage string, classes int) bool {
 	return f.Lineage == lineage && (f.Classes == 0 || f.Classes == classes)
 }
 
-// Table is what changed of a sparse table.
+// Table holds the changes to one sparse table.
 type Table struct {
 	Dim     int
-	IDs     []uint64  // ascending once joined
-	Weights []float32 // [len(IDs) × Dim]
-	Gone    []uint64  // ids whose rows went and did not come back; likewise
-	// Held is how many rows each shard has, of a table that has a bound; nil: it has none.
+	IDs     []uint64  // ids of the changed rows; sorted by Join
+	Weights []float32 // new weights, with shape [len(IDs) × Dim]
+	Gone    []uint64  // ids of rows that were deleted and not created again; sorted by Join
+	// Held is the row count of each shard if the table has a size limit, and otherwise nil.
 	Held []int64
 }
 
@@ -56,7 +57,7 @@ type Block struct {
 	Values        []float32
 }
 
-// Bytes is about how much memory d takes.
+// Bytes returns the approximate memory size of d.
 func (d *Delta) Bytes() int {
 	n := len(d.Transforms) + 4*len(d.Expected)
 	for _, t := range d.Tables {
@@ -68,7 +69,7 @@ func (d *Delta) Bytes() int {
 	return n
 }
 
-// Rows is how many rows of tables d has.
+// Rows returns the number of changed and deleted table rows in d.
 func (d *Delta) Rows() (n int) {
 	for _, t := range d.Tables {
 		n += len(t.IDs) + len(t.Gone)
@@ -76,7 +77,7 @@ func (d *Delta) Rows() (n int) {
 	return n
 }
 
-// Join makes one Delta of what several parameter servers have given for the same cut.
+// Join combines the parts that several parameter servers returned for the same cut into one Delta.
 func Join(parts []*Delta) (*Delta, error) {
 	if len(parts) == 0 {
 		return nil, tidemill.Invalid("a delta without parts", "")
@@ -84,7 +85,7 @@ func Join(parts []*Delta) (*Delta, error) {
 	out := &Delta{Facts: parts[0].Facts, Tables: make([]Table, len(parts[0].Tables))}
 	for _, p := range parts {
 		if len(p.Tables) != len(out.Tables) || !slices.Equal(p.Cut, out.Cut) || p.Generation != out.Generation || p.Examples != out.Examples {
-			return nil, fmt.Errorf("delta: parts of %v after %d examples and of %v after %d: %w", out.Cut, out.Examples, p.Cut, p.Examples, tidemill.ErrConflict)
+			return nil, fmt.Errorf("delta: one part is at cut %v after %d examples, but another at cut %v after %d: %w", out.Cut, out.Examples, p.Cut, p.Examples, tidemill.ErrConflict)
 		}
 		out.Made = min(out.Made, p.Made)
 		out.Blocks = append(out.Blocks, p.Blocks...)
@@ -97,7 +98,7 @@ func Join(parts []*Delta) (*Delta, error) {
 		for i, t := range p.Tables {
 			o := &out.Tables[i]
 			if o.Dim = t.Dim; len(t.Weights) != len(t.IDs)*t.Dim {
-				return nil, fmt.Errorf("delta: %d weights for %d rows of %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
+				return nil, fmt.Errorf("delta: %d weights for %d rows of dimension %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
 			}
 			o.IDs, o.Weights, o.Gone = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...), append(o.Gone, t.Gone...)
 			for s, n := range t.Held {
@@ -142,12 +143,13 @@ func (t *Table) sort() {
 	t.IDs, t.Weights = ids, weights
 }
 
-// Follows reports whether d can be laid over the state at cut of a generation, 0 for a committed one.
+// Follows reports whether d can be applied to the state at the given cut and generation. Generation 0 stands for a
+// committed state.
 func (d *Delta) Follows(generation uint64, cut tidemill.Cut) bool {
 	return (generation == 0 || generation == d.Generation) && Between(d.From, cut, d.Cut)
 }
 
-// Between reports whether cut lies between two others in each partition. One that has joined since a cut is no part of it.
+// Between reports whether from ≤ cut ≤ to in every partition. An earlier cut may lack partitions that were added later.
 func Between(from, cut, to tidemill.Cut) bool {
 	if len(from) > len(cut) || len(cut) > len(to) {
 		return false
@@ -160,10 +162,10 @@ func Between(from, cut, to tidemill.Cut) bool {
 	return true
 }
 
-// Then returns d with what next changed after it, which must follow d.
+// Then returns a delta that combines d with next, which must follow d.
 func (d *Delta) Then(next *Delta) (*Delta, error) {
 	if !next.Follows(d.Generation, d.Cut) || len(next.Tables) != len(d.Tables) {
-		return nil, fmt.Errorf("delta: what changed from %v to %v is no continuation of %v: %w", next.From, next.Cut, d.Cut, tidemill.ErrConflict)
+		return nil, fmt.Errorf("delta: the changes from %v to %v do not continue cut %v: %w", next.From, next.Cut, d.Cut, tidemill.ErrConflict)
 	}
 	out := *next
 	out.From, out.Tables = d.From, make([]Table, len(d.Tables))
@@ -173,7 +175,7 @@ func (d *Delta) Then(next *Delta) (*Delta, error) {
 	return &out, nil
 }
 
-// then merges the rows of t and next; those of next count where both have one.
+// then merges the rows of t and next. If both have a row, the one in next wins.
 func (t *Table) then(next *Table) Table {
 	out := Table{Dim: t.Dim, Held: next.Held, IDs: make([]uint64, 0, len(t.IDs)+len(next.IDs)), Weights: make([]float32, 0, len(t.Weights)+len(next.Weights))}
 	k, g := 0, 0
@@ -202,7 +204,8 @@ func (t *Table) add(from *Table, row int) int {
 	return row + 1
 }
 
-// Hidden returns the ids that are gone after some were, back have come, and more went. All are ascending.
+// Hidden updates a list of deleted ids: it removes the recreated ids in back from gone, and adds the newly deleted ids
+// in more. The arguments and the result are sorted.
 func Hidden(gone, back, more []uint64) []uint64 {
 	if len(gone) == 0 {
 		return more
@@ -222,14 +225,15 @@ func Hidden(gone, back, more []uint64) []uint64 {
 	return slices.Compact(out)
 }
 
-// Wanted reports whether what is learned after a version may serve before it is a version itself: not where each version has to prove
-// something first.
+// Wanted reports whether a gate allows live updates between versions. It does not if each version has to pass a test
+// before it serves.
 func Wanted(g *tidemill.GateSpec) bool { return g.Mode == tidemill.GateOff || g.Lined() }
 
-// Bounds on the changes since the serving version that deltas carry, in bytes. Several copies of them exist at a time, and a replica
-// that starts gets them as one message.
+// Size limits, in bytes, for the changes that deltas accumulate since the serving version. Several copies of them exist
+// at a time, and a starting replica receives them in one message.
 const (
 	MaxBytes = 1 << 30
-	// MaxThinBytes applies where the trainer makes a thin version as soon as half as much has changed.
+	// MaxThinBytes applies to jobs with thin versions. The trainer creates a thin version once the changes reach half
+	// of it.
 	MaxThinBytes = 128 << 20
 )

@@ -11,10 +11,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// world is a table as parameter servers change it: ids with their weights.
+// world is a model of a table on the parameter servers. It maps ids to weights.
 type world map[uint64]float32
 
-// random changes some rows of w and returns what changed, as servers tell it: in any order, some rows for nothing.
+// random changes some rows of w and returns the delta as servers would report it: unsorted, and including some
+// unchanged rows.
 func (w world) random(r *rand.Rand, from, to int64) *Delta {
 	t := Table{Dim: 1}
 	touched := map[uint64]bool{}
@@ -46,7 +47,7 @@ func (w world) lay(d *Delta) {
 	}
 }
 
-// Deltas that follow each other come to the same merged in any groups, over any state that they cover.
+// Consecutive deltas give the same result however they are grouped for merging, and on any state that they cover.
 func TestThen(t *testing.T) {
 	const seed = 5
 	t.Logf("seed %d", seed)
@@ -99,7 +100,7 @@ func TestFollows(t *testing.T) {
 	}
 }
 
-// Bytes bring everything back, and no others are taken for a delta.
+// A delta survives encoding and decoding unchanged, and malformed input is rejected.
 func TestBytes(t *testing.T) {
 	d := &Delta{
 		Facts:      Facts{Job: "j", Lineage: "l", Generation: 2, From: tidemill.Cut{1}, Cut: tidemill.Cut{9}, Examples: 8, Watermark: 3, Made: 4, Newest: []int64{5}},

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// allocate makes f as long as size, with room on the disk for all of it.
+// allocate extends f to size bytes and reserves disk blocks for all of them.
 func allocate(f *os.File, size int64) error {
 	err := syscall.Fallocate(int(f.Fd()), 0, 0, size)
 	if errors.Is(err, syscall.EOPNOTSUPP) {

@@ -4,5 +4,5 @@ package diskspace
 
 import "os"
 
-// allocate makes f as long as size, with room on the disk for all of it.
+// allocate extends f to size bytes and reserves disk blocks for all of them.
 func allocate(f *os.File, size int64) error { return fill(f, size) }

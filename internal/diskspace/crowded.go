@@ -2,21 +2,22 @@ package diskspace
 
 import "gocloud.dev/blob"
 
-// Crowded is what the driver of an object store offers (blob.Bucket.As) that knows its disk: whether so little room is left there that
-// what is kept for convenience has to go.
+// Crowded reports whether an object store's disk is so full that optional files, such as old versions, must be deleted.
+// Drivers that can tell provide it through blob.Bucket.As.
 type Crowded func() bool
 
-// IsCrowded asks a store. One that does not know its disk, such as a bucket of a cloud, is not crowded.
+// IsCrowded reports whether a store's disk is nearly full. It returns false for a store that cannot tell, such as a
+// cloud bucket.
 func IsCrowded(b *blob.Bucket) bool {
 	var crowded Crowded
 	return b.As(&crowded) && crowded()
 }
 
-// Crowds reports whether old versions have to make room. Where topics lie on the same disk they take whatever is free, so it is the
-// stream that says whether it lacks any, and others matter only if there are many.
+// Crowds reports whether old versions must be deleted to free space. Topics on the same disk expand into all free
+// space, so the stream's level then decides, and only if other files take more than a quarter of the disk.
 func (s State) Crowds(level Level) bool {
 	if s.Limit == 0 {
-		// The disk has no topics, so the spare is that of the whole disk, however much other files have taken.
+		// The disk has no topics, so compute the spare space from the whole disk, regardless of other files.
 		return s.Total > 0 && s.Free < 2*Spare(s.Total, s.Total)
 	}
 	return level > Roomy && s.Total-s.Free-s.Stored > s.Total/4

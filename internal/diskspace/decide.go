@@ -1,9 +1,9 @@
 package diskspace
 
-// Level says how much room is left.
+// Level classifies how full the stream's space is.
 type Level int
 
-// Levels. Beyond Tight old rows that nobody needs go; at Full new rows are refused.
+// Values of Level. From Tight on, old rows that are no longer needed are deleted. At Full, new rows are rejected.
 const (
 	Roomy Level = iota
 	Tight
@@ -12,56 +12,56 @@ const (
 
 func (l Level) String() string { return [...]string{"roomy", "tight", "full"}[l] }
 
-// State is what is known of a stream's disk at one moment, in bytes.
+// State is a measurement of a stream's disk. All fields are in bytes.
 type State struct {
-	Limit    int64 // that topics may take in all (--max-store)
-	Stored   int64 // by topics and records
-	Reserved int64 // by topics, whether or not they have filled it
-	Free     int64 // on the disk
-	Total    int64 // of the disk; 0: not known, and Limit alone counts
+	Limit    int64 // total space that topics may use (--max-store)
+	Stored   int64 // space used by topics and records
+	Reserved int64 // space reserved by topics, whether or not it is filled
+	Free     int64 // free space on the disk
+	Total    int64 // size of the disk; 0 if unknown, in which case only Limit applies
 }
 
-// Plan is what to do about a State.
+// Plan lists the actions that Decide chose for a State.
 type Plan struct {
-	// Bound is how much topics may reserve from now on: Limit, or less where the disk has less.
+	// Bound is the number of bytes that topics may reserve: Limit, or less if the disk has less space.
 	Bound int64
-	// Drop is how much of what nobody needs has to go now.
+	// Drop is the number of bytes of unneeded rows to delete now.
 	Drop int64
-	// Settle is how much partitions give back of what they have reserved and do not use, so that others can grow.
+	// Settle is the number of reserved but unused bytes that partitions must release, so that others can grow.
 	Settle int64
 	Level  Level
 }
 
-// The marks, in hundredths of Bound.
+// Usage thresholds, in percent of Plan.Bound.
 const (
-	tightAt = 80 // above it old rows go
-	easeTo  = 70 // until so much is left
-	fullAt  = 97 // above it hardly a message fits
+	tightAt = 80 // above this usage, old rows are deleted
+	easeTo  = 70 // deletion continues until usage falls to this level
+	fullAt  = 97 // at this usage there is barely space for another message
 )
 
-// mostSpare bounds what of a large disk is left to everything but rows.
-const mostSpare = 8 << 30
+// maxSpare is the most space that topics leave free on a large disk.
+const maxSpare = 8 << 30
 
-// leastSpare is what snapshots and versions need of a disk however small, if that is no more than a fifth of it.
-const leastSpare = 24 << 20
+// minSpare is the space left for snapshots and versions on a small disk, capped at a fifth of the disk.
+const minSpare = 24 << 20
 
-// sharedSpare is the least that is left free of a large disk which other files have nearly filled.
+// sharedSpare is the minimum space left free on a large disk that other files have nearly filled.
 const sharedSpare = 512 << 20
 
-// Spare is how much of a disk topics leave free: a tenth, for snapshots, versions, and the records by
-// which rows are dropped. room is what other files have not taken of the disk. Where a tenth would be
-// most of that, as on many laptops, topics get half of it.
-func Spare(total, room int64) int64 {
-	tenth := max(min(total/10, mostSpare), min(total/5, leastSpare))
-	return min(tenth, max(room/2, sharedSpare))
+// Spare returns the bytes of a disk that topics leave free: about a tenth, for snapshots, versions and the records
+// needed to delete rows. available is the space that other files do not use. If a tenth of the disk is most of that, as
+// on many laptops, topics get half of the available space.
+func Spare(total, available int64) int64 {
+	tenth := max(min(total/10, maxSpare), min(total/5, minSpare))
+	return min(tenth, max(available/2, sharedSpare))
 }
 
-// Decide returns what to do. It is a pure function.
+// Decide returns the plan for a disk state. It is a pure function.
 func Decide(s State) Plan {
 	p := Plan{Bound: s.Limit}
 	if s.Total > 0 {
-		room := s.Stored + s.Free
-		p.Bound = max(0, min(p.Bound, room-Spare(s.Total, room)))
+		available := s.Stored + s.Free
+		p.Bound = max(0, min(p.Bound, available-Spare(s.Total, available)))
 	}
 	switch {
 	case s.Stored >= p.Bound/100*fullAt:
@@ -72,7 +72,7 @@ func Decide(s State) Plan {
 	if p.Level > Roomy {
 		p.Drop = s.Stored - p.Bound/100*easeTo
 	}
-	// What one partition has reserved and does not use, another one lacks.
+	// Space that one partition has reserved but does not use is unavailable to the others, so reclaim half of it.
 	if s.Reserved > p.Bound/100*90 {
 		p.Settle = (s.Reserved - s.Stored) / 2
 	}

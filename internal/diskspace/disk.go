@@ -7,39 +7,39 @@ import (
 	"path/filepath"
 )
 
-// reserveName is the file of a data directory that holds back room on its disk.
+// reserveName is the name of the placeholder file in a data directory that reserves disk space.
 const reserveName = "reserve"
 
-// Most and least bytes that are held back.
+// Maximum and minimum size of the placeholder file, in bytes.
 const (
-	mostReserve  = 16 << 20
-	leastReserve = 1 << 20
+	maxReserve = 16 << 20
+	minReserve = 1 << 20
 )
 
-// Reserve holds back room on the disk of a data directory, for the clean-up of a full one. It belongs
-// to whoever holds the directory's lock.
+// Reserve sets aside disk space in a data directory, so that a full disk can still be cleaned up. Only the process that
+// holds the directory's lock may use it.
 type Reserve struct {
-	file string
-	dir  string
-	most int64
+	file  string
+	dir   string
+	limit int64
 }
 
-// NewReserve returns that of a data directory; most is as for NewQuota. It does no work.
-func NewReserve(dir string, most int64) *Reserve {
-	return &Reserve{file: filepath.Join(dir, reserveName), dir: dir, most: most}
+// NewReserve returns the Reserve of a data directory. limit has the same meaning as for NewQuota. It does no I/O.
+func NewReserve(dir string, limit int64) *Reserve {
+	return &Reserve{file: filepath.Join(dir, reserveName), dir: dir, limit: limit}
 }
 
-// size is a twentieth of a small disk, and enough for a clean-up on others.
+// size returns the bytes to reserve: a twentieth of the disk, clamped to [minReserve, maxReserve].
 func (r *Reserve) size(total int64) int64 {
-	if r.most > 0 {
-		total = min(total, r.most)
+	if r.limit > 0 {
+		total = min(total, r.limit)
 	}
-	return max(leastReserve, min(mostReserve, total/20))
+	return max(minReserve, min(maxReserve, total/20))
 }
 
-// Take holds the room back unless it is held already, or the disk has little left.
+// Take creates the placeholder file, unless it already exists or the disk has too little free space.
 func (r *Reserve) Take() error {
-	free, total, ok := NewQuota(r.dir, r.most).Disk(0)
+	free, total, ok := NewQuota(r.dir, r.limit).Disk(0)
 	if !ok {
 		return nil
 	}
@@ -52,17 +52,17 @@ func (r *Reserve) Take() error {
 	}
 	f, err := os.OpenFile(r.file, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("hold back room for a clean-up: %w", err)
+		return fmt.Errorf("reserve disk space for clean-up: %w", err)
 	}
 	err = errors.Join(allocate(f, want), f.Close())
 	if err != nil {
-		return errors.Join(fmt.Errorf("hold back room for a clean-up: %w", err), os.Remove(r.file))
+		return errors.Join(fmt.Errorf("reserve disk space for clean-up: %w", err), os.Remove(r.file))
 	}
 	return nil
 }
 
-// Give returns the room to the disk when that is nearly full, and reports whether it did.
+// Give deletes the placeholder file if the disk is nearly full, and reports whether it did.
 func (r *Reserve) Give() bool {
-	free, total, ok := NewQuota(r.dir, r.most).Disk(0)
+	free, total, ok := NewQuota(r.dir, r.limit).Disk(0)
 	return ok && free < r.size(total) && os.Remove(r.file) == nil
 }

@@ -2,6 +2,6 @@
 
 package diskspace
 
-// Disk returns the bytes that the user may still write to the disk of dir, and its size; ok is false
-// where that cannot be known.
+// Disk returns the bytes available to the user on the disk that holds dir, and the disk's size. On this platform they
+// are unknown, so ok is always false.
 func Disk(string) (free, total int64, ok bool) { return 0, 0, false }

@@ -4,8 +4,8 @@ package diskspace
 
 import "syscall"
 
-// Disk returns the bytes that the user may still write to the disk of dir, and its size; ok is false
-// where that cannot be known.
+// Disk returns the bytes available to the user on the disk that holds dir, and the disk's size. ok is false if they
+// cannot be determined.
 func Disk(dir string) (free, total int64, ok bool) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil || st.Blocks == 0 {

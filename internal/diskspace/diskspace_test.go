@@ -44,7 +44,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// Whatever the disk, topics are never promised room that snapshots and records need.
+// On any disk, the limit for topics leaves the spare space that snapshots and records need.
 func TestBoundLeavesRoom(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := State{
@@ -52,7 +52,7 @@ func TestBoundLeavesRoom(t *testing.T) {
 			Free: rapid.Int64Range(0, 1<<40).Draw(t, "free"),
 		}
 		s.Reserved = s.Stored + rapid.Int64Range(0, 1<<40).Draw(t, "unused")
-		s.Total = s.Stored + s.Free + rapid.Int64Range(1, 1<<40).Draw(t, "others") // a Total of 0 is no disk
+		s.Total = s.Stored + s.Free + rapid.Int64Range(1, 1<<40).Draw(t, "others") // at least 1, because a Total of 0 means an unknown disk
 		p := Decide(s)
 		if p.Bound > s.Limit || p.Bound < 0 {
 			t.Fatalf("%+v: %+v", s, p)
@@ -87,7 +87,7 @@ func TestReserve(t *testing.T) {
 	}
 }
 
-// A quota is a disk of its own size, whatever the stream has written since the files were counted.
+// A quota behaves like a disk of that size, and accounts for stream growth since the files were counted.
 func TestQuota(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "rows"), make([]byte, 10<<20), 0o600); err != nil {
@@ -100,7 +100,7 @@ func TestQuota(t *testing.T) {
 	q := NewQuota(dir, most)
 	for stored, want := range map[int64]int64{8 << 20: 90 << 20, 18 << 20: 80 << 20, 0: 90 << 20, 1 << 30: 98<<20 - 1<<30} {
 		q.mu.Lock()
-		q.used, q.stored, q.counted, q.took = Used(dir), 8<<20, time.Now(), time.Hour // it is not counted again
+		q.used, q.stored, q.counted, q.took = Used(dir), 8<<20, time.Now(), time.Hour // a long duration prevents a recount
 		q.mu.Unlock()
 		if free, total, ok := q.Disk(stored); !ok || total != most || free != want {
 			t.Errorf("with %d stored: %d of %d are free, want %d", stored, free, total, want)
@@ -118,7 +118,7 @@ func TestQuota(t *testing.T) {
 	}
 }
 
-// Old versions make room where it is they that take it.
+// Old versions are deleted to free space only if they, and not the topics, are filling the disk.
 func TestCrowds(t *testing.T) {
 	const gb = 1 << 30
 	for _, c := range []struct {

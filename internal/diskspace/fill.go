@@ -2,7 +2,7 @@ package diskspace
 
 import "os"
 
-// fill writes size bytes, for disks that cannot promise room otherwise.
+// fill writes size zero bytes to f, for file systems that cannot preallocate space.
 func fill(f *os.File, size int64) error {
 	block := make([]byte, 1<<20)
 	for at := int64(0); at < size; at += int64(len(block)) {

@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// Claims say who needs rows of a partition.
+// Claims describes which rows of a partition are still needed, and by which job.
 type Claims struct {
-	// Job is the live job that needs the oldest row of all that are needed, Needs that row's offset. "":
-	// no live job reads the partition.
+	// Job is the live job that needs the oldest row, and Needs is that row's offset. Job is empty if no live job reads
+	// the partition.
 	Job   string
 	Needs int64
-	// Read is how far those jobs had got that are over; 0: none has read a row.
+	// Read is the offset up to which ended jobs have read, or 0 if none has read a row.
 	Read int64
-	// Yields: the operator lets rows go that no job has read (source.Keep.Room).
+	// Yields is set if the operator allows unread rows to be deleted (source.Keep.Room).
 	Yields bool
 }
 
-// Floor returns the offset below which rows may go when room is needed. This is the one rule: a live job
-// keeps what it has yet to train, and rows that nobody has read are given up by the operator alone.
+// Floor returns the offset below which rows may be deleted when space is needed. Rows that a live job has yet to train
+// on are always kept. Rows that no job has read are deleted only if the operator allows it.
 func (c Claims) Floor() int64 {
 	switch {
 	case c.Job != "":
@@ -32,19 +32,19 @@ func (c Claims) Floor() int64 {
 	return c.Read
 }
 
-// Part is what a partition takes.
+// Part is the disk usage of one partition.
 type Part struct {
 	Topic          string
 	Partition      int
-	Bytes          int64 // stored
-	Reserved       int64 // at least Bytes
+	Bytes          int64 // bytes stored
+	Reserved       int64 // bytes reserved; at least Bytes
 	Oldest, Newest time.Time
-	// First and Next are about the offsets held, [First, Next); Next is 0 where that is not known.
+	// First and Next give the approximate range of stored offsets, [First, Next). Next is 0 if it is unknown.
 	First, Next int64
 	Claims
 }
 
-// Free returns about how many of the partition's bytes may go.
+// Free returns the approximate number of the partition's bytes that may be deleted.
 func (p Part) Free() int64 {
 	floor := p.Floor()
 	switch {
@@ -56,7 +56,7 @@ func (p Part) Free() int64 {
 	return int64(float64(p.Bytes) * float64(floor-p.First) / float64(p.Next-p.First))
 }
 
-// before returns about how many bytes may go that came before a time: a log fills evenly, as far as is known.
+// before estimates the deletable bytes that arrived before time t, assuming that rows arrived at a constant rate.
 func (p Part) before(t int64) int64 {
 	first, last := p.Oldest.UnixNano(), p.Newest.UnixNano()
 	switch {
@@ -68,15 +68,15 @@ func (p Part) before(t int64) int64 {
 	return min(p.Free(), int64(float64(p.Bytes)*float64(t-first)/float64(last-first+1)))
 }
 
-// Going is what has to go of a partition: about so many bytes, its oldest.
+// Going specifies the approximate number of bytes to delete from the oldest end of a partition.
 type Going struct {
 	Topic     string
 	Partition int
 	Bytes     int64
 }
 
-// Choose returns what goes so that bytes become free, or all that may go where that is less. The oldest rows
-// go first, whichever topic they are in: what goes is what came before one moment. It is a pure function.
+// Choose selects rows to delete in order to free the given number of bytes, or all deletable rows if they are fewer. It
+// deletes the oldest rows first, using one cut-off time for all topics. It is a pure function.
 func Choose(parts []Part, bytes int64) []Going {
 	first, last, free := int64(math.MaxInt64), int64(math.MinInt64), int64(0)
 	for _, p := range parts {
@@ -88,7 +88,7 @@ func Choose(parts []Part, bytes int64) []Going {
 	if bytes = min(bytes, free); bytes <= 0 {
 		return nil
 	}
-	// The earliest moment before which enough came lies in (first, last+1].
+	// Binary search in (first, last+1] for the earliest cut-off time that frees enough bytes.
 	lo, hi := first, last+1
 	for hi-lo > 1 {
 		mid, sum := lo+(hi-lo)/2, int64(0)
@@ -113,22 +113,22 @@ func Choose(parts []Part, bytes int64) []Going {
 	return out
 }
 
-// Topic is what a topic takes, and why its rows stay when room is needed.
+// Topic describes a topic's disk usage, and why its rows cannot be deleted to free space.
 type Topic struct {
 	Topic      string    `json:"topic"`
 	Partitions int       `json:"partitions"`
 	Rows       int64     `json:"rows"`
 	Bytes      int64     `json:"bytes"`
-	Stay       int64     `json:"stay"`          // of Bytes, about so many stay when room is needed
-	Job        string    `json:"job,omitempty"` // the live job that they stay for; "": no job has read them
+	Stay       int64     `json:"stay"`          // approximate number of bytes that cannot be deleted to free space
+	Job        string    `json:"job,omitempty"` // live job that needs the retained rows; empty if no job has read them
 	Oldest     time.Time `json:"oldest,omitzero"`
 }
 
-// Topics adds up parts, the topic that keeps most from others first.
+// Topics sums parts by topic. The result is sorted by undeletable bytes, largest first.
 func Topics(parts []Part) []Topic {
 	at := map[string]int{}
 	var out []Topic
-	most := map[string]int64{} // that stays in one partition, by topic
+	most := map[string]int64{} // for each topic, the most undeletable bytes in any one partition
 	for _, p := range parts {
 		i, known := at[p.Topic]
 		if !known {
@@ -155,21 +155,21 @@ func Topics(parts []Part) []Topic {
 	return out
 }
 
-// Why says why the topic's rows stay; "" where all may go.
+// Why returns the reason why the topic's rows are retained, or "" if all may be deleted.
 func (t Topic) Why() string {
 	switch {
 	case t.Stay == 0:
 		return ""
 	case t.Job != "":
-		return fmt.Sprintf("job %s has yet to train or to judge by them", t.Job)
+		return fmt.Sprintf("job %s has yet to train on them or use them for evaluation", t.Job)
 	}
 	return "no job has read them"
 }
 
-// Remedy names the commands that free what the topic keeps from others.
+// Remedy returns advice, with commands, for freeing the topic's retained space.
 func (t Topic) Remedy() string {
 	if t.Job != "" {
-		return fmt.Sprintf("see why job %[1]s is behind (tidemill job %[1]s), or give its rows up (tidemill job %[1]s cancel, then tidemill topic %[2]s --keep room)", t.Job, t.Topic)
+		return fmt.Sprintf("see why job %[1]s is behind (tidemill job %[1]s), or let its rows be deleted (tidemill job %[1]s cancel, then tidemill topic %[2]s --keep room)", t.Job, t.Topic)
 	}
-	return fmt.Sprintf("let its oldest rows go whenever room is needed (tidemill topic %[1]s --keep room), or delete it (tidemill delete topic %[1]s)", t.Topic)
+	return fmt.Sprintf("allow its oldest rows to be deleted when space is needed (tidemill topic %[1]s --keep room), or delete it (tidemill delete topic %[1]s)", t.Topic)
 }

@@ -26,8 +26,8 @@ func drawParts(t *rapid.T) []Part {
 	}), 0, 8).Draw(t, "parts")
 }
 
-// Whatever the partitions: what somebody needs stays, enough goes where there is enough, and no row goes while
-// an older one stays that may go as well.
+// For any partitions, Choose keeps the needed rows, frees enough bytes if possible, and deletes the oldest deletable
+// rows first.
 func TestChoose(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		parts := drawParts(t)
@@ -43,7 +43,7 @@ func TestChoose(t *testing.T) {
 			gone[g.Partition] = g.Bytes
 			sum += g.Bytes
 		}
-		latest := time.Time{} // up to which rows go, in the partition where that is the latest
+		latest := time.Time{} // latest cut-off time of any partition
 		for i, p := range parts {
 			free += p.Free()
 			switch {
@@ -64,7 +64,7 @@ func TestChoose(t *testing.T) {
 			t.Fatalf("%d bytes go where %d are needed and %d may", sum, need, free)
 		}
 		for i, p := range parts {
-			// A byte or two are lost in rounding.
+			// Allow two bytes for rounding errors.
 			if gone[i]+2 < p.Free() && reached(p, gone[i]+2).Before(latest.Add(-time.Millisecond)) && p.Bytes > 1<<30 {
 				t.Fatalf("rows until %v go, and older ones stay in %+v, of which %d bytes go", latest, p, gone[i])
 			}
@@ -72,12 +72,12 @@ func TestChoose(t *testing.T) {
 	})
 }
 
-// reached returns when the byte came that is the n-th of a partition.
+// reached returns the estimated arrival time of a partition's n-th byte.
 func reached(p Part, n int64) time.Time {
 	return p.Oldest.Add(time.Duration(float64(p.Newest.Sub(p.Oldest)) * float64(n) / float64(p.Bytes)))
 }
 
-// One more reader never lets more rows go, and only the operator gives up what nobody has read.
+// An additional reader never makes more rows deletable, and unread rows are deletable only if the operator allows it.
 func TestClaims(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := Claims{Read: rapid.Int64Range(0, 100).Draw(t, "read"), Yields: rapid.Bool().Draw(t, "yields")}
@@ -105,7 +105,7 @@ func TestTopics(t *testing.T) {
 	for _, u := range all {
 		got = append(got, fmt.Sprintf("%s %d/%d %s", u.Topic, u.Stay/mb, u.Bytes/mb, u.Why()))
 	}
-	want := []string{"unread 50/50 no job has read them", "lagging 10/20 job slow has yet to train or to judge by them", "read 0/90 ", "yields 0/70 "}
+	want := []string{"unread 50/50 no job has read them", "lagging 10/20 job slow has yet to train on them or use them for evaluation", "read 0/90 ", "yields 0/70 "}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("%q, want %q", got, want)
 	}

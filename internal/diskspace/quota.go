@@ -9,45 +9,45 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// LeastQuota is the least that a node can work with, in bytes.
+// LeastQuota is the smallest disk quota that a node can work with, in bytes.
 const LeastQuota = 32 << 20
 
-// Quota is how much of its disk a node may use. Within it everything is as on a disk of that size, but that
-// snapshots and versions which need more are written all the same.
+// Quota limits the disk space that a node may use. The node behaves as if the disk had that size, except that snapshots
+// and versions are still written if they exceed it.
 type Quota struct {
-	dir  string
-	most int64 // 0: the whole disk
+	dir   string
+	limit int64 // quota in bytes; 0 means the whole disk
 
 	mu      sync.Mutex
-	used    int64         // guarded by mu; by the files below dir, when last counted
-	stored  int64         // guarded by mu; that the stream held then
-	counted time.Time     // guarded by mu
-	took    time.Duration // guarded by mu; to count
+	used    int64         // size of the files below dir at the last count; guarded by mu
+	stored  int64         // bytes in the stream at the last count; guarded by mu
+	counted time.Time     // time of the last count; guarded by mu
+	took    time.Duration // duration of the last count; guarded by mu
 }
 
-// NewQuota returns that of a data directory; most is 0 for the whole disk. It does no work.
-func NewQuota(dir string, most int64) *Quota { return &Quota{dir: dir, most: most} }
+// NewQuota returns a quota of limit bytes for a data directory; 0 means the whole disk. It does no I/O.
+func NewQuota(dir string, limit int64) *Quota { return &Quota{dir: dir, limit: limit} }
 
-// CheckQuota refuses one that no node can work with.
-func CheckQuota(most int64) error {
-	if most != 0 && most < LeastQuota {
-		return tidemill.Invalid("a disk of %d bytes", "allow at least 32MiB", most)
+// CheckQuota rejects a quota that is too small for a node.
+func CheckQuota(limit int64) error {
+	if limit != 0 && limit < LeastQuota {
+		return tidemill.Invalid("a disk quota of %d bytes is too small", "allow at least 32MiB", limit)
 	}
 	return nil
 }
 
-// Counting files may take a fiftieth of the time.
+// File sizes are counted at most once per countEvery, and counting may take at most 1/countShare of the time.
 const (
 	countEvery = 200 * time.Millisecond
 	countShare = 50
 )
 
-// Disk returns the bytes that may still be written, and of how many; ok is false where that cannot be known. Of a quota that is exceeded
-// fewer than none are left: so much has to go before anything may come. stored is what the node's stream holds at the moment: it is what
-// changes between two looks at the files.
+// Disk returns the free and total bytes under the quota; ok is false if they cannot be determined. If the quota is
+// exceeded, free is negative by the excess. stored is the current size of the node's stream, which accounts for growth
+// since the files were last counted.
 func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 	free, total, ok = Disk(q.dir)
-	if q.most == 0 || ok && total <= q.most {
+	if q.limit == 0 || ok && total <= q.limit {
 		return free, total, ok
 	}
 	q.mu.Lock()
@@ -56,26 +56,26 @@ func (q *Quota) Disk(stored int64) (free, total int64, ok bool) {
 		q.used, q.stored = Used(q.dir), stored
 		q.counted, q.took = began, time.Since(began)
 	}
-	left := q.most - q.used - max(0, stored-q.stored) // rows that went leave their files a little later
+	left := q.limit - q.used - max(0, stored-q.stored) // ignore a decrease, because the files shrink only some time after rows are deleted
 	if ok {
 		left = min(left, free)
 	}
-	return left, q.most, true
+	return left, q.limit, true
 }
 
-// Short reports whether so little is left that a node should not begin to write before something is dropped.
+// Short reports whether free space is so low that a node should delete data before it starts to write.
 func (q *Quota) Short() bool {
 	free, total, ok := q.Disk(0)
 	return ok && free < Spare(total, free)/2
 }
 
-// Used returns how many bytes the files below dir take. Those that go meanwhile do not count.
+// Used returns the disk space of the files below dir, in bytes. It ignores files that are deleted during the walk.
 func Used(dir string) int64 {
 	const block = 4096
 	sum := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
-			return nil // it has just gone
+			return nil // skip directories, and files that were just deleted
 		}
 		if info, err := d.Info(); err == nil {
 			sum += (info.Size() + block - 1) / block * block

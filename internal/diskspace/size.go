@@ -2,7 +2,7 @@ package diskspace
 
 import "fmt"
 
-// Size writes a number of bytes for people, such as 1.5 GiB.
+// Size formats a number of bytes for display, such as "1.5 GiB".
 func Size(n int64) string {
 	const units = "KMGTPE"
 	x, u := float64(n), -1

@@ -1,23 +1,21 @@
-// Package lease keeps small records under compare-and-set, and leases made of them. It is
-// how Tidemill decides ownership: nobody acts on gossip, and nobody acts on a read.
+// Package lease provides a compare-and-set store for small records, and leases built on it. Tidemill decides ownership
+// only through successful writes to this store, never through gossip or reads.
 //
-// A [Store] holds entries: a key, a value and a revision. Create and Update succeed for
-// exactly one of any number of racers; whoever loses gets [tidemill.ErrExists] or
-// [tidemill.ErrConflict], reads again and decides again. A store opened with a TTL forgets an
-// entry that is not written for that long. Two stores serve a cluster: records (durable: jobs
-// and assignments) and sessions (in memory, with a TTL, so that no fsync delays a renewal).
+// A [Store] holds entries, each with a key, a value and a revision. Of any number of concurrent Create or Update calls,
+// exactly one succeeds. The others get [tidemill.ErrExists] or [tidemill.ErrConflict], and must read and decide again.
+// In a store with a TTL, an entry expires unless it is rewritten within that time. A cluster has two stores. The
+// records store is durable and holds jobs and assignments. The sessions store has a TTL and is kept in memory, so that
+// no fsync delays a renewal.
 //
-// A [Session] is a lease: it creates its key when the key is free and renews it until its
-// context ends. Its Epoch is the revision at which it was acquired and never changes, so a
-// larger epoch is a later owner. Its Valid is a statement by the holder's own clock: a
-// process that was paused finds itself invalid before it can act as an owner, and the epoch
-// that travels with its requests lets everyone else refuse it if it does.
+// A [Session] is a lease. It creates its key when the key is free, and renews it until its context ends. Its Epoch is
+// the revision at which it was acquired and never changes, so a larger epoch means a later owner. Valid checks the
+// holder's own clock, so a process that was paused sees that its lease has expired before it acts as the owner. If it
+// acts anyway, other processes reject its requests because of their old epoch.
 //
-// Invariant: revisions of one bucket only grow, also from one incarnation of the bucket to the
-// next. A bucket starts at the microseconds since 1970, which outpace any rate of writes, so
-// epochs stay ordered when a memory bucket is lost with its server. Incarnation tells the two
-// apart for those who keep what they read.
+// The revisions of a bucket only increase, even if the bucket is lost and recreated. A new bucket's first revision is
+// the Unix time in microseconds, which grows faster than any write rate. So epochs stay ordered when a memory bucket is
+// lost with its server. Callers that cache entries use Incarnation to detect such a loss.
 //
-// [Mem] is the store inside one process; natskv keeps it in a JetStream key-value bucket.
-// Both pass leasetest; a new one implements the interface and runs that suite.
+// [Mem] is an in-process store, and package natskv implements one in a JetStream key-value bucket. Both pass the suite
+// in leasetest, as any new implementation must.
 package lease

@@ -8,11 +8,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Hold acquires the lease and calls work, whose context ends with ctx or once the lease is lost. The lease is held until work returns, also
-// after ctx has ended, and is released then. Hold takes the place of Run.
+// Hold acquires the lease and calls work, whose context is cancelled when ctx ends or the lease is lost. The lease is
+// held until work returns, even after ctx has ended, and is then released. Use Hold instead of Run.
 //
-// It returns what work returned. Where work was not called it returns nil once ctx has ended, an error that wraps tidemill.ErrExists if the
-// lease was held elsewhere for all of patience (0: it waits on), and else why the lease cannot be had.
+// Hold returns the result of work. If the lease is never acquired, Hold returns nil if ctx ended, an error that wraps
+// tidemill.ErrExists if another process held the lease for all of patience, or the error that prevented acquisition. A
+// patience of 0 waits indefinitely.
 func (s *Session) Hold(ctx context.Context, patience time.Duration, work func(ctx context.Context) error) error {
 	held, release := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan error, 1)
@@ -30,10 +31,10 @@ func (s *Session) Hold(ctx context.Context, patience time.Duration, work func(ct
 	select {
 	case <-s.acquired:
 	case err := <-done:
-		done <- err // for the end of this function
+		done <- err // put it back for the deferred function, which also receives from done
 		return err
 	case <-late:
-		return fmt.Errorf("lease %s: somebody else holds it: %w", s.key, tidemill.ErrExists)
+		return fmt.Errorf("lease %s is held by another process: %w", s.key, tidemill.ErrExists)
 	case <-ctx.Done():
 		return nil
 	}

@@ -11,71 +11,69 @@ import (
 // Entry is one key at one revision.
 type Entry struct {
 	Key   string
-	Value []byte // the receiver's own
-	// Revision orders all writes of a store. Of a deleted entry it is the last one delivered.
+	Value []byte // the receiver owns this slice
+	// Revision orders all writes to a store. For a deleted entry it is the last revision that Watch delivered.
 	Revision uint64
-	Deleted  bool // deleted or expired; only Watch delivers these
+	Deleted  bool // whether the entry was deleted or expired; only Watch delivers such entries
 }
 
-// Options opens a store.
+// Options configures a store.
 type Options struct {
-	// TTL after which an entry that is not written again expires; 0 means never. Whole seconds
-	// (what JetStream can keep), from 1 s to a day; the same for all who open the store.
+	// TTL is the time after which an entry expires unless it is rewritten; 0 means never. It must be a whole number of
+	// seconds (a JetStream restriction) between 1 s and one day. All processes that open the store must use the same
+	// value.
 	TTL time.Duration
 }
 
-// Validate refuses a TTL that some store could not keep.
+// Validate rejects a TTL that not every Store implementation supports.
 func (o Options) Validate() error {
 	if o.TTL != 0 && (o.TTL < time.Second || o.TTL > 24*time.Hour || o.TTL%time.Second != 0) {
-		return tidemill.Invalid("a lease store cannot keep a TTL of %v", "use whole seconds from 1s to 24h, or 0 for entries that stay", o.TTL)
+		return tidemill.Invalid("a lease store does not support a TTL of %v", "use whole seconds from 1s to 24h, or 0 for entries that never expire", o.TTL)
 	}
 	return nil
 }
 
-// Store is a compare-and-set store of small values (at most 1 MiB). It is safe for concurrent
-// use. A revision given to it is one that it gave out for that key. An error that is none of the kinds named here wraps tidemill.ErrUnavailable: the write
-// may or may not have happened.
+// Store is a compare-and-set store for values of at most 1 MiB. It is safe for concurrent use. A revision passed to a
+// method must be one that the store returned for that key. Any error other than those documented here wraps
+// tidemill.ErrUnavailable, and means that the write may or may not have happened.
 type Store interface {
-	// Create writes a key that does not exist, or tidemill.ErrExists. It returns the entry's
-	// revision.
+	// Create writes a new key and returns its revision. It returns tidemill.ErrExists if the key exists.
 	Create(ctx context.Context, key string, value []byte) (uint64, error)
-	// Update replaces the entry whose current revision is rev, restarting its TTL, or returns
-	// tidemill.ErrConflict: it was written, deleted or expired in between. It returns the new
-	// revision.
+	// Update replaces the entry if its current revision is rev, restarts its TTL, and returns the new revision. It
+	// returns tidemill.ErrConflict if the entry has been written, deleted or has expired since rev.
 	Update(ctx context.Context, key string, value []byte, rev uint64) (uint64, error)
 	// Delete removes the entry whose current revision is rev, or returns tidemill.ErrConflict.
 	Delete(ctx context.Context, key string, rev uint64) error
-	// Get reads an entry, or tidemill.ErrNotFound. On a replicated store it is a hint: decide
-	// by a compare-and-set that succeeded, never by a read.
+	// Get returns an entry, or tidemill.ErrNotFound. On a replicated store the result may be stale, so base decisions
+	// on a successful compare-and-set, never on a read.
 	Get(ctx context.Context, key string) (Entry, error)
-	// List reads the entries whose keys begin with prefix, sorted by key; a hint like Get.
+	// List returns the entries whose keys begin with prefix, sorted by key. As with Get, the result may be stale.
 	List(ctx context.Context, prefix string) ([]Entry, error)
-	// Watch delivers the present entries whose keys begin with prefix, then one Entry with
-	// Key "" (caught up), then changes. Of several changes to one key a slow reader may get
-	// only the last; a deletion or an expiry comes as Deleted, once, if the entry was
-	// delivered before. It survives reconnects and a replaced store: what was missed is
-	// delivered afterwards. The channel is closed when ctx or the store ends.
+	// Watch delivers the current entries whose keys begin with prefix, then an Entry with an empty Key to mark that it
+	// has caught up, then changes. A slow reader may get only the last of several changes to a key. A deletion or
+	// expiry is delivered once, with Deleted set, if the entry was delivered before. The watch survives reconnections
+	// and the replacement of the store, and then delivers the changes that it missed. The channel is closed when ctx
+	// ends or the store is closed.
 	Watch(ctx context.Context, prefix string) (<-chan Entry, error)
-	// Incarnation names this life of the store's contents: it changes when they are lost and
-	// the store starts empty again.
+	// Incarnation returns an identifier that changes whenever the store loses its contents and restarts empty.
 	Incarnation(ctx context.Context) (string, error)
-	// TTL is what the store was opened with, or Lasting was called with.
+	// TTL returns the TTL given when the store was opened, or the one passed to Lasting.
 	TTL() time.Duration
-	// Lasting returns the same store for entries with another TTL, of whole seconds: what is created or updated through it
-	// expires after that.
+	// Lasting returns a view of the same store with a different TTL, in whole seconds. Entries that are created or
+	// updated through the view expire after that time.
 	Lasting(ttl time.Duration) Store
 	// Close ends all watches. It does not delete anything.
 	Close() error
 }
 
-// maxKey bounds keys, so that they fit every store's limits with room for its prefix.
+// maxKey is the maximum key length. A key of this length plus a store's prefix fits every store's limits.
 const maxKey = 256
 
-// MaxValue is the largest value in bytes.
+// MaxValue is the maximum size of a value, in bytes.
 const MaxValue = 1 << 20
 
-// Check refuses keys and values that some store could not keep: keys are 1 to 256 of
-// [A-Za-z0-9-_=/.], with no empty part between dots, and do not begin with "_".
+// Check rejects keys and values that not every Store implementation supports. A key has 1 to 256 characters from
+// [A-Za-z0-9-_=/.], has no empty part between dots, and does not begin with "_".
 func Check(key string, value []byte) error {
 	if err := checkKey(key); err != "" {
 		return tidemill.Invalid("key %.80q %s", "use 1 to 256 of letters, digits, - _ = / and single dots inside", key, err)
@@ -94,7 +92,7 @@ func checkKey(key string) string {
 	case len(key) > maxKey:
 		return "is too long"
 	case key[0] == '_':
-		return "begins with an underscore, which the store keeps to itself"
+		return "begins with an underscore, which is reserved for the store"
 	case key[0] == '.' || key[len(key)-1] == '.' || strings.Contains(key, ".."):
 		return "has an empty part between dots"
 	}

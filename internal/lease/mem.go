@@ -12,14 +12,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Mem is a Store inside one process: for a single node without a stream, and for tests, where
-// a testing/synctest bubble drives its clock.
+// Mem is an in-process Store. It is used by a single node without a stream, and in tests, where a testing/synctest
+// bubble drives its clock.
 type Mem struct {
 	*mem
 	ttl time.Duration
 }
 
-// mem is what stores of the same entries share.
+// mem is the state that a Mem shares with the views that Lasting returns.
 type mem struct {
 	incarnation string
 
@@ -33,7 +33,7 @@ type mem struct {
 type memEntry struct {
 	value []byte
 	rev   uint64
-	timer *time.Timer // nil without a TTL
+	timer *time.Timer // expiry timer; nil if the entry has no TTL
 }
 
 // NewMem returns an empty store.
@@ -156,7 +156,7 @@ func (m *Mem) TTL() time.Duration { return m.ttl }
 // Lasting implements Store.
 func (m *Mem) Lasting(ttl time.Duration) Store { return &Mem{m.mem, ttl} }
 
-// Close implements Store. What it held is gone with it.
+// Close implements Store. The entries are lost.
 func (m *Mem) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,7 +172,8 @@ func (m *Mem) Close() error {
 	return nil
 }
 
-// usable, put, remove, list: the caller holds m.mu.
+// usable returns an error if ctx has ended or the store is closed. The caller must hold m.mu, as for put, remove and
+// list.
 
 func (m *mem) usable(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
@@ -197,10 +198,10 @@ func (m *mem) put(key string, value []byte, ttl time.Duration) uint64 {
 		e.timer.Stop()
 	}
 	if ttl > 0 {
-		// The revision makes a timer that fired too late harmless.
+		// expire checks the revision, so a timer that fires after an update does nothing.
 		e.timer = time.AfterFunc(ttl, func() { m.expire(key, rev) })
 	}
-	m.tell(e.entry(key))
+	m.notify(e.entry(key))
 	return rev
 }
 
@@ -218,7 +219,7 @@ func (m *mem) remove(key string) {
 		e.timer.Stop()
 	}
 	delete(m.entries, key)
-	m.tell(Entry{Key: key, Deleted: true})
+	m.notify(Entry{Key: key, Deleted: true})
 }
 
 func (m *mem) list(prefix string) []Entry {
@@ -232,7 +233,7 @@ func (m *mem) list(prefix string) []Entry {
 	return out
 }
 
-func (m *mem) tell(e Entry) {
+func (m *mem) notify(e Entry) {
 	for w := range m.watchers {
 		if strings.HasPrefix(e.Key, w.prefix) {
 			e.Value = append([]byte(nil), e.Value...)
@@ -245,19 +246,19 @@ func (e *memEntry) entry(key string) Entry {
 	return Entry{Key: key, Value: append([]byte(nil), e.value...), Revision: e.rev}
 }
 
-// memWatcher hands entries to one reader without ever making a writer wait: of each key it
-// keeps the newest entry that the reader has not taken.
+// memWatcher delivers entries to one reader without ever blocking a writer. For each key it queues only the newest
+// undelivered entry.
 type memWatcher struct {
 	prefix string
 	out    chan Entry
-	ready  chan struct{} // capacity 1
+	ready  chan struct{} // signals that entries are pending; capacity 1
 	done   chan struct{}
 
 	mu      sync.Mutex
 	closed  bool
 	order   []string // keys with a pending entry, oldest first; "" is the caught-up mark
 	pending map[string]Entry
-	sent    map[string]uint64 // delivered and not deleted since: key → revision
+	sent    map[string]uint64 // last delivered revision of each key that has not been deleted
 }
 
 func newMemWatcher(prefix string) *memWatcher {
@@ -280,7 +281,7 @@ func (w *memWatcher) offer(e Entry) {
 	}
 }
 
-// next takes the oldest pending entry that the reader has to see.
+// next removes and returns the oldest pending entry. It skips deletions of keys that the reader never received.
 func (w *memWatcher) next() (Entry, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,47 +12,47 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// SessionConfig says how a lease is held. The store's TTL is the lease's, unless TTL is set; 3 s is a good one.
+// SessionConfig configures a lease. The lease has the store's TTL unless TTL is set; 3 s is a good value.
 type SessionConfig struct {
-	// Renew is how often the entry is written again. Default: a third of the TTL.
+	// Renew is the interval between renewals. Default: a third of the TTL.
 	Renew time.Duration
-	// Margin is how long before the entry can expire the holder stops believing in it; it
-	// covers the time a request needs to take effect. Default: a sixth of the TTL (500 ms of 3 s).
+	// Margin is how long before the entry can expire the holder stops treating the lease as valid. It covers the time
+	// that a request needs to take effect. Default: a sixth of the TTL (500 ms for 3 s).
 	Margin time.Duration
-	// TTL returns how long the lease lasts after the next write, in whole seconds and longer than Renew plus Margin. Its answer may change
-	// between calls. The defaults of Renew and Margin still follow the store's TTL. Default: the store's TTL.
+	// TTL returns the TTL for the next write. It must be in whole seconds and longer than Renew plus Margin, and may
+	// change between calls. The defaults of Renew and Margin still follow the store's TTL. Default: the store's TTL.
 	TTL func() time.Duration
-	// Logger receives acquisition, loss and failing renewals. Default: discard.
+	// Logger receives messages about acquisition, loss and failed renewals. Default: discard.
 	Logger *slog.Logger
 }
 
-// Session holds one lease, once: when it is lost, make a new one, which gets a new epoch. All
-// methods are safe for concurrent use; Run is called once.
+// Session holds one lease, once. After the lease is lost, create a new Session, which gets a new epoch. All methods are
+// safe for concurrent use, but Run may be called only once.
 type Session struct {
 	store  Store
 	key    string
 	cfg    SessionConfig
 	logger *slog.Logger
 
-	acquired chan struct{} // closed by Run
-	lost     chan struct{} // closed by Run
-	kick     chan struct{} // capacity 1: asks for a renewal now
+	acquired chan struct{} // closed by Run when the lease is acquired
+	lost     chan struct{} // closed by Run when the lease is lost or released
+	kick     chan struct{} // requests an immediate renewal; capacity 1
 
-	mu       sync.Mutex
-	value    []byte
-	epoch    uint64
-	written  time.Time     // when the last successful write began
-	deadline time.Time     // monotonic; zero when not held
-	asked    uint64        // renewals begun
-	granted  uint64        // the last of them that succeeded
-	renewed  chan struct{} // closed and replaced by each that succeeds
+	mu        sync.Mutex
+	value     []byte
+	epoch     uint64
+	written   time.Time     // when the last successful write began
+	deadline  time.Time     // monotonic time until which the lease is valid; zero when it is not held
+	started   uint64        // number of renewals started
+	succeeded uint64        // sequence number of the last renewal that succeeded
+	renewed   chan struct{} // closed and replaced after each successful renewal
 }
 
-// releaseWait bounds how long Run, once told to end, waits for the store.
+// releaseWait limits how long Run waits for the store after its context has ended.
 const releaseWait = time.Second
 
-// NewSession prepares a lease of key in a store that has a TTL. value tells others who holds
-// it; it is written as given.
+// NewSession prepares a lease on key in a store that has a TTL. value identifies the holder to other processes, and is
+// stored unchanged.
 func NewSession(store Store, key string, value []byte, cfg SessionConfig) (*Session, error) {
 	if err := Check(key, value); err != nil {
 		return nil, err
@@ -84,40 +84,39 @@ func NewSession(store Store, key string, value []byte, cfg SessionConfig) (*Sess
 // Acquired is closed once the lease is held for the first time.
 func (s *Session) Acquired() <-chan struct{} { return s.acquired }
 
-// Lost is closed when a lease that was held no longer is: taken, expired, not renewed in
-// time, or released at the end of Run.
+// Lost is closed when an acquired lease ends: because it was taken over, expired, was not renewed in time, or was
+// released at the end of Run.
 func (s *Session) Lost() <-chan struct{} { return s.lost }
 
-// Epoch is the revision at which the lease was acquired, 0 before.
+// Epoch returns the revision at which the lease was acquired, or 0 before it is acquired.
 func (s *Session) Epoch() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.epoch
 }
 
-// Valid reports whether the lease is held, by this process's monotonic clock: from the start
-// of the last renewal that succeeded until TTL − Margin later. Ask immediately before acting
-// as the owner.
+// Valid reports whether the lease is held according to this process's monotonic clock. The lease is valid for TTL −
+// Margin after the start of the last successful renewal. Call Valid immediately before acting as the owner.
 func (s *Session) Valid() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Now().Before(s.deadline)
 }
 
-// Confirm has the store say that the lease is held: it renews now, and returns nil once a renewal
-// that began after the call has succeeded. Whoever acquires the lease next does so later than
-// that. So what was read before Confirm is the work of this holder or of an earlier one, and a
-// compare-and-set on its revision can never replace what a later one wrote, however late it
-// arrives: Valid cannot promise that, since a clock may stand still or go back. An error wraps
-// tidemill.ErrFenced (the lease is lost) or tidemill.ErrUnavailable (ctx has ended).
+// Confirm verifies with the store that the lease is still held. It triggers a renewal, and returns nil once a renewal
+// that began after the call has succeeded. Any later holder acquires the lease after that renewal. So data read before
+// Confirm was written by this holder or an earlier one, and a compare-and-set on its revision can never overwrite a
+// later holder's write, however delayed it is. Valid cannot guarantee this, because a clock may stop or go back.
+//
+// The error wraps tidemill.ErrFenced if the lease is lost, or tidemill.ErrUnavailable if ctx has ended.
 func (s *Session) Confirm(ctx context.Context) error {
 	s.mu.Lock()
-	after := s.asked
+	after := s.started
 	s.mu.Unlock()
 	s.renewSoon()
 	for {
 		s.mu.Lock()
-		done, renewed := s.granted > after, s.renewed
+		done, renewed := s.succeeded > after, s.renewed
 		s.mu.Unlock()
 		if done {
 			return nil
@@ -139,7 +138,7 @@ func (s *Session) renewSoon() {
 	}
 }
 
-// SetValue replaces what others see from the next renewal on, and renews soon.
+// SetValue replaces the lease's value, and triggers a renewal that publishes it.
 func (s *Session) SetValue(value []byte) error {
 	if err := Check(s.key, value); err != nil {
 		return err
@@ -151,10 +150,9 @@ func (s *Session) SetValue(value []byte) error {
 	return nil
 }
 
-// Run acquires the lease, waiting for as long as another holds it, renews it until ctx ends,
-// and deletes it then, so that the next holder need not wait for its expiry. It returns nil
-// when ctx ended, and an error wrapping tidemill.ErrFenced when the lease was lost. When it
-// returns, Valid is false.
+// Run acquires the lease, waiting while another process holds it, and renews it until ctx ends. It then deletes the
+// entry, so that the next holder need not wait for it to expire. Run returns nil if ctx ended, and an error that wraps
+// tidemill.ErrFenced if the lease was lost. After it returns, Valid is false.
 func (s *Session) Run(ctx context.Context) error {
 	rev, err := s.acquire(ctx)
 	if err != nil {
@@ -184,9 +182,9 @@ func (s *Session) Run(ctx context.Context) error {
 	return nil
 }
 
-// acquire returns the revision of the entry once it is ours.
+// acquire waits until it has created the entry, and returns the entry's revision.
 func (s *Session) acquire(ctx context.Context) (uint64, error) {
-	// The watch only says when to try again; the timer covers a watch that is behind.
+	// The watch only triggers an earlier retry. The timer covers a watch that lags behind.
 	wctx, stop := context.WithCancel(ctx)
 	defer stop()
 	watch, err := s.store.Watch(wctx, s.key)
@@ -243,8 +241,8 @@ func (s *Session) acquire(ctx context.Context) (uint64, error) {
 	}
 }
 
-// renew keeps the entry until ctx ends, returning its last revision and nil, or until the
-// lease is lost.
+// renew renews the entry until ctx ends or the lease is lost. It returns the entry's last revision, and an error if the
+// lease was lost.
 func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 	failed := false
 	for {
@@ -254,8 +252,8 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 		left := time.Until(deadline)
 		wait := s.cfg.Renew / 10
 		if !failed {
-			// Counted from when the last request left, as the deadline is: its answer may have
-			// taken most of the time that there is.
+			// Like the deadline, the interval counts from when the last request was sent, because its response may have
+			// taken most of the TTL.
 			wait = max(0, time.Until(written.Add(s.cfg.Renew)))
 		}
 		wait = min(wait, left)
@@ -275,11 +273,11 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 		ttl := s.cfg.TTL()
 		until := start.Add(ttl - s.cfg.Margin)
 		if until.Before(deadline) {
-			deadline = until // a write that shortens the lease may take effect although its answer is lost
+			deadline = until // a write that shortens the lease may take effect even if its response is lost
 		}
 		s.mu.Lock()
 		s.deadline = deadline
-		s.asked++
+		s.started++
 		value := s.value
 		s.mu.Unlock()
 		next, err := s.update(ctx, value, rev, ttl, deadline)
@@ -288,12 +286,13 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 			rev, failed = next, false
 			s.mu.Lock()
 			if !time.Now().Before(deadline) {
-				// This process stood still meanwhile, and may have been told that the lease is lost: then it is.
+				// The process was paused past the deadline, so Valid may already have returned false. A lease that was
+				// seen as lost must stay lost.
 				s.mu.Unlock()
-				return rev, fmt.Errorf("lease %s was renewed, but its answer was read too late: %w", s.key, tidemill.ErrFenced)
+				return rev, fmt.Errorf("lease %s was renewed, but the response arrived after the lease's deadline: %w", s.key, tidemill.ErrFenced)
 			}
 			s.written, s.deadline = start, until
-			s.granted = s.asked
+			s.succeeded = s.started
 			close(s.renewed)
 			s.renewed = make(chan struct{})
 			s.mu.Unlock()
@@ -302,16 +301,16 @@ func (s *Session) renew(ctx context.Context, rev uint64) (uint64, error) {
 		case ctx.Err() != nil:
 			return rev, nil
 		default:
-			// Update may have happened; a store that can repeat a write safely has done so until
-			// the deadline, so this loop ends by it soon.
+			// The update may have succeeded. A store that can retry writes safely has already retried until the
+			// deadline, in which case the next iteration ends the loop.
 			failed = true
 			s.logger.Warn("lease not renewed; trying again", "error", err)
 		}
 	}
 }
 
-// update writes the entry by the deadline. When ctx ends meanwhile the write gets a moment to
-// finish, so that the release knows the revision.
+// update writes the entry, and gives up at the deadline. If ctx ends during the write, the write gets a short time to
+// finish, so that the release can use the new revision.
 func (s *Session) update(ctx context.Context, value []byte, rev uint64, ttl time.Duration, deadline time.Time) (uint64, error) {
 	uctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
@@ -323,7 +322,7 @@ func (s *Session) update(ctx context.Context, value []byte, rev uint64, ttl time
 	return s.lasting(ttl).Update(uctx, s.key, value, rev)
 }
 
-// lasting returns the store for a write with a TTL.
+// lasting returns a view of the store that writes entries with the given TTL.
 func (s *Session) lasting(ttl time.Duration) Store {
 	if ttl == s.store.TTL() {
 		return s.store

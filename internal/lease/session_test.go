@@ -16,19 +16,19 @@ import (
 	"github.com/tidemill/tidemill/internal/lease"
 )
 
-// What a faulty way to the store does to a write.
+// Fault modes for writes through a faulty store.
 const (
 	fine   = iota
-	refuse // fails at once, nothing written
-	hang   // nothing written, no answer until the context ends
-	mute   // written, but no answer until the context ends
-	slow   // written, answered slowWait later
-	stall  // written, and the answer is read when the context has ended
+	refuse // the write fails at once and has no effect
+	hang   // the write has no effect and blocks until the context ends
+	mute   // the write takes effect, but blocks until the context ends
+	slow   // the write takes effect and returns after slowWait
+	stall  // the write takes effect, and succeeds only after the context has ended
 )
 
 const slowWait = 2 * time.Second
 
-// faulty is one process's way to a shared store.
+// faulty is one process's connection to a shared store, with injectable faults.
 type faulty struct {
 	lease.Store
 	mode atomic.Int32
@@ -144,7 +144,7 @@ func TestSessionHoldsAndReleases(t *testing.T) {
 	})
 }
 
-// An answer that took most of the lease's time leaves little of it, and that is used.
+// If a response takes most of the TTL, the session renews within the little time that remains.
 func TestSessionAnsweredLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		way := &faulty{Store: openMem(t, lease.Options{TTL: ttl})}
@@ -165,8 +165,8 @@ func TestSessionAnsweredLate(t *testing.T) {
 	})
 }
 
-// A lease that was seen as lost never comes back, even if its renewal had arrived: whoever saw it has
-// given up what it owned, and nobody would give it that again.
+// A lease that was seen as lost stays lost, even if its renewal reached the store. The holder has already given up the
+// resources that it owned, and they would not be assigned to it again.
 func TestSessionStoodStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		way := &faulty{Store: openMem(t, lease.Options{TTL: ttl})}
@@ -220,7 +220,7 @@ func TestSessionCutOff(t *testing.T) {
 	}
 }
 
-// TestSessionRidesOut: a store that is away for less than the lease lasts costs nothing.
+// TestSessionRidesOut checks that a lease survives a store outage that is shorter than its TTL.
 func TestSessionRidesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		way := &faulty{Store: openMem(t, lease.Options{TTL: ttl})}
@@ -261,8 +261,8 @@ func TestSessionTaken(t *testing.T) {
 	})
 }
 
-// TestSessionConfirm: only the store can confirm a lease, and one that it has given to somebody
-// else, or does not answer for, is not confirmed.
+// TestSessionConfirm checks that Confirm needs a response from the store. It fails if another process has the lease or
+// the store does not respond.
 func TestSessionConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := openMem(t, lease.Options{TTL: ttl})
@@ -280,7 +280,7 @@ func TestSessionConfirm(t *testing.T) {
 		if e, err := store.Get(ctx, "leader"); err != nil || e.Revision <= before.Revision {
 			t.Fatalf("confirmed without the store: revision %d after %d, %v", e.Revision, before.Revision, err)
 		}
-		way.mode.Store(hang) // not even a renewal that is under way counts
+		way.mode.Store(hang) // a renewal that is still in progress does not count as confirmation
 		short, over := context.WithTimeout(ctx, ttl/6)
 		if err := s.Confirm(short); !errors.Is(err, tidemill.ErrUnavailable) {
 			t.Fatalf("confirmed by nobody: %v", err)
@@ -330,15 +330,15 @@ func TestSessionRefusals(t *testing.T) {
 	}
 }
 
-// fault is what happens to one process's way to the store for a while.
+// fault is a period during which one process's connection to the store is faulty.
 type fault struct {
 	who      int
 	mode     int32
 	from, to time.Duration
 }
 
-// TestSessionNeverTwo lets processes with random faults contend: at no moment do two hold the
-// lease, epochs grow from holder to holder, and once the faults end somebody holds it.
+// TestSessionNeverTwo lets processes with random faults contend for a lease. There must never be two holders, epochs
+// must increase from holder to holder, and one process must hold the lease once the faults end.
 func TestSessionNeverTwo(t *testing.T) {
 	const processes = 3
 	rapid.Check(t, func(rt *rapid.T) {
@@ -380,7 +380,7 @@ func contend(t *testing.T, processes int, faults []fault) (problem string) {
 					panic(err)
 				}
 				holders[i].Store(s)
-				_ = s.Run(ctx) // lost: begin again
+				_ = s.Run(ctx) // after losing the lease, the process starts a new session
 			}
 		})
 	}
@@ -420,7 +420,7 @@ func contend(t *testing.T, processes int, faults []fault) (problem string) {
 	return ""
 }
 
-// Work lasts as long as the lease, and the lease as long as the work.
+// Hold cancels the work when the lease is lost, and keeps the lease until the work returns.
 func TestSessionHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, err := lease.NewMem(lease.Options{TTL: 3 * time.Second})
@@ -447,7 +447,7 @@ func TestSessionHold(t *testing.T) {
 			}
 			stop()
 			<-ctx.Done()
-			<-time.After(10 * time.Second) // hands over
+			<-time.After(10 * time.Second) // simulates a handover that outlasts the context
 			if !s.Valid() {
 				t.Error("the lease does not outlast the context")
 			}
@@ -459,7 +459,8 @@ func TestSessionHold(t *testing.T) {
 		if err := hold(ctx, 0, nil); err != nil {
 			t.Errorf("a context that has ended: %v", err)
 		}
-		err = hold(t.Context(), time.Second, func(ctx context.Context, s *lease.Session) error { // it was released
+		// the previous call released the lease, so this one acquires it
+		err = hold(t.Context(), time.Second, func(ctx context.Context, s *lease.Session) error {
 			way.mode.Store(refuse)
 			<-ctx.Done()
 			if s.Valid() {
@@ -473,8 +474,8 @@ func TestSessionHold(t *testing.T) {
 	})
 }
 
-// A lease with a longer TTL outlasts a stall. When it is shortened, the holder stops trusting it before it can expire, even if the answer
-// to that write is lost.
+// A lease with a longer TTL outlasts a stall. When the TTL is shortened, the holder stops trusting the lease before it
+// can expire, even if the response to that write is lost.
 func TestSessionWithChangingTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := openMem(t, lease.Options{TTL: ttl})

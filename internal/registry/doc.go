@@ -4,7 +4,7 @@
 //
 //	models/MODEL/version/000000007/manifest.json, held.json, retired.json
 //	models/MODEL/decision/000000007/000000001.json    a decision on version 7, with its evidence
-//	models/MODEL/champion/000000003.json              the serving version and who chose it
+//	models/MODEL/champion/000000003.json              the serving version and how it was chosen
 //	models/MODEL/label/000000002.json                 version labels
 //
 // In each chain of decisions, champions or labels, the last record is the current one.

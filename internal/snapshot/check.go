@@ -79,7 +79,7 @@ func quickHash(info Blob) (h hash.Hash, want string) {
 	return xxh3.New128(), info.XXH3
 }
 
-// CheckVersion verifies every file of a version without loading it. Its errors are those of ReadVersion.
+// CheckVersion verifies every file of a version without loading it. It returns the same errors as ReadVersion.
 func CheckVersion(ctx context.Context, b *blob.Bucket, model string, version int64) error {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {

@@ -146,19 +146,19 @@ func TestGraphsInUseStay(t *testing.T) {
 			_, err := CollectGraphs(ctx, b, needed, none, "test", time.Unix(0, 0))
 			return err
 		}
-		var said []string
+		var trace []string
 		start := func(name string, f func(b *blob.Bucket) error) func() bool {
 			next, stop := iter.Pull(func(yield func(string) bool) {
 				h := &yieldingBucket{blobs: blobs, yield: yield}
 				if err := f(blob.NewBucket(h)); err != nil {
-					said = append(said, name+": "+err.Error())
+					trace = append(trace, name+": "+err.Error())
 				}
 			})
 			t.Cleanup(stop)
 			return func() bool {
 				what, more := next()
 				if more {
-					said = append(said, name+": "+what)
+					trace = append(trace, name+": "+what)
 				}
 				return more
 			}
@@ -201,7 +201,7 @@ func TestGraphsInUseStay(t *testing.T) {
 			}
 			for sum := range ready {
 				if _, err := ReadGraph(ctx, blob.NewBucket(&yieldingBucket{blobs: blobs}), sum); err != nil {
-					r.Fatalf("%v\n%s", err, strings.Join(said, "\n"))
+					r.Fatalf("%v\n%s", err, strings.Join(trace, "\n"))
 				}
 			}
 		}
@@ -210,7 +210,7 @@ func TestGraphsInUseStay(t *testing.T) {
 		}
 		for name := range blobs {
 			if base, ok := strings.CutSuffix(name, graphSuffix); ok && !records[sumOf(base)] {
-				r.Fatalf("%s is left\n%s", name, strings.Join(said, "\n"))
+				r.Fatalf("%s is left\n%s", name, strings.Join(trace, "\n"))
 			}
 		}
 	})

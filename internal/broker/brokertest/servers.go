@@ -1,5 +1,5 @@
-// Package brokertest runs NATS servers that are not Tidemill's own, as processes that can be killed: the
-// test's own program, started again. A package that uses them calls Main first in its TestMain.
+// Package brokertest runs external NATS servers for tests, as child processes that can be killed. Each child is the
+// test binary itself, so a package that uses them must call Main at the start of its TestMain.
 package brokertest
 
 import (
@@ -18,11 +18,12 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// confVariable names the configuration file of the server that a process is to be.
+// confVariable is the environment variable that makes a child process run as a server. Its value is the path of the
+// configuration file.
 const confVariable = "BROKERTEST_CONF"
 
-// Main is a server where this process was started to be one: then it returns once that has ended, with
-// the process' exit status.
+// Main runs a NATS server if this process was started as one, and then returns true and the exit status. Otherwise it
+// returns false at once.
 func Main() (served bool, code int) {
 	conf := os.Getenv(confVariable)
 	if conf == "" {
@@ -44,7 +45,7 @@ func Main() (served bool, code int) {
 	return true, 0
 }
 
-// Servers are a cluster, or one server alone.
+// Servers is a NATS cluster, or a single server.
 type Servers struct {
 	t       testing.TB
 	conf    []string
@@ -52,8 +53,8 @@ type Servers struct {
 	running []*exec.Cmd
 }
 
-// Start starts n servers with more in their configuration, such as accounts. Nobody waits until
-// they are ready: clients try on.
+// Start starts n servers. more is appended to their configuration, for example to define accounts. Start does not wait
+// until the servers are ready, so clients must retry.
 func Start(t testing.TB, n int, more string) *Servers {
 	t.Helper()
 	c := &Servers{t: t, running: make([]*exec.Cmd, n)}
@@ -84,7 +85,7 @@ func Start(t testing.TB, n int, more string) *Servers {
 	return c
 }
 
-// Start starts server i, on what it kept.
+// Start starts or restarts server i with its existing data.
 func (c *Servers) Start(i int) {
 	c.t.Helper()
 	exe, err := os.Executable()
@@ -99,18 +100,18 @@ func (c *Servers) Start(i int) {
 	c.running[i] = cmd
 }
 
-// Kill ends server i as a crash does.
+// Kill kills server i, to simulate a crash.
 func (c *Servers) Kill(i int) {
 	cmd := c.running[i]
 	if cmd == nil {
 		return
 	}
 	c.running[i] = nil
-	_ = cmd.Process.Signal(syscall.SIGKILL) // it may have ended
-	_ = cmd.Wait()                          // with the signal, which is no news
+	_ = cmd.Process.Signal(syscall.SIGKILL) // the process may already have exited
+	_ = cmd.Wait()                          // Wait always returns an error after SIGKILL
 }
 
-// URL names all servers; user is "", or user:password.
+// URL returns the comma-separated URLs of all servers. user is "" or user:password.
 func (c *Servers) URL(user string) string {
 	if user != "" {
 		user += "@"
@@ -131,16 +132,17 @@ func (c *Servers) Log(i int) string {
 	return string(b)
 }
 
-// Ports are drawn from below those that systems give to whoever asks for any: one of these may be given away again before a server has it.
+// Ports are chosen below the ephemeral range, because the operating system could assign an ephemeral port to another
+// process before the server binds it.
 const firstPort, lastPort = 20000, 29999
 
-// Address returns an address on the loopback for a server that is stopped and started again there.
+// Address returns a free loopback address, for a server that is stopped and restarted at the same address.
 func Address(t testing.TB) string {
 	t.Helper()
 	return fmt.Sprintf("127.0.0.1:%d", FreePorts(t, 1)[0])
 }
 
-// FreePorts returns ports of the loopback that nobody listens on.
+// FreePorts returns n unused loopback ports.
 func FreePorts(t testing.TB, n int) []int {
 	t.Helper()
 	var ports []int
@@ -148,7 +150,7 @@ func FreePorts(t testing.TB, n int) []int {
 		port := firstPort + rand.IntN(lastPort-firstPort+1)
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err == nil {
-			defer l.Close() // all are held until the last is known
+			defer l.Close() // keep each port open until all are chosen, so that they differ
 			ports = append(ports, port)
 		} else if tries > 1000 {
 			t.Fatal(err)

@@ -20,17 +20,17 @@ const (
 	streamTooLarge   jetstream.ErrorCode = 10122
 )
 
-// InCluster is how many servers of a cluster keep something unless told otherwise: one may be lost.
+// InCluster is the default number of replicas in a cluster. It tolerates the loss of one server.
 const InCluster = 3
 
-// most and least bound what a bucket may hold where the account wants a bound.
+// maxLimit and minLimit are the range of a bucket's size limit, in bytes, for accounts that require a limit.
 const (
-	most  = 64 << 20
-	least = 256 << 10
+	maxLimit = 64 << 20
+	minLimit = 256 << 10
 )
 
-// Make calls create with how many servers shall keep a bucket, and how many bytes it may hold (0: no
-// bound), until the server takes it. replicas 0 means InCluster, and 1 where there are not so many.
+// Make calls create with a replica count and a size limit in bytes (0 for none), and adjusts both until the server
+// accepts them. If replicas is 0, Make uses InCluster, or 1 if there are not enough servers.
 func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *slog.Logger, create func(replicas int, maxBytes int64) error) error {
 	own := replicas == 0
 	if own {
@@ -47,14 +47,14 @@ func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *sl
 		}
 		switch code := api.ErrorCode; {
 		case code == maxBytesRequired && maxBytes == 0:
-			if maxBytes, err = share(ctx, nc, memory); err != nil {
+			if maxBytes, err = sizeLimit(ctx, nc, memory); err != nil {
 				return err
 			}
-		case code == streamTooLarge && maxBytes > least:
-			maxBytes = max(least, maxBytes/4)
-		// One that is only away for now is worth waiting for.
+		case code == streamTooLarge && maxBytes > minLimit:
+			maxBytes = max(minLimit, maxBytes/4)
+		// Fall back to one replica, unless a server is only temporarily offline.
 		case own && replicas > 1 && (code == noReplicas || code == noPeers && !Away(err)):
-			log.Warn("the NATS cluster has no three servers with room; one keeps everything, and must not be lost", "why", err)
+			log.Warn("the NATS cluster has fewer than three servers with free space; data is stored on one server, without replication", "why", err)
 			replicas = 1
 		default:
 			return err
@@ -62,15 +62,15 @@ func Make(ctx context.Context, nc *nats.Conn, replicas int, memory bool, log *sl
 	}
 }
 
-// Away reports that a stream could not be placed because a server is offline. Servers that have just started count as
-// offline for a moment, while they set up their routes.
+// Away reports whether err means that a stream could not be placed because a server is offline. Servers that have just
+// started count as offline for a moment, while they set up their routes.
 func Away(err error) bool {
 	var api *jetstream.APIError
 	return errors.As(err, &api) && api.ErrorCode == noPeers && strings.Contains(api.Description, "offline")
 }
 
-// share is a small part of what the account may store.
-func share(ctx context.Context, nc *nats.Conn, memory bool) (int64, error) {
+// sizeLimit returns a size limit for a bucket: a sixteenth of the account's quota, clamped to [minLimit, maxLimit].
+func sizeLimit(ctx context.Context, nc *nats.Conn, memory bool) (int64, error) {
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return 0, err
@@ -84,12 +84,12 @@ func share(ctx context.Context, nc *nats.Conn, memory bool) (int64, error) {
 		limit = info.Limits.MaxMemory
 	}
 	if limit <= 0 {
-		return most, nil
+		return maxLimit, nil
 	}
-	return min(most, max(least, limit/16)), nil
+	return min(maxLimit, max(minLimit, limit/16)), nil
 }
 
-// Raise has a stream kept by at least that many servers.
+// Raise increases a stream's replica count to replicas, if it is lower.
 func Raise(ctx context.Context, js jetstream.JetStream, stream jetstream.Stream, replicas int) error {
 	cfg := stream.CachedInfo().Config
 	if cfg.Replicas >= replicas {

@@ -1,5 +1,4 @@
-// Package leasetest is the conformance suite of lease.Store: every implementation passes it,
-// and whoever writes a new one runs it.
+// Package leasetest is the conformance suite for lease.Store. Every implementation must pass it.
 package leasetest
 
 import (
@@ -20,14 +19,14 @@ import (
 // Open returns an empty store, closed by the test's cleanup.
 type Open func(t *testing.T, opts lease.Options) lease.Store
 
-// patience ends a test whose condition never comes true.
-const patience = 30 * time.Second
+// waitTimeout is the time after which a test stops waiting for an event and fails.
+const waitTimeout = 30 * time.Second
 
-// TTL is what the suite's expiring stores use: the shortest that all can keep.
+// TTL is the TTL of the suite's expiring stores. It is the shortest that all implementations support.
 const TTL = time.Second
 
-// Run runs the suite. in runs one test's body; give synctest.Test for a store that lives
-// wholly in the process, and nil otherwise.
+// Run runs the suite. The function in wraps each test: pass synctest.Test for a purely in-process store, and nil
+// otherwise.
 func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 	if in == nil {
 		in = func(t *testing.T, f func(*testing.T)) { f(t) }
@@ -50,7 +49,8 @@ func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 	} {
 		t.Run(c.name, func(t *testing.T) { in(t, func(t *testing.T) { c.run(t, open) }) })
 	}
-	// Needs no clock, and rapid reads the test's deadline, which a bubble forbids.
+	// The model test runs outside the wrapper. It needs no clock, and rapid reads the test's deadline, which a synctest
+	// bubble forbids.
 	t.Run("Model", func(t *testing.T) { model(t, open) })
 }
 
@@ -125,8 +125,8 @@ func refusals(t *testing.T, open Open) {
 	wantKind(t, err, tidemill.ErrConflict)
 }
 
-// race runs f in n goroutines at once and returns how many returned nil; the others must
-// return kind.
+// race runs f in n goroutines at once, and returns the indexes of those that returned nil. The others must return an
+// error of the given kind.
 func race(t *testing.T, n int, kind error, f func(i int) error) (winners []int) {
 	t.Helper()
 	errs := make([]error, n)
@@ -266,8 +266,8 @@ func expiry(t *testing.T, open Open) {
 	}
 }
 
-// updateKeepsAlive: an entry updated again and again outlives its TTL, and still expires when
-// the updates end. Another entry, never updated, is the clock.
+// updateKeepsAlive checks that an entry that is updated regularly outlives its TTL, and still expires when the updates
+// stop. The expiry of a second entry, which is never updated, shows that the TTL has passed.
 func updateKeepsAlive(t *testing.T, open Open) {
 	ctx, s := background(t), open(t, lease.Options{TTL: 2 * TTL})
 	w, err := s.Watch(ctx, "")
@@ -295,7 +295,8 @@ func updateKeepsAlive(t *testing.T, open Open) {
 	wantKind(t, err, tidemill.ErrConflict)
 }
 
-// lasting: entries written with a longer TTL outlive the others of the same store, and are as much part of it.
+// lasting checks that entries written with a longer TTL outlive the store's other entries, and can be read and watched
+// like them.
 func lasting(t *testing.T, open Open) {
 	ctx, s := background(t), open(t, lease.Options{TTL: TTL})
 	w, err := s.Watch(ctx, "")
@@ -324,7 +325,7 @@ func lasting(t *testing.T, open Open) {
 	}
 }
 
-// fencing: a holder that lost its entry can neither renew nor delete its successor's.
+// fencing checks that a holder that lost its entry can neither renew nor delete its successor's entry.
 func fencing(t *testing.T, open Open) {
 	ctx, s := background(t), open(t, lease.Options{})
 	old, err := s.Create(ctx, "owner", []byte("old"))
@@ -360,7 +361,8 @@ func incarnation(t *testing.T, open Open) {
 	}
 }
 
-// model compares random operations with a map, and what a watcher made of them too.
+// model applies random operations to the store and to a map. It compares their results, and the state that a watcher
+// ends up with.
 func model(t *testing.T, open Open) {
 	ctx, s := background(t), open(t, lease.Options{})
 	round := 0
@@ -375,7 +377,8 @@ func model(t *testing.T, open Open) {
 		var last uint64
 		key := func() string { return prefix + rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "key") }
 		value := func() []byte { return rapid.SliceOfN(rapid.Byte(), 0, 8).Draw(t, "value") }
-		// The revision to expect: mostly the entry's own, else any that was given out, or none.
+		// expect picks the revision for a compare-and-set: usually the entry's current one, otherwise any earlier
+		// revision or 0.
 		given := []uint64{0}
 		expect := func(k string) uint64 {
 			if e, ok := want[k]; ok && rapid.IntRange(0, 3).Draw(t, "stale") > 0 {
@@ -468,7 +471,7 @@ type fataler interface {
 // Next returns the next entry of a watch, failing the test when none comes.
 func Next(t fataler, w <-chan lease.Entry) lease.Entry {
 	t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(waitTimeout)
 	defer timer.Stop()
 	select {
 	case e, ok := <-w:
@@ -477,14 +480,14 @@ func Next(t fataler, w <-chan lease.Entry) lease.Entry {
 		}
 		return e
 	case <-timer.C:
-		t.Fatalf("nothing came from the watch in %v", patience)
+		t.Fatalf("nothing came from the watch in %v", waitTimeout)
 	}
 	return lease.Entry{}
 }
 
 func drain(t fataler, w <-chan lease.Entry) {
 	t.Helper()
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(waitTimeout)
 	defer timer.Stop()
 	for {
 		select {
@@ -493,7 +496,7 @@ func drain(t fataler, w <-chan lease.Entry) {
 				return
 			}
 		case <-timer.C:
-			t.Fatalf("the watch did not end in %v", patience)
+			t.Fatalf("the watch did not end in %v", waitTimeout)
 		}
 	}
 }

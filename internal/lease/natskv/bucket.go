@@ -12,22 +12,23 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/bucket"
 )
 
-// ensure makes the bucket's stream if it does not exist, and refuses one that others made
-// with other settings.
+// ensure creates the bucket's stream if it does not exist. It returns an error if an existing stream has different
+// settings.
 func (s *Store) ensure(ctx context.Context) error {
-	for told := false; ; {
-		actx, cancel := context.WithTimeout(ctx, attempt)
+	for warned := false; ; {
+		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := s.ensureOnce(actx)
 		cancel()
 		var api *jetstream.APIError
-		// In a cluster, a stream that another node is creating exists before any server describes it.
+		// In a cluster, a stream that another node is creating already has its name taken, but is not yet found by a
+		// lookup.
 		creating := errors.Is(err, jetstream.ErrStreamNotFound)
 		if err == nil || errors.Is(err, tidemill.ErrInvalid) || errors.As(err, &api) && api.Code < 500 && !creating && !bucket.Away(err) {
 			return err
 		}
-		if bucket.Away(err) && !told {
+		if bucket.Away(err) && !warned {
 			s.opts.Logger.Warn("waiting for a NATS server that is offline, to create a bucket on it", "bucket", s.bucket, "err", err)
-			told = true
+			warned = true
 		}
 		if err := s.pause(ctx, err); err != nil {
 			return err
@@ -55,14 +56,14 @@ func (s *Store) ensureOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.agree(stream.CachedInfo().Config); err != nil {
+	if err := s.checkConfig(stream.CachedInfo().Config); err != nil {
 		return err
 	}
 	return bucket.Raise(ctx, s.js, stream, s.opts.Replicas)
 }
 
-// agree checks the settings that this store's promises rest on.
-func (s *Store) agree(cfg jetstream.StreamConfig) error {
+// checkConfig verifies that an existing stream has the settings on which the store's guarantees depend.
+func (s *Store) checkConfig(cfg jetstream.StreamConfig) error {
 	want := s.config()
 	other := ""
 	switch {
@@ -85,8 +86,8 @@ func (s *Store) agree(cfg jetstream.StreamConfig) error {
 
 func (s *Store) stream() string { return "KV_" + s.bucket }
 
-// config is a key-value bucket as the client library lays it out, so that any NATS tool can
-// read it, with a first sequence of our own and reads from the leader only.
+// config returns the stream configuration of a standard key-value bucket, so that any NATS tool can read it. It differs
+// in having a clock-based first sequence number and allowing reads only from the leader.
 func (s *Store) config() jetstream.StreamConfig {
 	storage := jetstream.FileStorage
 	if s.opts.Memory {

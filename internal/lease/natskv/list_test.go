@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// TestListMissesNothing: an entry that is renewed while others are listed is in every list, once.
+// TestListMissesNothing checks that an entry that is being renewed during List appears exactly once in every result.
 func TestListMissesNothing(t *testing.T) {
 	srv, _ := startServer(t, t.TempDir(), -1)
 	open := func() *Store {

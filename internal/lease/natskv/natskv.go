@@ -20,31 +20,32 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// Options says how a bucket is made. All who open a bucket must agree on TTL and Memory.
+// Options configures a bucket. All processes that open a bucket must use the same TTL and Memory.
 type Options struct {
-	// TTL as in lease.Options; 0 for entries that stay.
+	// TTL has the meaning of lease.Options.TTL; 0 means that entries never expire.
 	TTL time.Duration
-	// Memory keeps the bucket in the server's memory: no fsync delays a write, and all is lost
-	// with the server. For sessions; records stay on disk.
+	// Memory keeps the bucket in the server's memory. No fsync then delays a write, but the entries are lost if the
+	// server stops. It is used for sessions; records are kept on disk.
 	Memory bool
-	// Replicas is the number of servers of a cluster that hold the bucket; 0 means 3 where there are
-	// as many, else 1. A bucket that fewer hold gets more.
+	// Replicas is the number of servers in a cluster that hold the bucket. 0 means 3 if the cluster has that many, and
+	// otherwise 1. An existing bucket with fewer replicas is scaled up.
 	Replicas int
-	// After is a revision that was given out before: a bucket that has to be made anew goes on above it,
-	// also where the clock has gone back.
+	// After is a revision that was issued earlier. If the bucket has to be recreated, its revisions start above it,
+	// even if the clock has gone back.
 	After uint64
-	// Logger; nil discards.
+	// Logger receives warnings; nil discards them.
 	Logger *slog.Logger
 }
 
 const (
 	incarnationKey = "_incarnation"
-	// markerTTL is how long the trace of a deletion stays, so that watchers who were away for
-	// less receive it as such.
+	// markerTTL is how long a deletion marker is kept. A watcher that was disconnected for less time receives the
+	// marker.
 	markerTTL = time.Hour
-	// attempt bounds one request; a write is repeated until its context ends, or giveUp.
-	attempt = 2 * time.Second
-	giveUp  = 10 * time.Second
+	// attemptTimeout limits one request. A write is retried until its context ends, or for defaultTimeout if the
+	// context has no deadline.
+	attemptTimeout = 2 * time.Second
+	defaultTimeout = 10 * time.Second
 )
 
 // Store is a lease.Store in one bucket. It does not own the connection.
@@ -57,18 +58,18 @@ type Store struct {
 	mu      sync.Mutex
 	closed  bool
 	watches map[*watch]context.CancelFunc
-	running sync.WaitGroup // watches
+	running sync.WaitGroup // counts the goroutines of running watches
 }
 
 var _ lease.Store = (*Store)(nil)
 
-// Open makes the bucket if need be. bucket is letters, digits, - and _.
+// Open opens a bucket, creating it if necessary. The name may contain letters, digits, - and _.
 func Open(ctx context.Context, nc *nats.Conn, bucket string, opts Options) (*Store, error) {
 	if err := (lease.Options{TTL: opts.TTL}).Validate(); err != nil {
 		return nil, err
 	}
 	if bucket == "" || strings.Trim(bucket, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") != "" {
-		return nil, tidemill.Invalid("%.80q cannot name a bucket", "use letters, digits, - and _", bucket)
+		return nil, tidemill.Invalid("%.80q is not a valid bucket name", "use letters, digits, - and _", bucket)
 	}
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
@@ -98,17 +99,17 @@ func (s *Store) create(ctx context.Context, key string, value []byte, ttl time.D
 	}
 	ctx, cancel := bounded(ctx)
 	defer cancel()
-	rev, err := s.write(ctx, s.lasting(key, value, 0, ttl))
+	rev, err := s.write(ctx, s.messageWithTTL(key, value, 0, ttl))
 	if errors.Is(err, tidemill.ErrConflict) {
-		// Something is there: an entry, or the marker of one that is gone.
+		// The subject has a message: either a live entry or a deletion marker.
 		last, lerr := s.last(ctx, key)
 		switch {
 		case errors.Is(lerr, tidemill.ErrNotFound): // the marker itself expired in between
-			rev, err = s.write(ctx, s.lasting(key, value, 0, ttl))
+			rev, err = s.write(ctx, s.messageWithTTL(key, value, 0, ttl))
 		case lerr != nil:
 			return 0, s.wrap("create", key, lerr)
-		case gone(last.Header):
-			rev, err = s.write(ctx, s.lasting(key, value, last.Sequence, ttl))
+		case isDeleteMarker(last.Header):
+			rev, err = s.write(ctx, s.messageWithTTL(key, value, last.Sequence, ttl))
 		}
 	}
 	if errors.Is(err, tidemill.ErrConflict) {
@@ -131,7 +132,7 @@ func (s *Store) update(ctx context.Context, key string, value []byte, rev uint64
 	}
 	ctx, cancel := bounded(ctx)
 	defer cancel()
-	next, err := s.write(ctx, s.lasting(key, value, rev, ttl))
+	next, err := s.write(ctx, s.messageWithTTL(key, value, rev, ttl))
 	return next, s.wrap("update", key, err)
 }
 
@@ -161,7 +162,7 @@ func (s *Store) Get(ctx context.Context, key string) (lease.Entry, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	m, err := s.last(ctx, key)
-	if err == nil && gone(m.Header) {
+	if err == nil && isDeleteMarker(m.Header) {
 		err = tidemill.ErrNotFound
 	}
 	if err != nil {
@@ -170,16 +171,17 @@ func (s *Store) Get(ctx context.Context, key string) (lease.Entry, error) {
 	return lease.Entry{Key: key, Value: m.Data, Revision: m.Sequence}, nil
 }
 
-// List implements lease.Store. A replay can miss an entry that is written at that very moment: the message
-// it was to deliver is gone, and the new one comes after the end. So the server is asked for the names
-// too, which it counts at one moment, and what is missing is read by itself. It can also deliver such an
-// entry twice, as it was and as it is: the later one counts.
+// List implements lease.Store. A replay can miss an entry that is being rewritten, because the old message is gone and
+// the new one follows the end of the replay. So List also fetches the key names, which the server returns atomically,
+// and reads any missing entry separately. A replay can also deliver both the old and the new message; the later one
+// wins.
 func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
 	r, err := s.replay(ctx, prefix)
-	// A cluster does not answer if it places the subscription on a server that has just died. The next attempt may get another server.
-	for end := time.Now().Add(giveUp); errors.Is(err, context.Canceled) && ctx.Err() == nil; {
+	// A cluster does not respond if it places the subscription on a server that has just died. The next attempt may get
+	// another server.
+	for end := time.Now().Add(defaultTimeout); errors.Is(err, context.Canceled) && ctx.Err() == nil; {
 		if time.Now().After(end) {
 			return nil, s.wrap("list", prefix, context.DeadlineExceeded)
 		}
@@ -226,7 +228,7 @@ func (s *Store) List(ctx context.Context, prefix string) ([]lease.Entry, error) 
 	return out, nil
 }
 
-// names returns the keys below prefix, and those of deleted entries that are still marked.
+// names returns the keys that begin with prefix, including deleted keys that still have a marker.
 func (s *Store) names(ctx context.Context, prefix string) ([]string, error) {
 	st, err := s.js.Stream(ctx, s.stream())
 	if err != nil {
@@ -257,7 +259,7 @@ func (s *Store) Incarnation(ctx context.Context) (string, error) {
 		case !errors.Is(err, tidemill.ErrNotFound):
 			return "", s.wrap("read", incarnationKey, err)
 		}
-		// New or emptied: whoever is first names it.
+		// The bucket is new or was emptied. The first client to write the key chooses the incarnation.
 		m2 := s.message(incarnationKey, []byte(rand.Text()), 0)
 		m2.Header.Del(jetstream.MsgTTLHeader)
 		if _, err := s.write(ctx, m2); err != nil && !errors.Is(err, tidemill.ErrConflict) {
@@ -270,23 +272,23 @@ func (s *Store) Incarnation(ctx context.Context) (string, error) {
 func (s *Store) TTL() time.Duration { return s.opts.TTL }
 
 // Lasting implements lease.Store.
-func (s *Store) Lasting(ttl time.Duration) lease.Store { return longer{s, ttl} }
+func (s *Store) Lasting(ttl time.Duration) lease.Store { return ttlView{s, ttl} }
 
-// longer is a Store for entries with a TTL of their own.
-type longer struct {
+// ttlView is a view of a Store that writes entries with a different TTL.
+type ttlView struct {
 	*Store
 	ttl time.Duration
 }
 
-func (l longer) Create(ctx context.Context, key string, value []byte) (uint64, error) {
+func (l ttlView) Create(ctx context.Context, key string, value []byte) (uint64, error) {
 	return l.create(ctx, key, value, l.ttl)
 }
 
-func (l longer) Update(ctx context.Context, key string, value []byte, rev uint64) (uint64, error) {
+func (l ttlView) Update(ctx context.Context, key string, value []byte, rev uint64) (uint64, error) {
 	return l.update(ctx, key, value, rev, l.ttl)
 }
 
-func (l longer) TTL() time.Duration { return l.ttl }
+func (l ttlView) TTL() time.Duration { return l.ttl }
 
 // Close implements lease.Store. The connection stays open.
 func (s *Store) Close() error {
@@ -300,22 +302,22 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// bounded gives a request without a deadline one.
+// bounded adds defaultTimeout to a context that has no deadline.
 func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, giveUp)
+	return context.WithTimeout(ctx, defaultTimeout)
 }
 
 func (s *Store) subject(key string) string { return "$KV." + s.bucket + "." + key }
 
-// message is a write of key that expects the subject's last sequence to be rev.
+// message returns a message that writes key, on the condition that the subject's last sequence number is rev.
 func (s *Store) message(key string, value []byte, rev uint64) *nats.Msg {
-	return s.lasting(key, value, rev, s.opts.TTL)
+	return s.messageWithTTL(key, value, rev, s.opts.TTL)
 }
 
-func (s *Store) lasting(key string, value []byte, rev uint64, ttl time.Duration) *nats.Msg {
+func (s *Store) messageWithTTL(key string, value []byte, rev uint64, ttl time.Duration) *nats.Msg {
 	m := nats.NewMsg(s.subject(key))
 	m.Data = value
 	m.Header.Set(jetstream.ExpectedLastSubjSeqHeader, strconv.FormatUint(rev, 10))
@@ -326,8 +328,8 @@ func (s *Store) lasting(key string, value []byte, rev uint64, ttl time.Duration)
 	return m
 }
 
-// write publishes m until there is a clear answer or ctx ends. It returns the new sequence, or
-// an error that is tidemill.ErrConflict when the expected sequence was another.
+// write publishes m, retrying until it gets a definite response or ctx ends. It returns the new sequence number, or
+// tidemill.ErrConflict if the expected sequence number did not match.
 func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 	unclear, made := false, false
 	for {
@@ -338,7 +340,7 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 			}
 			continue
 		}
-		actx, cancel := context.WithTimeout(ctx, attempt)
+		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		ack, err := s.js.PublishMsg(actx, clone(m), jetstream.WithRetryAttempts(0))
 		cancel()
 		var api *jetstream.APIError
@@ -347,13 +349,14 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 			return ack.Sequence, nil
 		case errors.As(err, &api) && conflict(api):
 			if unclear {
-				return s.settle(ctx, m)
+				return s.resolveConflict(ctx, m)
 			}
 			return 0, tidemill.ErrConflict
 		case errors.As(err, &api):
 			return 0, err
 		case errors.Is(err, jetstream.ErrNoStreamResponse) && !made:
-			// No such stream, or JetStream is not up: make it, or learn which.
+			// Either the stream does not exist or JetStream is not running. ensure creates the stream or reports the
+			// problem.
 			if err := s.ensure(ctx); err != nil {
 				return 0, err
 			}
@@ -370,10 +373,10 @@ func (s *Store) write(ctx context.Context, m *nats.Msg) (uint64, error) {
 	}
 }
 
-// settle decides a conflict after an attempt without an answer: that attempt may be what moved
-// the sequence. The message's id is proof that it was; a later write hides it, which is then a
-// conflict like any other.
-func (s *Store) settle(ctx context.Context, m *nats.Msg) (uint64, error) {
+// resolveConflict handles a conflict that follows an attempt without a response. That attempt may itself have advanced
+// the sequence number, which is the case if the subject's last message has m's id. If a later write has replaced that
+// message, the result is an ordinary conflict.
+func (s *Store) resolveConflict(ctx context.Context, m *nats.Msg) (uint64, error) {
 	last, err := s.lastSubject(ctx, m.Subject)
 	if err == nil && last.Header.Get(jetstream.MsgIDHeader) == m.Header.Get(jetstream.MsgIDHeader) {
 		return last.Sequence, nil
@@ -381,8 +384,8 @@ func (s *Store) settle(ctx context.Context, m *nats.Msg) (uint64, error) {
 	return 0, tidemill.ErrConflict
 }
 
-// pause waits a little before another attempt; it returns an error, with the cause, once ctx
-// has ended or no attempt can succeed.
+// pause waits briefly before a retry. It returns an error if the connection is closed or ctx has ended; the latter
+// includes cause.
 func (s *Store) pause(ctx context.Context, cause error) error {
 	if s.nc.IsClosed() {
 		return nats.ErrConnectionClosed
@@ -407,14 +410,14 @@ func conflict(err *jetstream.APIError) bool {
 		err.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant
 }
 
-// last reads the last message of a key, which may be a marker, or tidemill.ErrNotFound.
+// last returns the last message of a key, which may be a deletion marker, or tidemill.ErrNotFound.
 func (s *Store) last(ctx context.Context, key string) (*jetstream.RawStreamMsg, error) {
 	return s.lastSubject(ctx, s.subject(key))
 }
 
 func (s *Store) lastSubject(ctx context.Context, subject string) (*jetstream.RawStreamMsg, error) {
 	for {
-		actx, cancel := context.WithTimeout(ctx, attempt)
+		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		m, err := s.readLast(actx, subject)
 		cancel()
 		switch {
@@ -436,12 +439,12 @@ func (s *Store) lastSubject(ctx context.Context, subject string) (*jetstream.Raw
 	}
 }
 
-// gone reports whether a message marks that its key was deleted or expired.
-func gone(h nats.Header) bool {
+// isDeleteMarker reports whether a message marks its key as deleted or expired.
+func isDeleteMarker(h nats.Header) bool {
 	return h.Get("KV-Operation") != "" || h.Get(jetstream.MarkerReasonHeader) != ""
 }
 
-// wrap gives an error of the server or the client library its kind.
+// wrap adds the operation and a tidemill error kind to an error from the server or the client library.
 func (s *Store) wrap(op, key string, err error) error {
 	if err == nil {
 		return nil
@@ -457,7 +460,7 @@ func (s *Store) wrap(op, key string, err error) error {
 		return fmt.Errorf("%s in bucket %s: %w", what, s.bucket, err)
 	case errors.Is(err, nats.ErrMaxPayload), errors.Is(err, jetstream.ErrStreamMessageExceedsMaximum):
 		kind = tidemill.ErrInvalid
-	case errors.As(err, &api) && full[api.ErrorCode]:
+	case errors.As(err, &api) && fullCodes[api.ErrorCode]:
 		kind = tidemill.ErrFull
 	case errors.Is(err, nats.ErrAuthorization), errors.Is(err, nats.ErrPermissionViolation):
 		kind = tidemill.ErrDenied
@@ -465,14 +468,14 @@ func (s *Store) wrap(op, key string, err error) error {
 	return fmt.Errorf("%s in bucket %s: %w: %w", what, s.bucket, kind, err)
 }
 
-// full holds the server's codes for a limit of memory or storage that is reached.
-var full = map[jetstream.ErrorCode]bool{
+// fullCodes holds the server's error codes for an exhausted memory or storage limit.
+var fullCodes = map[jetstream.ErrorCode]bool{
 	10002: true, // resource limits exceeded for account
-	10005: true, // no server of the cluster has room
+	10005: true, // no server in the cluster has enough space
 	10023: true, // insufficient resources
 	10027: true, // maximum number of streams reached
 	10028: true, // insufficient memory resources available
 	10047: true, // insufficient storage resources available
-	10077: true, // the store refused: maximum bytes or messages
-	10122: true, // more than the account allows one stream
+	10077: true, // the stream has reached its maximum bytes or messages
+	10122: true, // the stream's size exceeds the account's per-stream limit
 }

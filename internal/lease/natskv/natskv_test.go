@@ -100,7 +100,7 @@ func TestSessionHandsOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Renewals are seen, and do not change the epoch.
+	// The watcher sees the renewals, and they do not change the epoch.
 	epoch := first.Epoch()
 	for e := leasetest.Next(t, w); e.Revision <= epoch; e = leasetest.Next(t, w) {
 	}
@@ -132,9 +132,8 @@ func runSession(t *testing.T, ctx context.Context, store lease.Store) (*lease.Se
 	return s, done
 }
 
-// TestRestart: a server comes back on the same port. Records are still there, and the watch
-// delivers what it missed; a memory bucket is empty, another incarnation, and its revisions
-// go on above the old ones.
+// TestRestart restarts a server on the same port. Records must survive, and the watch must deliver the changes that it
+// missed. A memory bucket must be empty, with a new incarnation and higher revisions than before.
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
@@ -172,7 +171,7 @@ func TestRestart(t *testing.T) {
 	addr := srv.Addr().(*net.TCPAddr)
 	stop()
 	again, _ := startServer(t, dir, addr.Port)
-	// Written over a connection of its own, before or after the old one is back.
+	// Write through a separate connection, which may happen before or after the old one reconnects.
 	other := open(t, connect(t, again), "records", Options{})
 	gone, err := other.Get(ctx, "gone")
 	if err != nil {
@@ -216,7 +215,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// TestReplaced: the bucket is deleted and made anew under a live connection.
+// TestReplaced deletes and recreates the bucket while a client is connected.
 func TestReplaced(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -250,7 +249,7 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// TestLostAnswer: a write whose answer never came is found to have happened.
+// TestLostAnswer checks that a write whose response was lost is recognized as successful.
 func TestLostAnswer(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -260,12 +259,12 @@ func TestLostAnswer(t *testing.T) {
 	if _, err := s.js.PublishMsg(ctx, clone(m)); err != nil {
 		t.Fatal(err)
 	}
-	// The same message again is what a repeat sends. It conflicts with itself, and only a write
-	// that had an unclear attempt before may take that for success.
+	// A retry sends the same message again, which conflicts with the first one. That counts as success only if an
+	// earlier attempt got no response.
 	if _, err := s.write(ctx, m); !errors.Is(err, tidemill.ErrConflict) {
 		t.Fatalf("a repeat without an unclear attempt: %v", err)
 	}
-	rev, err := s.settle(ctx, m)
+	rev, err := s.resolveConflict(ctx, m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,7 +272,7 @@ func TestLostAnswer(t *testing.T) {
 	if err != nil || e.Revision != rev {
 		t.Fatalf("settled at %d, stored %+v, %v", rev, e, err)
 	}
-	if _, err := s.settle(ctx, s.message("a", []byte("2"), 0)); !errors.Is(err, tidemill.ErrConflict) {
+	if _, err := s.resolveConflict(ctx, s.message("a", []byte("2"), 0)); !errors.Is(err, tidemill.ErrConflict) {
 		t.Fatalf("another's write settled as ours: %v", err)
 	}
 }
@@ -306,7 +305,7 @@ func TestDisagreement(t *testing.T) {
 	}
 }
 
-// TestReadable: what the bucket holds is an ordinary key-value bucket for other tools.
+// TestReadable checks that other tools can read the bucket as an ordinary key-value bucket.
 func TestReadable(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -332,7 +331,7 @@ func TestReadable(t *testing.T) {
 	}
 }
 
-// A bucket that has to be made anew goes on above what was given out before, also when the clock has gone back.
+// The revisions of a recreated bucket start above Options.After, even if the clock has gone back.
 func TestRevisionsAfterTheOnesBefore(t *testing.T) {
 	srv, _ := startServer(t, t.TempDir(), -1)
 	nc := connect(t, srv)

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// checkEvery is how often a watch asks whether the bucket is still the same one.
+	// checkEvery is the interval at which a watch checks whether the bucket has been recreated.
 	checkEvery = 5 * time.Second
 	retryFirst = 50 * time.Millisecond
-	retryMost  = 2 * time.Second
+	retryMax   = 2 * time.Second
 )
 
 // Watch implements lease.Store.
@@ -46,14 +46,14 @@ func (s *Store) Watch(ctx context.Context, prefix string) (<-chan lease.Entry, e
 	return w.out, nil
 }
 
-// watch turns any number of replays into one consistent sequence of entries: it remembers
-// what it delivered, skips what is still so, and reports as deleted what is missing.
+// watch combines any number of replays into one consistent sequence of entries. It tracks the revisions that it has
+// delivered, skips unchanged entries, and reports missing ones as deleted.
 type watch struct {
 	store  *Store
 	prefix string
 	out    chan lease.Entry
-	known  map[string]uint64 // delivered and not deleted: key → revision
-	marked bool              // the caught-up mark was delivered
+	known  map[string]uint64 // last delivered revision of each key that has not been deleted
+	marked bool              // whether the caught-up mark has been delivered
 }
 
 func (w *watch) run(ctx context.Context) {
@@ -69,16 +69,15 @@ func (w *watch) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-t.C:
-		case <-status: // the connection is back: no need to wait
+		case <-status: // the connection was restored, so retry at once
 		}
 		t.Stop()
-		retry = min(2*retry, retryMost)
+		retry = min(2*retry, retryMax)
 	}
 }
 
-// follow delivers one replay and what comes after it, until something says that the replay
-// may have been cut: a reconnect, a bucket made anew, an ended subscription. It reports
-// whether it got past the replay.
+// follow delivers one replay and the changes after it. It returns when it may have missed changes: after a
+// reconnection, if the bucket was recreated, or if the subscription ended. It reports whether the replay was completed.
 func (w *watch) follow(ctx context.Context, status <-chan nats.Status) bool {
 	incarnation, err := w.store.Incarnation(ctx)
 	if err != nil {
@@ -121,7 +120,7 @@ func (w *watch) follow(ctx context.Context, status <-chan nats.Status) bool {
 					if seen[key] {
 						continue
 					}
-					// One that is written at this moment comes after the replay (Store.List).
+					// The replay can miss an entry that is being rewritten (see Store.List), so confirm the deletion.
 					if _, err := w.store.Get(ctx, key); err == nil {
 						continue
 					} else if !errors.Is(err, tidemill.ErrNotFound) {
@@ -143,14 +142,15 @@ func (w *watch) follow(ctx context.Context, status <-chan nats.Status) bool {
 	}
 }
 
-// deliver sends what the reader does not know yet; false when ctx ended.
+// deliver sends e unless the reader already has that state. It returns false if ctx ended.
 func (w *watch) deliver(ctx context.Context, e lease.Entry) bool {
 	rev, had := w.known[e.Key]
 	switch {
 	case e.Deleted && !had, !e.Deleted && had && rev == e.Revision:
 		return true
 	case e.Deleted:
-		// Not the marker's own sequence: nobody may take that for a revision to write at.
+		// Report the entry's last revision, not the marker's sequence number, which a caller could misuse for a
+		// compare-and-set.
 		e.Revision = rev
 		delete(w.known, e.Key)
 	default:
@@ -168,7 +168,7 @@ func (w *watch) send(ctx context.Context, e lease.Entry) bool {
 	}
 }
 
-// replay is one subscription: the last message of each key below a prefix, a nil, then new
+// replay is one subscription. It delivers the last message of each key with a given prefix, then nil, then new
 // messages.
 type replay struct {
 	prefix  string
@@ -179,9 +179,8 @@ type replay struct {
 
 func (s *Store) replay(ctx context.Context, prefix string) (*replay, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	// The context is the subscription's for its whole life, so the time to set it up is bounded
-	// beside it.
-	slow := time.AfterFunc(attempt, cancel)
+	// The subscription uses ctx for its whole life, so a separate timer limits the setup time.
+	slow := time.AfterFunc(attemptTimeout, cancel)
 	defer slow.Stop()
 	kv, err := s.js.KeyValue(ctx, s.bucket)
 	if err != nil {
@@ -196,7 +195,8 @@ func (s *Store) replay(ctx context.Context, prefix string) (*replay, error) {
 	return &replay{prefix: prefix, watcher: kw, updates: kw.Updates(), cancel: cancel}, nil
 }
 
-// filterOf returns what the server filters keys by: whole parts between dots. The rest is done by entry.
+// filterOf returns the server-side key filter for a prefix. The server matches only whole dot-separated tokens, so
+// replay.entry checks the rest of the prefix.
 func filterOf(prefix string) string {
 	if i := strings.LastIndexByte(prefix, '.'); i > 0 {
 		return prefix[:i+1] + jetstream.AllKeys
@@ -204,13 +204,12 @@ func filterOf(prefix string) string {
 	return jetstream.AllKeys
 }
 
-// close ends the subscription without waiting: the library tells the server, which may be
-// gone. Its callback may be waiting to hand over an entry, so the rest is read away until the
-// library closes the channel.
+// close ends the subscription without waiting, because the server may be unreachable. The library's callback may be
+// blocked on delivering an entry, so close drains the channel until the library closes it.
 func (r *replay) close() {
 	r.cancel()
 	go func() {
-		_ = r.watcher.Stop() // already stopped when the connection is gone
+		_ = r.watcher.Stop() // fails only if the connection is gone, which has already stopped the watcher
 	}()
 	go func() {
 		for range r.updates {
@@ -218,8 +217,8 @@ func (r *replay) close() {
 	}()
 }
 
-// next returns the next entry that matches, nil when the replay is complete; false when ctx
-// or the subscription ended.
+// next returns the next matching entry, or nil when the replay is complete. The second result is false if ctx or the
+// subscription ended.
 func (r *replay) next(ctx context.Context) (*lease.Entry, bool) {
 	for {
 		select {
