@@ -12,14 +12,14 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file finds where a path begins, and the recorded order of its rows if the job has lanes.
+// This file determines the offsets at which a replay starts and, for a job with lanes, the recorded order of its rows.
 
-// assignmentAt returns the assignment of a job that stands at a snapshot, without owners.
+// assignmentAt returns the assignment of a job at snapshot m, without owners.
 func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
 	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
 }
 
-// begin returns the cut at which the path begins, by the partitions that the job had then.
+// begin returns the cut at which the path begins. It covers only the partitions that the job had at that time.
 func (p *path) begin() tidemill.Cut {
 	if p.base != nil {
 		return p.base.Cut.Clone()
@@ -27,7 +27,8 @@ func (p *path) begin() tidemill.Cut {
 	return tidemill.Cut(p.last().Spec.Stream.Offsets).Clone()
 }
 
-// assignment returns the assignment of a job with lanes at the path's beginning, with the partitions that joined later.
+// assignment returns the assignment of a job with lanes at the beginning of the path. It includes partitions that were
+// added later.
 func (p *path) assignment() *tidemill.Assignment {
 	a := assignmentAt(p.last())
 	for a.Cut = p.begin(); len(a.Cut) < len(p.last().Cut); {
@@ -46,7 +47,7 @@ func (p *path) assignment() *tidemill.Assignment {
 	return a
 }
 
-// offsets returns the cut to read from, by the job's partitions and as long as the last one.
+// offsets returns the offset from which to read each of the job's partitions, including those added along the path.
 func (p *path) offsets() (tidemill.Cut, error) {
 	from, err := p.start()
 	if err == nil && len(p.last().Lanes) > 0 {
@@ -69,7 +70,7 @@ func (p *path) readOrder(ctx context.Context, b *blob.Bucket) error {
 		cut := order.OfTopic(assignmentAt(m), m.Cut)
 		if m.Order != nil {
 			span, err = snapshot.ReadOrder(ctx, b, m.Order)
-		} else if n := cut[0] - all.From[0]; len(m.Lanes) == 0 && n > 0 { // the topic had one partition then
+		} else if n := cut[0] - all.From[0]; len(m.Lanes) == 0 && n > 0 { // a snapshot without lanes: the topic had only one partition at that time
 			span.Picks, span.Rows = span.Picks.Append(0, n), n
 		}
 		if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt) {
@@ -82,12 +83,12 @@ func (p *path) readOrder(ctx context.Context, b *blob.Bucket) error {
 		}
 		all.Picks, all.Rows = span.Picks, span.Rows
 		if all.From, all.Rank = all.CutAt(all.End()), all.End(); len(cut) > len(all.From) || !slices.Equal(all.From[:len(cut)], cut) {
-			return cannot("the order of the rows of snapshot %d leads to %v, and its cut is %v", m.Number, []int64(all.From), []int64(cut))
+			return cannot("the row order of snapshot %d ends at %v, but its cut is %v", m.Number, []int64(all.From), []int64(cut))
 		}
 		p.order.Add(span.Picks)
 	}
 	if rank := p.last().Lanes.Rows(); all.Rank != rank {
-		return cannot("the order of the rows ends at rank %d, and the schedule at %d", all.Rank, rank)
+		return cannot("the row order ends at rank %d, but the schedule ends at %d", all.Rank, rank)
 	}
 	return nil
 }

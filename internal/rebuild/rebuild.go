@@ -28,28 +28,28 @@ import (
 const (
 	Same       = "same"
 	Different  = "different"
-	Impossible = "impossible" // Why says what is missing
+	Impossible = "impossible" // the version cannot be rebuilt; Result.Why gives the reason
 )
 
 // Nearest, as Config.Since, starts from the nearest snapshot before the version.
 const Nearest = int64(-1)
 
-// Config of Run. Store, Source and Scratch belong to the caller.
+// Config configures Run. The caller owns Store, Source and Scratch.
 type Config struct {
 	Store   *blob.Bucket
 	Source  source.Stream
-	Scratch *blob.Bucket // empty; holds the snapshot, and what is made of it
+	Scratch *blob.Bucket // empty bucket for the copied snapshot and the rebuilt files
 	Model   string
 	Version int64
 	// Since is the number of the snapshot to start from, 0 for the job's beginning, or Nearest.
 	Since  int64
-	Slots  int // batches computed at the same time; at least 1
+	Slots  int // number of batches computed concurrently; at least 1
 	Logger *slog.Logger
-	// Progress, when given, is called with the rows trained again so far, of all.
+	// Progress, if set, is called with the number of rows retrained so far and the total.
 	Progress func(done, all int64)
 }
 
-// Result is what a rebuild found.
+// Result is the outcome of a rebuild.
 type Result struct {
 	Model    string `json:"model"`
 	Version  int64  `json:"version"`
@@ -57,42 +57,42 @@ type Result struct {
 	Why      string `json:"why,omitempty"`
 	Job      string `json:"job"`
 	Lineage  string `json:"lineage"`
-	Snapshot int64  `json:"snapshot"` // that the version was made of
-	// Since is the snapshot that training started from again; 0: from the beginning.
+	Snapshot int64  `json:"snapshot"` // number of the snapshot from which the version was made
+	// Since is the snapshot from which retraining started, or 0 if it started from the job's beginning.
 	Since     int64    `json:"since"`
 	Rounds    int64    `json:"rounds"`
-	Rows      int64    `json:"rows"` // read again
+	Rows      int64    `json:"rows"` // number of rows replayed
 	Examples  int64    `json:"examples"`
 	Profile   string   `json:"profile"`
-	Digest    string   `json:"digest"`            // of the version
-	Rebuilt   string   `json:"rebuilt,omitempty"` // digest of what was made
+	Digest    string   `json:"digest"`            // digest of the stored version
+	Rebuilt   string   `json:"rebuilt,omitempty"` // digest of the rebuilt state
 	Files     []File   `json:"files,omitempty"`
 	Seconds   float64  `json:"seconds"`
 	Here      []string `json:"profiles_here"` // numeric profiles that this process offers
 	RowsPerS  float64  `json:"rows_per_second"`
-	Snapshots int      `json:"snapshots"` // manifests whose schedules were gone through
+	Snapshots int      `json:"snapshots"` // number of manifests whose schedules were replayed
 }
 
-// File is one file of the version.
+// File is the comparison result for one file of the version.
 type File struct {
 	Kind    string `json:"kind"`
 	Table   string `json:"table,omitempty"`
-	SHA256  string `json:"sha256"` // of the version's; "" if it has none such
+	SHA256  string `json:"sha256"` // checksum of the stored file; empty if the stored version lacks it
 	Rebuilt string `json:"rebuilt"`
 	Same    bool   `json:"same"`
-	// Note says in what sense a file is the same whose bytes differ.
+	// Note explains why a file counts as the same although its bytes differ.
 	Note string `json:"note,omitempty"`
 }
 
-// impossible is why a version cannot be rebuilt.
+// impossible is an error that gives the reason why a version cannot be rebuilt.
 type impossible struct{ why string }
 
 func (e *impossible) Error() string { return e.why }
 
 func cannot(format string, args ...any) error { return &impossible{fmt.Sprintf(format, args...)} }
 
-// Run rebuilds a version and compares. The error is of doing so, and tidemill.ErrNotFound for a
-// version that does not exist; that a version cannot be rebuilt, or differs, is a Result.
+// Run rebuilds a version and compares it with the stored one. A version that differs or cannot be rebuilt is reported
+// in the Result, not as an error. Run returns tidemill.ErrNotFound if the version does not exist.
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	v, err := registry.ReadVersionRecord(ctx, cfg.Store, cfg.Model, cfg.Version)
 	if err != nil {
@@ -160,14 +160,14 @@ func (r *Result) run(ctx context.Context, cfg *Config, v tidemill.Version) error
 	return r.compare(ctx, cfg, v, made)
 }
 
-// lastOf returns the manifest that a version was made of.
+// lastOf returns the manifest of the snapshot from which a version was made.
 func lastOf(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.Manifest, error) {
 	m, err := manifest(ctx, b, v.Job, v.Snapshot, v.Lineage)
 	if err != nil {
 		return nil, err
 	}
 	if m.Digest.String() != v.Digest {
-		return nil, cannot("snapshot %d of job %s has digest %s, and the version says that it was made of %s", m.Number, m.Job, m.Digest, v.Digest)
+		return nil, cannot("snapshot %d of job %s has digest %s, but the version was made from digest %s", m.Number, m.Job, m.Digest, v.Digest)
 	}
 	if m.Spec.Train.Staleness != 0 {
 		return nil, cannot("the job trained with staleness %d: its bits depend on timing, and only staleness 0 can be repeated", m.Spec.Train.Staleness)
@@ -175,7 +175,7 @@ func lastOf(ctx context.Context, b *blob.Bucket, v tidemill.Version) (*snapshot.
 	return m, nil
 }
 
-// manifest reads one of a lineage.
+// manifest reads manifest n of a job, and checks that it belongs to the given lineage.
 func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage string) (*snapshot.Manifest, error) {
 	chain, err := snapshot.Snapshots(b, job)
 	if err != nil {
@@ -190,22 +190,23 @@ func manifest(ctx context.Context, b *blob.Bucket, job string, n int64, lineage 
 	case err != nil:
 		return nil, err
 	case m.Fence != nil || m.Lineage != lineage:
-		return nil, cannot("snapshot %d of job %s is of another lineage than the version's, %s", n, job, lineage)
+		return nil, cannot("snapshot %d of job %s does not belong to the version's lineage, %s", n, job, lineage)
 	}
 	return m, nil
 }
 
-// path leads from a state to the version's: what is restored, and the manifests whose schedules
-// follow, oldest first. base is nil for the initial state.
+// path is the training to replay: a base snapshot to restore, and the later manifests up to the version's, oldest
+// first. base is nil if the replay starts from the initial state.
 type path struct {
 	base      *snapshot.Manifest
 	manifests []*snapshot.Manifest
-	order     *order.Queue // the recorded order of the rows to train on again; nil without lanes
+	order     *order.Queue // recorded order of the rows to replay; nil if the job has no lanes
 }
 
 func (p *path) last() *snapshot.Manifest { return p.manifests[len(p.manifests)-1] }
 
-// findPath goes back from the version's snapshot to the nearest one that is whole, or to since.
+// findPath follows parent links from the version's snapshot back to snapshot number since, or to the nearest complete
+// snapshot.
 func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, since int64) (*path, error) {
 	if since >= last.Number {
 		return nil, cannot("snapshot %d does not lie before the version's, %d", since, last.Number)
@@ -213,15 +214,15 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 	p := &path{}
 	for m := last; ; {
 		if m.Profile != last.Profile {
-			return nil, cannot("the numeric profile changed on the way: snapshot %d was trained with %s, and the version with %s; start from a later snapshot", m.Number, m.Profile, last.Profile)
+			return nil, cannot("the numeric profile changed during training: snapshot %d was trained with %s, and the version with %s; start from a later snapshot", m.Number, m.Profile, last.Profile)
 		}
 		p.manifests = slices.Insert(p.manifests, 0, m)
 		if m.Parent == 0 {
 			if m.Ancestor != nil {
-				return nil, cannot("the version is of the snapshot that its job began from: it was converted, not trained")
+				return nil, cannot("the version was made from the first snapshot of a warm start, which was converted, not trained")
 			}
 			if since > 0 {
-				return nil, cannot("snapshot %d is not one that the version continues", since)
+				return nil, cannot("snapshot %d is not an ancestor of the version", since)
 			}
 			return p, nil
 		}
@@ -229,12 +230,12 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 		if err != nil {
 			return nil, err
 		}
-		converted := parent.Parent == 0 && parent.Ancestor != nil // the job's beginning
+		converted := parent.Parent == 0 && parent.Ancestor != nil // a converted snapshot is the job's beginning, so the search ends here
 		switch {
 		case since > parent.Number:
-			return nil, cannot("snapshot %d is not one that the version continues", since)
+			return nil, cannot("snapshot %d is not an ancestor of the version", since)
 		case since == parent.Number || since == Nearest || converted:
-			ok, missing, err := whole(ctx, b, parent)
+			ok, missing, err := isComplete(ctx, b, parent)
 			if err != nil {
 				return nil, err
 			}
@@ -250,9 +251,9 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 	}
 }
 
-// whole reports whether all blobs of a snapshot are there, or names one that is not. Their bytes
-// are verified when they are read.
-func whole(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok bool, missing string, err error) {
+// isComplete reports whether all blobs of a snapshot exist, and otherwise names a missing one. Their contents are
+// verified later, when they are read.
+func isComplete(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok bool, missing string, err error) {
 	if err := snapshot.CheckKept(ctx, b, m.Job, m.Number); errors.Is(err, tidemill.ErrNotFound) {
 		return false, "its state", nil
 	} else if err != nil {
@@ -272,7 +273,7 @@ func whole(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) (ok bool, 
 	return true, "", nil
 }
 
-// checkStream makes sure that the streams hold all that is to be read again.
+// checkStream verifies that the topics still hold all rows to be replayed.
 func checkStream(ctx context.Context, s source.Stream, p *path) error {
 	last := p.last()
 	from, err := p.offsets()
@@ -298,10 +299,10 @@ func checkStream(ctx context.Context, s source.Stream, p *path) error {
 		}
 		switch q := o.Partition; {
 		case info.Identity != identity:
-			return cannot("topic %q was made again since: its rows are others", o.Topic)
+			return cannot("topic %q was made again after the version was trained, so its rows differ", o.Topic)
 		case q >= info.Partitions:
-			return cannot("the job read partition %d of topic %q, which has %d", q, o.Topic, info.Partitions)
-		case at == last.Cut[i]: // nothing of it is read
+			return cannot("the job read partition %d of topic %q, which has only %d partitions", q, o.Topic, info.Partitions)
+		case at == last.Cut[i]: // no rows of this partition are replayed
 		case at < info.First[q]:
 			return cannot("the stream no longer holds the rows: those of partition %d at offsets %d to %d were dropped", i, at, min(info.First[q], last.Cut[i])-1)
 		case last.Cut[i] > info.Next[q]:
@@ -323,8 +324,8 @@ func describe(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, n
 	return topic.Info(ctx)
 }
 
-// start returns the cut to train from, by parts and as long as the last one. The schedule must lead from it to
-// the last cut without a gap.
+// start returns the cut from which to train, indexed by part (see order.Parts), with as many entries as the final cut.
+// It verifies that the schedule leads from there to the final cut without a gap.
 func (p *path) start() (tidemill.Cut, error) {
 	from, round := p.begin(), int64(0)
 	if p.base != nil {
@@ -338,33 +339,33 @@ func (p *path) start() (tidemill.Cut, error) {
 	for _, m := range p.manifests {
 		for _, run := range m.Schedule {
 			if run.Round != round+1 {
-				return nil, cannot("the schedule of snapshot %d goes on with round %d after round %d", m.Number, run.Round, round)
+				return nil, cannot("the schedule of snapshot %d continues with round %d after round %d", m.Number, run.Round, round)
 			}
 			round += run.Rounds
 			for _, s := range run.Steps {
-				for s.Partition >= len(at) { // it joined meanwhile, and begins with its first step
+				for s.Partition >= len(at) { // the partition was added along the path, and starts at its first step
 					from, at = append(from, s.First), append(at, s.First)
 				}
 				if s.First != at[s.Partition] || s.Next-s.First != s.Rows*run.Rounds {
-					return nil, cannot("the schedule of snapshot %d takes partition %d from offset %d on, after %d", m.Number, s.Partition, s.First, at[s.Partition])
+					return nil, cannot("the schedule of snapshot %d continues partition %d at offset %d instead of %d", m.Number, s.Partition, s.First, at[s.Partition])
 				}
 				at[s.Partition] = s.Next
 			}
 		}
 		if round != m.Round {
-			return nil, cannot("the schedule of snapshot %d ends with round %d, and the snapshot is of round %d", m.Number, round, m.Round)
+			return nil, cannot("the schedule of snapshot %d ends with round %d, but the snapshot is at round %d", m.Number, round, m.Round)
 		}
 	}
 	for i := len(at); i < len(end); i++ {
 		from, at = append(from, end[i]), append(at, end[i])
 	}
 	if !slices.Equal(at, end) {
-		return nil, cannot("the schedule leads to %v, and the version's cut is %v", []int64(at), []int64(end))
+		return nil, cannot("the schedule ends at %v, but the version's cut is %v", []int64(at), []int64(end))
 	}
 	return from, nil
 }
 
-// size returns how much there is to train again.
+// size returns the number of rounds and rows to replay.
 func (p *path) size() (rounds, rows int64) {
 	for _, m := range p.manifests {
 		for _, run := range m.Schedule {
@@ -377,8 +378,8 @@ func (p *path) size() (rounds, rows int64) {
 	return rounds, rows
 }
 
-// copySnapshot copies a snapshot to the scratch bucket. A savepoint holds it meanwhile, unless
-// this process may only read.
+// copySnapshot copies a snapshot to the scratch bucket. A savepoint pins it during the copy, unless this process has
+// only read access.
 func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error {
 	var nonce [4]byte
 	_, _ = rand.Read(nonce[:])
@@ -392,7 +393,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	default:
 		defer func() {
 			if err := snapshot.DeleteSavepoint(context.WithoutCancel(ctx), cfg.Store, s.Job, s.Name); err != nil {
-				cfg.Logger.Warn("a savepoint of our own is left", "job", s.Job, "savepoint", s.Name, "err", err)
+				cfg.Logger.Warn("the rebuild's temporary savepoint could not be deleted", "job", s.Job, "savepoint", s.Name, "err", err)
 			}
 		}()
 	}
@@ -409,7 +410,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	for _, name := range names {
 		if err := snapshot.Copy(ctx, cfg.Scratch, cfg.Store, name); err != nil {
 			if errors.Is(err, tidemill.ErrNotFound) {
-				return cannot("%s was collected meanwhile", name)
+				return cannot("%s was collected during the rebuild", name)
 			}
 			return err
 		}
@@ -422,7 +423,7 @@ func copySnapshot(ctx context.Context, cfg *Config, m *snapshot.Manifest) error 
 	return nil
 }
 
-// compare makes the version's files of what was made, and compares.
+// compare exports a version from the rebuilt snapshot, and compares its files with the stored version's.
 func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, made *snapshot.Manifest) error {
 	r.Rebuilt = made.Digest.String()
 	stored, err := snapshot.ReadVersion(ctx, cfg.Store, v.Model, v.Number)
@@ -433,9 +434,9 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	if errors.Is(err, tidemill.ErrNotFound) {
 		what := "the same digest"
 		if r.Rebuilt != r.Digest {
-			what = "another digest"
+			what = "a different digest"
 		}
-		return cannot("the files of the version were collected, so that they cannot be compared; what was trained again has %s", what)
+		return cannot("the version's files were collected and cannot be compared; the retrained state has %s", what)
 	}
 	if err != nil {
 		return err
@@ -447,7 +448,7 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	files.Version = stored.Version
 	if len(stored.Probes.Rows) > 0 {
 		files.Probes.Rows = stored.Probes.Rows
-		if files.Probes.Expected, err = answers(files); err != nil {
+		if files.Probes.Expected, err = predictProbes(files); err != nil {
 			return err
 		}
 	}
@@ -471,9 +472,9 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 		}
 		f.Same = f.SHA256 == f.Rebuilt
 		if tolerance := predict.Tolerance(&files.Spec); !f.Same && f.Kind == snapshot.KindExpected && near(stored.Probes.Expected, files.Probes.Expected, tolerance) {
-			// They are no part of what was trained: the trainer that offered the version computed
-			// them with whatever level its own machine had.
-			f.Same, f.Note = true, fmt.Sprintf("answers to the probe rows agree within %g", tolerance)
+			// The expected predictions are not trained state. The trainer computed them with its own machine's
+			// instruction set, so they may differ slightly.
+			f.Same, f.Note = true, fmt.Sprintf("predictions for the probe rows agree within %g", tolerance)
 		}
 		same = same && f.Same
 		r.Files = append(r.Files, f)
@@ -487,14 +488,14 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 		r.Outcome = Different
 		r.Why = "the digest differs"
 		if r.Rebuilt == r.Digest {
-			r.Why = "the state is the same, and the exported files differ"
+			r.Why = "the state is the same, but the exported files differ"
 		}
 	}
 	return nil
 }
 
-// wholeBlobs returns the files of a stored version. For a thin one it returns those that it would have if it were whole, because its
-// layers depend on the versions before it.
+// wholeBlobs returns the files of a stored version. For a thin version it returns the files of the equivalent full
+// version, because its layers depend on the versions before it.
 func wholeBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles) ([]snapshot.Blob, error) {
 	m, err := snapshot.ReadVersionManifest(ctx, cfg.Store, stored.Version.Model, stored.Version.Number)
 	if err != nil {
@@ -504,7 +505,7 @@ func wholeBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles)
 		return m.Blobs, nil
 	}
 	whole := *stored
-	whole.Version.Number++ // the rebuilt version has its number
+	whole.Version.Number++ // the rebuilt version already uses this number in the scratch bucket
 	if err := snapshot.WriteVersion(ctx, cfg.Scratch, &whole); err != nil {
 		return nil, err
 	}
@@ -515,8 +516,8 @@ func near(a, b []float32, tolerance float64) bool {
 	return len(a) == len(b) && predict.Distance(a, b) <= tolerance
 }
 
-// answers returns what a version predicts for its probe rows.
-func answers(files *snapshot.VersionFiles) ([]float32, error) {
+// predictProbes returns a version's predictions for its probe rows.
+func predictProbes(files *snapshot.VersionFiles) ([]float32, error) {
 	m, err := predict.Load(files)
 	if err != nil {
 		return nil, err

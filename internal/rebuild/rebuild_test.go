@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Predictions of a regression may be large: then their last bits alone are more than 1e-5.
+// The tolerance must be relative: for a large regression prediction, a difference in the last bit already exceeds 1e-5.
 func TestAnswersOfTwoLevels(t *testing.T) {
 	const last = 20_000
 	if !near([]float32{0.5, last}, []float32{0.5, math.Nextafter32(last, math.MaxFloat32)}, 1e-5) {

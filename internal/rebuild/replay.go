@@ -21,18 +21,17 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// self is the only member of the replayed job.
+// self is the id of the only member in the replayed job.
 const self = "rebuild"
 
-// generation of the replayed job, and its map of the shards. Nothing goes back or changes hands
-// here.
+// The replayed job's generation and shard map version are constant, because a replay has no rewinds or handovers.
 const (
 	generation = 1
 	routes     = 1
 )
 
-// replay trains the rounds of a path again and returns the manifest of the state reached, whose
-// parts are in the scratch bucket.
+// replay retrains the rounds of a path and returns the manifest of the resulting state. Its parts are in the scratch
+// bucket.
 func replay(ctx context.Context, cfg *Config, p *path) (*snapshot.Manifest, error) {
 	last := p.last()
 	from, err := p.start()
@@ -110,7 +109,7 @@ func capture(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*
 	req := &wire.SnapshotRequest{Job: last.Job, Generation: generation, Routes: routes, Number: last.Number, Round: last.Round, Cut: order.Start(assignmentAt(last))}
 	for {
 		w, err := server.Snapshot(ctx, req, func() {})
-		if errors.Is(err, tidemill.ErrNotReady) { // nothing was to be trained, and it is still being restored
+		if errors.Is(err, tidemill.ErrNotReady) { // with no rounds to train, the server may still be restoring
 			if !retry.Sleep(ctx, 10*time.Millisecond) {
 				return nil, ctx.Err()
 			}
@@ -126,38 +125,38 @@ func capture(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*
 	}
 }
 
-// replayer stands in for the trainer: it grants the recorded runs, some at a time.
+// replayer takes the place of the trainer. It grants the recorded runs, a few at a time.
 type replayer struct {
 	runs     []tidemill.Run
-	spans    []order.Span // by run: the ranks of its lanes
+	spans    []order.Span // row order of each run's lanes, indexed like runs
 	lanes    int
 	end      tidemill.Cut
 	all      int64
 	progress func(done, all int64)
-	done     chan error // capacity 1: nil once everything is acknowledged
+	done     chan error // receives an error, or nil once all rows are acknowledged; capacity 1
 
 	mu       sync.Mutex
-	parts    []replayed
-	rows     int64 // acknowledged
-	finished int   // the runs before it have no lane that is still at work
+	parts    []partProgress
+	rows     int64 // number of rows acknowledged so far
+	finished int   // index of the oldest run that a lane may still be working on
 	link     *link
 	over     bool
 }
 
-// replayed is how far one partition is.
-type replayed struct {
+// partProgress is the replay progress of one partition.
+type partProgress struct {
 	joined bool
-	run    int   // next run to look at for it
-	next   int64 // granted below
+	run    int   // index of the next run to consider for this partition
+	next   int64 // offset below which rows are granted
 	acked  int64
-	out    []int64 // ends of the runs that are granted and not acknowledged
+	out    []int64 // end offsets of the runs that are granted but not acknowledged
 }
 
-// ahead is how many runs of a partition are granted before the first of them is acknowledged.
-const ahead = 64
+// maxOutstanding is the maximum number of granted but unacknowledged runs per partition.
+const maxOutstanding = 64
 
 func newReplayer(p *path, from tidemill.Cut, progress func(done, all int64)) *replayer {
-	c := &replayer{end: order.Start(assignmentAt(p.last())), lanes: len(p.last().Lanes), done: make(chan error, 1), progress: progress, parts: make([]replayed, len(from))}
+	c := &replayer{end: order.Start(assignmentAt(p.last())), lanes: len(p.last().Lanes), done: make(chan error, 1), progress: progress, parts: make([]partProgress, len(from))}
 	_, c.all = p.size()
 	for i, o := range from {
 		c.parts[i].next, c.parts[i].acked = o, o
@@ -175,10 +174,11 @@ func newReplayer(p *path, from tidemill.Cut, progress func(done, all int64)) *re
 	return c
 }
 
-// spanRows is the number of ranks from which a run is granted in pieces, since a lane holds all rows of a run in memory.
+// spanRows is the number of rows above which a run is split into several grants, because a lane holds all rows of a run
+// in memory.
 const spanRows = 1 << 13
 
-// add appends a run. If lanes take part in it, it takes their ranks from log.
+// add appends a run. If lanes take part in the run, their row order is taken from log.
 func (c *replayer) add(run tidemill.Run, log *order.Queue) {
 	rows := order.ShareOf(&run, 0, c.lanes).Every
 	if rows == 0 {
@@ -216,7 +216,7 @@ func (c *replayer) Connect(ctx context.Context, _ string) (wire.Link, error) {
 	return l, nil
 }
 
-// report takes what the worker says of a partition.
+// report handles the worker's report about a partition.
 func (c *replayer) report(r *wire.Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -226,13 +226,13 @@ func (c *replayer) report(r *wire.Report) {
 	p := &c.parts[r.Partition]
 	switch {
 	case r.Fault != "":
-		c.finish(fmt.Errorf("training again failed: %s", r.Fault))
+		c.finish(fmt.Errorf("retraining failed: %s", r.Fault))
 		return
 	case r.Torn:
-		c.finish(fmt.Errorf("a round was torn with one server: %w", tidemill.ErrCorrupt))
+		c.finish(fmt.Errorf("a round was only partly applied, although there is a single parameter server: %w", tidemill.ErrCorrupt))
 		return
 	case r.Joined:
-		// Also said when a grant was lost: grant again from there.
+		// The worker also reports Joined after a lost grant, so grant again from r.Next.
 		p.run, p.next, p.out = 0, r.Next, nil
 		c.ack(p, r.Next)
 		p.joined = true
@@ -240,16 +240,17 @@ func (c *replayer) report(r *wire.Report) {
 	}
 	c.ack(p, r.Acked)
 	c.grantNext(r.Partition)
-	for lane := range c.lanes { // they may have waited for this one
+	for lane := range c.lanes { // other lanes may have been waiting for this partition's progress
 		c.grantNext(lane)
 	}
 	c.check()
 }
 
-// grantNext grants a part its next runs. A lane gets none far beyond the oldest unfinished one, whose rows would have to wait in memory.
+// grantNext grants a partition its next runs. A lane gets no runs far beyond the oldest unfinished run, because their
+// rows would have to wait in memory.
 func (c *replayer) grantNext(partition int) {
 	p := &c.parts[partition]
-	for p.joined && p.run < len(c.runs) && len(p.out) < ahead {
+	for p.joined && p.run < len(c.runs) && len(p.out) < maxOutstanding {
 		run, span := c.runs[p.run], c.spans[p.run]
 		if partition >= c.lanes {
 			span = order.Span{}
@@ -270,7 +271,7 @@ func (c *replayer) grantNext(partition int) {
 	}
 }
 
-func (c *replayer) ack(p *replayed, below int64) {
+func (c *replayer) ack(p *partProgress, below int64) {
 	if below <= p.acked {
 		return
 	}
@@ -307,16 +308,16 @@ func (c *replayer) finish(err error) {
 	}
 }
 
-// link is the worker's connection. Grants wait in a queue that the window of report bounds.
+// link is the worker's in-process connection to the replayer. Grants wait in a queue, whose length grantNext limits.
 type link struct {
 	c      *replayer
 	job    string
 	once   sync.Once
-	wake   chan struct{} // capacity 1
+	wake   chan struct{} // signals that a grant was queued; capacity 1
 	closed chan struct{}
 
 	mu    sync.Mutex
-	queue []wire.Grant // guarded by mu
+	queue []wire.Grant // grants not yet received by the worker; guarded by mu
 }
 
 func (l *link) put(g wire.Grant) {

@@ -2,13 +2,13 @@ package upload
 
 import "github.com/tidemill/tidemill"
 
-// MaxJobBytes bounds a job's file, in YAML or SQL.
+// MaxJobBytes is the maximum size of a job file, in YAML or SQL.
 const MaxJobBytes = 2 << 20
 
-// CheckJobFile refuses a job's file of more than MaxJobBytes.
+// CheckJobFile rejects a job file that is larger than MaxJobBytes.
 func CheckJobFile(data []byte) error {
 	if len(data) > MaxJobBytes {
-		return tidemill.Invalid("a job's file of %d bytes", "it has at most 2 MiB", len(data))
+		return tidemill.Invalid("the job file is too large: %d bytes", "the limit is 2 MiB", len(data))
 	}
 	return nil
 }

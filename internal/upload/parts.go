@@ -14,22 +14,22 @@ import (
 	"github.com/tidemill/tidemill/internal/graphfile"
 )
 
-// Verb is the command by which a file is sent in parts, as text in base64: the way of programs that were written before a file
-// could come as a stream.
+// Verb is the command that uploads a file in base64-encoded parts. It is used by clients that predate streaming
+// uploads.
 const Verb = "upload"
 
-// Status says how far a graph file is.
+// Status is the progress of a graph file's upload.
 type Status struct {
-	Graph string `json:"graph"` // its SHA-256
-	Next  int    `json:"next"`  // the part that is expected
-	Done  bool   `json:"done"`  // the store has it, checked
+	Graph string `json:"graph"` // SHA-256 of the file
+	Next  int    `json:"next"`  // number of the next expected part
+	Done  bool   `json:"done"`  // whether the file has been verified and stored
 }
 
-// parted are the graph files that are being sent in parts. Part k is taken after part k-1; one that was
-// taken before is acknowledged again.
-type parted struct {
+// partialUploads tracks the graph files that are being uploaded in parts. Parts must arrive in order; a repeated part
+// is acknowledged again.
+type partialUploads struct {
 	mu   sync.Mutex
-	open []*incoming // as they began
+	open []*incoming // unfinished uploads, oldest first
 }
 
 type incoming struct {
@@ -39,8 +39,9 @@ type incoming struct {
 	data  []byte
 }
 
-// take adds a part and returns the whole file once it is there.
-func (u *parted) take(graph string, part, parts int, data []byte) (next int, whole []byte, err error) {
+// add adds a part, and returns the number of the next expected part. After the last part it also returns the whole
+// file.
+func (u *partialUploads) add(graph string, part, parts int, data []byte) (next int, whole []byte, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	at := -1
@@ -51,9 +52,9 @@ func (u *parted) take(graph string, part, parts int, data []byte) (next int, who
 	}
 	if at < 0 {
 		if part != 0 {
-			return 0, nil, fmt.Errorf("part %d of graph %s comes where the first one is expected: %w", part, graph, tidemill.ErrConflict)
+			return 0, nil, fmt.Errorf("got part %d of graph %s, but expected the first part: %w", part, graph, tidemill.ErrConflict)
 		}
-		if len(u.open) == most {
+		if len(u.open) == maxUploads {
 			u.open = append(u.open[:0], u.open[1:]...)
 		}
 		u.open = append(u.open, &incoming{graph: graph, parts: parts})
@@ -61,7 +62,7 @@ func (u *parted) take(graph string, part, parts int, data []byte) (next int, who
 	}
 	o := u.open[at]
 	if part > o.next {
-		return o.next, nil, fmt.Errorf("part %d of graph %s comes where part %d is expected: %w", part, graph, o.next, tidemill.ErrConflict)
+		return o.next, nil, fmt.Errorf("got part %d of graph %s, but expected part %d: %w", part, graph, o.next, tidemill.ErrConflict)
 	}
 	if part == o.next {
 		o.data = append(o.data, data...)
@@ -74,7 +75,8 @@ func (u *parted) take(graph string, part, parts int, data []byte) (next int, who
 	return o.next, o.data, nil
 }
 
-// Part takes a part of a graph file, or only says whether the store has the file. The last part has the file checked and stored.
+// Part receives one part of a graph file. If args has no part, it only reports whether the store has the file. After
+// the last part, the file is verified and stored.
 func (d *Desk) Part(ctx context.Context, args map[string]string) (Status, error) {
 	st := Status{Graph: args["graph"]}
 	has, err := d.Has(ctx, st.Graph)
@@ -86,12 +88,12 @@ func (d *Desk) Part(ctx context.Context, args map[string]string) (Status, error)
 	parts, err2 := strconv.Atoi(args["parts"])
 	data, err3 := base64.StdEncoding.DecodeString(args["data"])
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return st, tidemill.Invalid("a part of a graph: %v", "send part, parts and data in base64", err)
+		return st, tidemill.Invalid("malformed part of a graph file: %v", "send part, parts and data in base64", err)
 	}
 	if part < 0 || parts < 1 || parts > maxParts || part >= parts || len(data) > PartBytes || len(data) != PartBytes && part < parts-1 {
-		return st, tidemill.Invalid("part %d of %d with %d bytes", fmt.Sprintf("send up to %d parts of %d bytes, the last one with what is left", maxParts, PartBytes), part, parts, len(data))
+		return st, tidemill.Invalid("invalid part %d of %d with %d bytes", fmt.Sprintf("send up to %d parts of %d bytes; only the last may be shorter", maxParts, PartBytes), part, parts, len(data))
 	}
-	next, whole, err := d.parted.take(st.Graph, part, parts, data)
+	next, whole, err := d.partial.add(st.Graph, part, parts, data)
 	st.Next = next
 	if err != nil || whole == nil {
 		return st, err
@@ -106,11 +108,11 @@ func (d *Desk) Part(ctx context.Context, args map[string]string) (Status, error)
 // Caller sends a command and decodes its answer.
 type Caller func(ctx context.Context, verb string, args map[string]string, answer any) error
 
-// Send has a trainer store a graph file, unless it is there already, and returns the name
-// that a submission gives it. file is how errors call it.
+// Send uploads a graph file to a trainer, unless the store already has it. It returns the file's SHA-256, by which a
+// submission refers to it. file is the name to use in error messages.
 func Send(ctx context.Context, do Caller, data []byte, file string) (graph string, err error) {
 	if len(data) > graphfile.MaxBytes {
-		return "", &tidemill.InputError{Place: tidemill.Place{File: file}, What: fmt.Sprintf("a graph file of %d bytes", len(data)), Remedy: fmt.Sprintf("it has at most %d", graphfile.MaxBytes)}
+		return "", &tidemill.InputError{Place: tidemill.Place{File: file}, What: fmt.Sprintf("the graph file is too large: %d bytes", len(data)), Remedy: fmt.Sprintf("the limit is %d bytes", graphfile.MaxBytes)}
 	}
 	sum := sha256.Sum256(data)
 	graph = hex.EncodeToString(sum[:])
@@ -125,7 +127,7 @@ func Send(ctx context.Context, do Caller, data []byte, file string) (graph strin
 			"data": base64.StdEncoding.EncodeToString(data[k*PartBytes : min(len(data), (k+1)*PartBytes)]),
 		}, &st)
 		switch {
-		case errors.Is(err, tidemill.ErrConflict) && again < 3: // another trainer leads by now
+		case errors.Is(err, tidemill.ErrConflict) && again < 3: // another trainer has become the leader, so restart the upload
 			k, again = -1, again+1
 		case err != nil:
 			return "", err
@@ -133,5 +135,5 @@ func Send(ctx context.Context, do Caller, data []byte, file string) (graph strin
 			return graph, nil
 		}
 	}
-	return "", fmt.Errorf("graph file %s was sent, and the trainer does not have it: %w", file, tidemill.ErrUnavailable)
+	return "", fmt.Errorf("graph file %s was sent, but the trainer does not have it: %w", file, tidemill.ErrUnavailable)
 }

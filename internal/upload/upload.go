@@ -24,71 +24,73 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Limits of graph files on their way.
+// Limits on uploads of graph files.
 const (
-	PartBytes = 1 << 20 // of a part but the last, and of a piece at most
-	maxParts  = graphfile.MaxBytes / PartBytes
-	most      = 2 // files that are in memory at a time; of those in parts a third takes the place of the one that began first
-	maxLately = 64
+	PartBytes  = 1 << 20 // size of every part but the last, and maximum size of a streamed chunk
+	maxParts   = graphfile.MaxBytes / PartBytes
+	maxUploads = 2 // files held in memory at a time; a further upload in parts evicts the oldest
+	maxRecent  = 64
 )
 
-// Config of a Desk.
+// Config configures a Desk.
 type Config struct {
 	Bucket *blob.Bucket
 	Logger *slog.Logger
-	Member string // who collects files that nobody needs
-	// Named returns the graphs that jobs name.
+	Member string // id of this node, recorded when it deletes unused files
+	// Named returns the graphs that job records refer to.
 	Named func(ctx context.Context) (map[string]bool, error)
-	// TryModel reads a model file of another library in a child process, before this one does; nil: files are not tried.
+	// TryModel tests a model file from another library in a child process before this process loads it. If it is nil,
+	// the test is skipped.
 	TryModel func(ctx context.Context, file []byte) error
 }
 
-// Desk takes files in. Make one with New; it is safe for concurrent use.
+// Desk receives and stores uploaded files. Create one with New; it is safe for concurrent use.
 type Desk struct {
-	cfg    Config
-	room   chan struct{} // holds one for each file that comes whole
-	parted parted
+	cfg     Config
+	slots   chan struct{} // semaphore that limits concurrent streaming uploads
+	partial partialUploads
 
 	mu sync.Mutex
-	// lately are the graphs that were sent or submitted last: the record of their job may be yet to come. Guarded by mu.
-	lately []string
+	// recent lists the most recently uploaded or submitted graphs, whose job records may not exist yet. It is guarded
+	// by mu.
+	recent []string
 }
 
-// New returns a desk without files.
-func New(cfg Config) *Desk { return &Desk{cfg: cfg, room: make(chan struct{}, most)} }
+// New returns a Desk with no uploads in progress.
+func New(cfg Config) *Desk { return &Desk{cfg: cfg, slots: make(chan struct{}, maxUploads)} }
 
-// Note keeps a graph from being collected while a job that names it is on its way.
+// Note protects a graph from collection while a job that refers to it is being submitted.
 func (d *Desk) Note(graph string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.lately = append(slices.DeleteFunc(d.lately, func(g string) bool { return g == graph }), graph)
-	if len(d.lately) > maxLately {
-		d.lately = slices.Delete(d.lately, 0, 1)
+	d.recent = append(slices.DeleteFunc(d.recent, func(g string) bool { return g == graph }), graph)
+	if len(d.recent) > maxRecent {
+		d.recent = slices.Delete(d.recent, 0, 1)
 	}
 }
 
-// Has reports whether the store has a graph, which stays there for a while.
+// Has reports whether the store has a graph, and protects the graph from collection for a while.
 func (d *Desk) Has(ctx context.Context, graph string) (bool, error) {
-	d.Note(graph) // first: who collects then spares it
+	d.Note(graph) // protect the graph first, so that a concurrent collection keeps it
 	return snapshot.HasGraph(ctx, d.cfg.Bucket, graph)
 }
 
-// Take stores the file of a graph, which has size bytes that next returns in pieces until io.EOF. It asks for none where the store
-// has the file. file is how errors call it.
+// Take stores a graph file of size bytes, which next returns in chunks until io.EOF. If the store already has the file,
+// next is not called. file is the name to use in error messages.
 func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next func() ([]byte, error)) error {
 	if has, err := d.Has(ctx, graph); has || err != nil {
 		return err
 	}
 	if size < 1 || size > graphfile.MaxBytes {
-		return &tidemill.InputError{Place: tidemill.Place{File: file}, What: fmt.Sprintf("a graph file of %d bytes", size), Remedy: fmt.Sprintf("it has at most %d", graphfile.MaxBytes)}
+		return &tidemill.InputError{Place: tidemill.Place{File: file}, What: fmt.Sprintf("the graph file has an invalid size of %d bytes", size), Remedy: fmt.Sprintf("it must have 1 to %d bytes", graphfile.MaxBytes)}
 	}
 	select {
-	case d.room <- struct{}{}:
-		defer func() { <-d.room }()
+	case d.slots <- struct{}{}:
+		defer func() { <-d.slots }()
 	case <-ctx.Done():
-		return fmt.Errorf("graph file %s waits for others to arrive: %w: %w", file, tidemill.ErrUnavailable, ctx.Err())
+		return fmt.Errorf("graph file %s is still waiting for other uploads to finish: %w: %w", file, tidemill.ErrUnavailable, ctx.Err())
 	}
-	var whole []byte // grows with what comes, whatever size says
+	var whole []byte // not preallocated, because the client's size is untrusted
 	for {
 		piece, err := next()
 		if errors.Is(err, io.EOF) {
@@ -105,10 +107,10 @@ func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next fu
 	return d.store(ctx, graph, file, whole)
 }
 
-// store checks a file and keeps it.
+// store verifies a file and writes it to the object store.
 func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) error {
 	if sum := sha256.Sum256(whole); hex.EncodeToString(sum[:]) != graph {
-		return tidemill.Invalid("the parts of graph %s have SHA-256 %x together", "send the file again", graph, sum)
+		return tidemill.Invalid("the data uploaded for graph %s has a different SHA-256, %x", "send the file again", graph, sum)
 	}
 	check := d.check
 	if exported.Known(whole) {
@@ -124,7 +126,7 @@ func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) erro
 	return nil
 }
 
-// check reads a graph file, or the model of another library, which this process then holds.
+// check validates a graph file, or a model file from another library. The latter stays loaded in this process.
 func (d *Desk) check(ctx context.Context, whole []byte, sum, file string) error {
 	if !graphfile.Known(whole) && foreign.Known(whole) {
 		_, err := foreign.Hold(sum, func() ([]byte, error) {
@@ -158,27 +160,27 @@ func (d *Desk) checkExported(ctx context.Context, whole []byte, _, file string) 
 	return nil
 }
 
-// collect removes the files that nobody needs: there are more of them when one came, and only then. What fails is tried again with
-// the next.
+// collect deletes unused graph files. It runs after each upload, because only uploads add files. After a failure, the
+// next upload tries again.
 func (d *Desk) collect(ctx context.Context) {
 	n, err := snapshot.CollectGraphs(ctx, d.cfg.Bucket, d.inUse, func(ctx context.Context) (map[string]bool, error) { return registry.Graphs(ctx, d.cfg.Bucket) }, d.cfg.Member, time.Now())
 	if err != nil && ctx.Err() == nil {
-		d.cfg.Logger.Warn("graph files that nobody needs could not be removed", "err", err)
+		d.cfg.Logger.Warn("unused graph files could not be removed", "err", err)
 	} else if n > 0 {
-		d.cfg.Logger.Debug("graph files were collected", "files", n)
+		d.cfg.Logger.Debug("unused graph files were removed", "files", n)
 	}
 }
 
-// inUse returns the graphs that jobs name, and those that one is about to.
+// inUse returns the graphs that jobs refer to, and the recent ones that a job may be about to use.
 func (d *Desk) inUse(ctx context.Context) (map[string]bool, error) {
 	d.mu.Lock()
-	lately := slices.Clone(d.lately)
+	recent := slices.Clone(d.recent)
 	d.mu.Unlock()
 	used, err := d.cfg.Named(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range lately {
+	for _, g := range recent {
 		used[g] = true
 	}
 	return used, nil

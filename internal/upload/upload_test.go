@@ -19,15 +19,15 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// desk returns a Desk with its store, beside which no job names a graph.
-func desk(t *testing.T) *Desk {
+// newDesk returns a Desk with an in-memory store and no jobs.
+func newDesk(t *testing.T) *Desk {
 	b := memblob.OpenBucket(nil)
 	t.Cleanup(func() { b.Close() })
 	return New(Config{Bucket: b, Logger: slog.New(slog.DiscardHandler), Named: func(context.Context) (map[string]bool, error) { return map[string]bool{}, nil }})
 }
 
-// sending sends parts to d, as a client does; broken, when it returns an error, takes the
-// place of an answer.
+// sending returns a Caller that passes parts to d, as a client would. If broken returns an error, that error replaces
+// the response.
 func sending(d *Desk, broken func(args map[string]string) error) Caller {
 	return func(ctx context.Context, verb string, args map[string]string, answer any) error {
 		if verb != Verb {
@@ -52,7 +52,7 @@ func TestUploadGraph(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr := desk(t)
+	tr := newDesk(t)
 	calls := 0
 	count := func(map[string]string) error { calls++; return nil }
 	graph, err := Send(ctx, sending(tr, count), data, "ratings.graph")
@@ -66,12 +66,12 @@ func TestUploadGraph(t *testing.T) {
 	if again, err := Send(ctx, sending(tr, count), data, "ratings.graph"); err != nil || again != graph || calls != 1 {
 		t.Fatalf("a second time in %d calls: %v", calls, err)
 	}
-	if len(tr.parted.open) != 0 {
-		t.Errorf("%d uploads are kept", len(tr.parted.open))
+	if len(tr.partial.open) != 0 {
+		t.Errorf("%d uploads are kept", len(tr.partial.open))
 	}
 }
 
-// A file that came long ago goes when another one comes, unless a job names it.
+// An upload deletes old graph files, unless a job refers to them.
 func TestUploadCollects(t *testing.T) {
 	ctx := t.Context()
 	data, err := os.ReadFile("../graphfile/testdata/ratings.graph")
@@ -79,7 +79,7 @@ func TestUploadCollects(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := [2]string{}
-	tr := desk(t)
+	tr := newDesk(t)
 	for i := range old {
 		if old[i], err = snapshot.WriteGraph(ctx, tr.cfg.Bucket, []byte{byte(i)}); err != nil {
 			t.Fatal(err)
@@ -96,17 +96,18 @@ func TestUploadCollects(t *testing.T) {
 	}
 }
 
-// A file of several parts that is no graph arrives whole, is refused by its name and leaves nothing.
+// A multi-part file that is not a graph is received in full and then rejected. The error names the file, and nothing is
+// stored.
 func TestUploadRefuses(t *testing.T) {
 	ctx := t.Context()
-	tr := desk(t)
+	tr := newDesk(t)
 	long := make([]byte, 2*PartBytes+5)
 	_, err := Send(ctx, sending(tr, fine), long, "long.graph")
 	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "long.graph") {
 		t.Errorf("error %v", err)
 	}
-	if len(tr.parted.open) != 0 {
-		t.Errorf("%d uploads are kept", len(tr.parted.open))
+	if len(tr.partial.open) != 0 {
+		t.Errorf("%d uploads are kept", len(tr.partial.open))
 	}
 	graph := strings.Repeat("ab", 32)
 	for what, args := range map[string]map[string]string{
@@ -129,11 +130,11 @@ func TestUploadRefuses(t *testing.T) {
 	}
 }
 
-// Whatever is lost, repeated or begun again by others meanwhile, the parts that come together are
-// the file's, in order.
+// A completed upload has exactly the file's parts in order, even if parts are lost or repeated or other clients restart
+// the upload.
 func TestUploadParts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var u parted
+		var u partialUploads
 		type file struct{ parts, next int }
 		files := map[string]*file{}
 		for range rapid.IntRange(1, 60).Draw(t, "calls") {
@@ -147,8 +148,8 @@ func TestUploadParts(t *testing.T) {
 			if rapid.Bool().Draw(t, "odd") {
 				part = rapid.IntRange(0, f.parts-1).Draw(t, "part")
 			}
-			next, whole, err := u.take(name, part, f.parts, []byte(fmt.Sprint(name, part, " ")))
-			if len(u.open) > most {
+			next, whole, err := u.add(name, part, f.parts, []byte(fmt.Sprint(name, part, " ")))
+			if len(u.open) > maxUploads {
 				t.Fatalf("%d uploads are open", len(u.open))
 			}
 			f.next = next
@@ -173,9 +174,9 @@ func TestUploadParts(t *testing.T) {
 	})
 }
 
-// A trainer that takes over in the middle has the client begin again.
+// If another trainer takes over during an upload, the client starts again from the first part.
 func TestUploadMovesOn(t *testing.T) {
-	first, second := desk(t), desk(t)
+	first, second := newDesk(t), newDesk(t)
 	calls := 0
 	data := make([]byte, 3*PartBytes)
 	_, err := Send(t.Context(), func(ctx context.Context, verb string, args map[string]string, answer any) error {
@@ -185,12 +186,12 @@ func TestUploadMovesOn(t *testing.T) {
 		}
 		return sending(second, fine)(ctx, verb, args, answer)
 	}, data, "long.graph")
-	if !errors.Is(err, tidemill.ErrInvalid) || calls != 3+1+3 { // asked, two parts; refused; all of them
+	if !errors.Is(err, tidemill.ErrInvalid) || calls != 3+1+3 { // the status query and two parts, then one rejected part, then all three parts
 		t.Errorf("%d calls, then %v", calls, err)
 	}
 }
 
-// A file that comes as a stream is stored once it is whole and right, and not asked for when it is there.
+// A streamed file is stored once it is complete and valid. Its data is not requested if the store already has it.
 func TestTake(t *testing.T) {
 	ctx := t.Context()
 	data, err := os.ReadFile("../graphfile/testdata/ratings.graph")
@@ -199,7 +200,7 @@ func TestTake(t *testing.T) {
 	}
 	sum := sha256.Sum256(data)
 	graph := hex.EncodeToString(sum[:])
-	d := desk(t)
+	d := newDesk(t)
 	pieces := 0
 	from := func(data []byte) func() ([]byte, error) {
 		return func() ([]byte, error) {

@@ -13,10 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file is about a new spec that appends classes. All values of the old classes are carried, and those of the new ones initialised.
+// This file handles a new spec that appends classes. All values of the old classes are carried over, and those of the
+// new classes are initialised.
 
-// AddClasses writes the parts of snapshot m for the model to, whose spec differs only in further classes. It returns the manifest, which
-// continues m's lineage at the same cut under name.Number.
+// AddClasses converts snapshot m for the model to, whose spec differs only by additional classes, and writes the new
+// parts. It returns a manifest with the number name.Number that continues m's lineage at the same cut.
 func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *model.Model, name snapshot.PartName) (*snapshot.Manifest, error) {
 	from, err := Compile(ctx, b, m)
 	if err != nil {
@@ -37,7 +38,7 @@ func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *m
 	return &out, nil
 }
 
-// addClasses decides on a list of classes that begins with the old one.
+// addClasses plans for a new list of classes that extends the old one.
 func (p *Plan) addClasses() {
 	a, b := p.from.Spec, p.to.Spec
 	added := b.Label.Classes[len(a.Label.Classes):]
@@ -49,25 +50,25 @@ func (p *Plan) addClasses() {
 	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():
 		p.add(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay; change one, and then the other")
 	default:
-		p.had = len(a.Label.Classes)
-		p.add(Initialised, "new classes", "%q follow the %d that keep their positions", added, p.had)
+		p.oldClasses = len(a.Label.Classes)
+		p.add(Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)
 	}
 }
 
 // scales reports whether a size has changed from was to now only because there are more classes.
 func (p *Plan) scales(was, now int) bool {
-	return p.had > 0 && was*len(p.to.Spec.Label.Classes) == now*p.had
+	return p.oldClasses > 0 && was*len(p.to.Spec.Label.Classes) == now*p.oldClasses
 }
 
-// placesOf returns, for each value in a row of an old table, its position in a row of the new one. It returns nil if the rows do not
-// grow with the classes, or differ in another way too.
+// placesOf maps each position in a row of an old table to its position in a row of the new table. It returns nil if the
+// rows do not grow with the classes, or if they also differ in another way.
 func (p *Plan) placesOf(table int) []int {
 	old, now := &p.from.Layout.Tables[table], &p.to.Layout.Tables[p.tables[table]]
-	if p.had == 0 || old.Lasts > 0 {
+	if p.oldClasses == 0 || old.Lasts > 0 {
 		return nil
 	}
 	if adder, ok := p.to.Engine.(engine.ClassAdder); ok {
-		return adder.Places(p.tables[table], p.had)
+		return adder.Places(p.tables[table], p.oldClasses)
 	}
 	plan, err := engine.NewPlan(p.to.Spec, p.to.Plan.Shape())
 	if err != nil || !p.scales(old.Dim, now.Dim) {
@@ -76,9 +77,9 @@ func (p *Plan) placesOf(table int) []int {
 	places := identity(old.Dim, old.Dim)
 	switch {
 	case plan.Wide != nil && plan.Wide.Table == p.tables[table]:
-	case plan.FM != nil && plan.FM.Table == p.tables[table]: // a weight for each class, and then the factors of each
-		for i := p.had; i < len(places); i++ {
-			places[i] += plan.Outputs - p.had
+	case plan.FM != nil && plan.FM.Table == p.tables[table]: // a row has one weight per class, followed by each class's factors
+		for i := p.oldClasses; i < len(places); i++ {
+			places[i] += plan.Outputs - p.oldClasses
 		}
 	default:
 		return nil
@@ -86,11 +87,12 @@ func (p *Plan) placesOf(table int) []int {
 	return places
 }
 
-// hasClasses reports whether new tensor t, whose shape was old, has grown only by values for the new classes. They are its last rows in
-// architecture auto, and the end of each row otherwise. The number of rows that belong to inputs may differ.
+// hasClasses reports whether new tensor t, whose previous shape was old, has grown only by values for the new classes.
+// In architecture auto these are its last rows; otherwise they are at the end of each row. The number of rows that
+// belong to inputs may differ.
 func (p *Plan) hasClasses(t int, old []int) bool {
 	now := p.to.Layout.Tensors[t].Shape
-	if p.had == 0 || len(old) != len(now) {
+	if p.oldClasses == 0 || len(old) != len(now) {
 		return false
 	}
 	if p.to.Solves() {
@@ -111,7 +113,7 @@ func (p *Plan) hasClasses(t int, old []int) bool {
 	return p.scales(old[len(old)-1], now[len(now)-1]) && (byInput || t == plan.Bias || plan.Deep != nil && t == plan.Deep.Head && old[0] == now[0])
 }
 
-// identity returns 0, 1, … for the first known of n positions, and -1 for the others.
+// identity returns a slice of length n with out[i] = i for i < known, and -1 in the remaining positions.
 func identity(known, n int) []int {
 	out := slices.Repeat([]int{-1}, n)
 	for i := range known {
@@ -120,7 +122,8 @@ func identity(known, n int) []int {
 	return out
 }
 
-// widen returns a row of an old table with initial values for the new classes, and its layout. The next call reuses the row's memory.
+// widen extends a row of an old table with initial values for the new classes, and returns the extended layout and row.
+// The next call reuses the row's memory.
 func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLayout, []float32) {
 	old, now, rule := c.p.from.Layout.Tables[table], &c.p.to.Layout.Tables[c.p.tables[table]], c.p.from.Sparse[table]
 	wide := old
@@ -137,7 +140,7 @@ func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLa
 	now.Init.Fill(w, c.p.to.Spec.Seed, tidemill.Hash(now.Name), id, 0)
 	spread(w, old.Weight(row))
 	rule.Init(state, w)
-	groups := rule.StateLen(2) - rule.StateLen(1) // numbers of state per value; those per row follow
+	groups := rule.StateLen(2) - rule.StateLen(1) // number of optimizer state values per weight; per-row state follows them
 	for g := range groups {
 		spread(state[g*wide.Dim:], was[g*old.Dim:])
 	}
@@ -156,7 +159,7 @@ func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLa
 // learnedWithClasses returns the engine's learned state with the new classes, and adds its recent rows to aux.
 func (c *converter) learnedWithClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.Learned, error) {
 	recent := c.aux[snapshot.AuxRecent]
-	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.had)
+	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.oldClasses)
 	if err == nil && len(recent) > 0 {
 		aux[snapshot.AuxRecent], err = state.AppendRecent(nil)
 	}

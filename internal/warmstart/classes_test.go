@@ -17,7 +17,8 @@ func withClasses(t *testing.T, a tidemill.Architecture, rules int, classes ...st
 	return compile(t, s)
 }
 
-// Every architecture keeps all that it has trained. In a factorization machine the factors move behind the new class's weight.
+// Adding classes keeps all trained values in every architecture. In a factorization machine, the factors shift to make
+// space for the new class's weight.
 func TestAddClasses(t *testing.T) {
 	for _, a := range []tidemill.Architecture{
 		{Kind: tidemill.Softmax}, {Kind: tidemill.FM, Dim: 2}, {Kind: tidemill.MLP, Dim: 2, Hidden: []int{3}}, {Kind: tidemill.WideDeep, Dim: 2, Hidden: []int{3}},

@@ -1,13 +1,12 @@
-// Package warmstart initializes a job from the snapshot of another job whose spec may differ: added
-// or removed features, another optimizer, another number of shards, another stream.
+// Package warmstart initializes a job from the snapshot of another job whose spec may differ: added or removed
+// features, another optimizer, another number of shards, another stream.
 //
-// New compares the two compiled specs and plans each feature, table, tensor, optimizer and learned
-// transform: it is carried over, reinitialized or dropped, or it makes the warm start fail with a
-// reason. Write then reads the old job's snapshot and writes the parts of the new job's first one.
+// New compares the two compiled specs and makes a plan for each feature, table, tensor, optimizer and learned
+// transform. Each is carried over, reinitialized or dropped, or it makes the warm start fail with a reason. Write then
+// reads the old job's snapshot and writes the parts of the new job's first snapshot.
 //
-// Invariant: a value is carried over only if it has the same meaning in both jobs. Where the specs
-// agree, values are copied bit for bit, so a job that restarts with its own spec reaches the same
-// digest as an uninterrupted one.
+// A value is carried over only if it has the same meaning in both jobs. Where the specs agree, values are copied bit
+// for bit, so a job that restarts with its own spec reaches the same digest as an uninterrupted one.
 //
-// What decides and what was rejected: docs/design/snapshots.md#warm-starts.
+// The rules and the rejected alternatives are in docs/design/snapshots.md#warm-starts.
 package warmstart

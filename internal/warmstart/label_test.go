@@ -6,7 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Label values may be added where those before mean what they meant.
+// Label values may be added if the existing values keep their meaning.
 func TestLabelWidened(t *testing.T) {
 	label := func(positive, negative []string) tidemill.LabelSpec {
 		return tidemill.LabelSpec{Column: "y", Positive: positive, Negative: negative}

@@ -15,19 +15,19 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// What becomes of something.
+// Values of Item.Action.
 const (
 	Carried     = "carried"
-	Initialised = "initialised" // it begins as in a new job
+	Initialised = "initialised" // the item starts with initial values, as in a new job
 	Dropped     = "dropped"
-	Refused     = "refused" // the two do not fit; Why says how, and what to do
+	Refused     = "refused" // the specs are incompatible; Item.Why gives the reason and a remedy
 )
 
-// Item is what becomes of one thing.
+// Item describes how a warm start treats one part of the job's state.
 type Item struct {
-	What   string `json:"what"` // "feature price", "tensor dense", "sparse optimizer", …
+	What   string `json:"what"` // name of the part, such as "feature price", "tensor dense" or "sparse optimizer"
 	Action string `json:"action"`
-	// Trained: something that was learned is lost.
+	// Trained is set if the action discards learned state.
 	Trained bool   `json:"trained,omitempty"`
 	Why     string `json:"why,omitempty"`
 }
@@ -43,67 +43,68 @@ func (i Item) String() string {
 type Source struct {
 	Model    *model.Model
 	Topic    string
-	Identity string // of the topic
+	Identity string // identity of the topic, which changes if the topic is recreated
 	Cut      tidemill.Cut
 	// Retired are features of earlier specs whose rows may still be in the tables.
 	Retired []snapshot.RetiredFeature
 }
 
-// Target is the job that starts.
+// Target describes the new job.
 type Target struct {
 	Model    *model.Model
 	Topic    string
 	Identity string
-	// First and Next bound what the topic holds.
+	// First and Next give the range of offsets that the topic holds.
 	First, Next tidemill.Cut
-	// Begin is where the spec says to begin; Says: it says so itself, not by default.
+	// Begin is the starting position from the spec. Says is set if the spec states it explicitly rather than by
+	// default.
 	Begin   tidemill.Cut
 	Says    bool
-	Offsets bool // it says so by offsets
+	Offsets bool // whether the spec gives Begin as explicit offsets
 }
 
-// Plan says what becomes of everything. It is a pure function of New's arguments.
+// Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
 type Plan struct {
-	// Items: what is refused, then what is dropped, initialised and carried.
+	// Items is sorted by action: refused, dropped, initialised, carried.
 	Items []Item `json:"items"`
 
-	from, to   *model.Model
-	topic      string
-	identity   string // of the topic
-	sameStream bool
-	begin      tidemill.Cut
-	tables     []int // new table by old one; -1: dropped
-	tensors    []tensorMove
-	keepSparse []bool // by old table: optimizer state stays
-	keepDense  bool
-	same       map[string]bool // features whose learned state stays
-	whole      bool            // all that was learned stays as it is: of an engine that learns
-	redated    bool            // of such an engine: only one of the jobs has a label delay, so table rows are converted
-	had        int             // the old number of classes if classes are added, and otherwise 0
-	places     map[int][]int   // by old table whose rows grow with the classes: the result of placesOf
-	retired    []snapshot.RetiredFeature
-	past
+	from, to     *model.Model
+	topic        string
+	identity     string // identity of the new job's topic
+	sameStream   bool
+	begin        tidemill.Cut
+	tables       []int // index of the new table for each old table; -1 if it is dropped
+	tensors      []tensorMove
+	keepSparse   []bool // whether optimizer state is kept, indexed by old table
+	keepDense    bool
+	same         map[string]bool // features whose learned transform state is kept
+	keepLearned  bool            // whether the engine's learned state is kept unchanged; only for engines that have such state
+	delayChanged bool            // whether only one of the jobs has a label delay, so that the engine must convert table rows
+	oldClasses   int             // old number of classes if classes are added, and otherwise 0
+	places       map[int][]int   // result of placesOf for each old table whose rows grow with the classes
+	retired      []snapshot.RetiredFeature
+	windowPlan
 }
 
-// tensorMove is how a new tensor comes to its values.
+// tensorMove describes where a new tensor's values come from.
 type tensorMove struct {
-	from int   // old tensor; -1: initial values
-	rows []int // old row by new one, -1: initial values; nil: all as they are
+	from int   // index of the old tensor; -1 to use initial values
+	rows []int // old row for each new row, or -1 for initial values; nil if the tensor is copied unchanged
 }
 
-// New decides.
+// New compares the snapshot with the new job and returns the plan for the warm start.
 func New(from Source, to Target) *Plan {
 	p := &Plan{from: from.Model, to: to.Model, topic: to.Topic, identity: to.Identity, same: map[string]bool{}, places: map[int][]int{}}
 	p.position(from, to)
 	p.label()
 	p.features(from.Retired)
 	p.learners()
-	p.remembered(from, to)
+	p.planWindows(from, to)
 	p.layoutTables()
 	p.layoutTensors()
 	p.optimizers()
 	p.averages()
-	p.rest()
+	p.planMetrics()
 	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
 	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
 	return p
@@ -112,13 +113,13 @@ func New(from Source, to Target) *Plan {
 // Begin returns the cut from which the new job reads.
 func (p *Plan) Begin() tidemill.Cut { return p.begin.Clone() }
 
-// SameStream reports whether the new job goes on in the old one's stream.
+// SameStream reports whether the new job continues reading the old job's stream.
 func (p *Plan) SameStream() bool { return p.sameStream }
 
-// Retired returns the features whose rows may be left in the tables though the spec lacks them.
+// Retired returns the features that the new spec lacks, but whose rows may remain in the tables.
 func (p *Plan) Retired() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
 
-// With returns the items of an action.
+// With returns the items that have the given action.
 func (p *Plan) With(action string) []Item {
 	var out []Item
 	for _, i := range p.Items {
@@ -129,11 +130,10 @@ func (p *Plan) With(action string) []Item {
 	return out
 }
 
-// Losses returns what somebody has to agree to: something trained is lost, or rows are never
-// trained.
+// Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
 func (p *Plan) Losses() []Item { return p.With(Dropped) }
 
-// Err returns why the plan cannot be carried out, or nil; it wraps tidemill.ErrInvalid.
+// Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
 func (p *Plan) Err() error {
 	var lines []string
 	for _, i := range p.With(Refused) {
@@ -149,7 +149,7 @@ func (p *Plan) add(action, what, why string, args ...any) {
 	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
-// lose adds the loss of something trained.
+// lose adds an item for discarded learned state.
 func (p *Plan) lose(what, why string, args ...any) {
 	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
@@ -160,20 +160,20 @@ func (p *Plan) position(from Source, to Target) {
 	p.sameStream = from.Topic == to.Topic && from.Identity == to.Identity
 	if !p.sameStream {
 		p.begin = to.Begin.Clone()
-		why := fmt.Sprintf("topic %s is another stream than the snapshot's, %s", to.Topic, from.Topic)
+		why := fmt.Sprintf("topic %s differs from the snapshot's topic, %s", to.Topic, from.Topic)
 		if from.Topic == to.Topic {
-			why = fmt.Sprintf("topic %s was made again since the snapshot", to.Topic)
+			why = fmt.Sprintf("topic %s was recreated after the snapshot", to.Topic)
 		}
 		if !to.Says {
 			p.add(Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
 			return
 		}
-		p.add(Initialised, what, "%s; training begins at %v", why, []int64(p.begin))
+		p.add(Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
 		return
 	}
 	p.begin = from.Cut.Clone()
 	for i := len(p.begin); i < len(to.First); i++ {
-		p.begin = append(p.begin, to.First[i]) // partitions added since
+		p.begin = append(p.begin, to.First[i]) // partitions added after the snapshot start at their first row
 	}
 	if len(p.begin) > len(to.First) {
 		p.add(Refused, what, "the snapshot has %d partitions and the topic %d", len(from.Cut), len(to.First))
@@ -192,7 +192,7 @@ func (p *Plan) position(from Source, to Target) {
 			}
 		}
 		if at < o {
-			p.add(Refused, what, "stream.offsets begins partition %d at %d, and the snapshot holds what is before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
+			p.add(Refused, what, "stream.offsets begins partition %d at %d, but the snapshot includes the rows before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
 			return
 		}
 		if at > o {
@@ -200,14 +200,14 @@ func (p *Plan) position(from Source, to Target) {
 		}
 		p.begin[i] = at
 	}
-	p.add(Carried, what, "training goes on at %v", []int64(p.begin))
+	p.add(Carried, what, "training resumes at offsets %v", []int64(p.begin))
 }
 
-// label compares what is predicted.
+// label checks that both jobs predict the same target.
 func (p *Plan) label() {
 	const what = "label"
 	a, b := p.from.Spec, p.to.Spec
-	const remedy = "another target is another model: train it from the start"
+	const remedy = "a different target needs a new model: train it from the start"
 	classOf := func(l tidemill.LabelSpec) string {
 		s := fmt.Sprintf("%q %q", l.Positive, l.Negative)
 		if l.AtLeast != nil {
@@ -216,7 +216,7 @@ func (p *Plan) label() {
 		return s
 	}
 	loss := func(s *tidemill.Spec) string {
-		// Both are losses of a value, and the value means the same.
+		// Huber and squared loss both predict the label's value, so they are compatible.
 		if s.Architecture.Loss == "huber" {
 			return "squared"
 		}
@@ -233,7 +233,7 @@ func (p *Plan) label() {
 	case a.Label.Offset != b.Label.Offset:
 		p.add(Refused, what, "its offset was %v and is %v; keep label.offset as it was", a.Label.Offset, b.Label.Offset)
 	case widened(a.Label, b.Label):
-		p.add(Carried, what, "values are known that were bad rows before")
+		p.add(Carried, what, "it now accepts values that were bad rows before")
 	case classOf(a.Label) != classOf(b.Label):
 		p.add(Refused, what, "other values are positive; %s", remedy)
 	case classes.Extends(b.Label.Classes, a.Label.Classes):
@@ -241,44 +241,44 @@ func (p *Plan) label() {
 	case !slices.Equal(a.Label.Classes, b.Label.Classes):
 		p.add(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
 	case loss(a) != loss(b):
-		p.add(Refused, what, "the loss was %s and is %s, so that a score means something else; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
+		p.add(Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
 	}
 }
 
-// widened reports whether b lists values that were bad rows for a, and all others mean in both
-// the same.
+// widened reports whether b accepts label values that were bad rows under a, while all other values keep their meaning.
 func widened(a, b tidemill.LabelSpec) bool {
 	holds := func(all, some []string) bool {
 		return !slices.ContainsFunc(some, func(v string) bool { return !slices.Contains(all, v) })
 	}
-	// With one list only every other value is of the other class, and none is bad.
+	// If only one list is given, every other value belongs to the other class, so no value is bad.
 	both := len(a.Positive) > 0 && len(a.Negative) > 0
 	return both && a.AtLeast == nil && b.AtLeast == nil && holds(b.Positive, a.Positive) && holds(b.Negative, a.Negative) &&
 		len(b.Positive)+len(b.Negative) > len(a.Positive)+len(a.Negative)
 }
 
-// features compares what ids and numbers mean.
+// features plans each feature by comparing its meaning in the two specs.
 func (p *Plan) features(retired []snapshot.RetiredFeature) {
 	was, err := feature.Senses(p.from.Spec, windowed.Extend(p.from.Spec, p.from.Schema))
 	if err == nil {
 		var now []feature.Sense
 		if now, err = feature.Senses(p.to.Spec, windowed.Extend(p.to.Spec, p.to.Schema)); err == nil {
 			p.compare(was, now, retired)
-			p.scores()
+			p.planScoreColumns()
 		}
 	}
-	if err != nil { // both specs were compiled before
+	if err != nil { // not expected, because both specs have already compiled
 		p.add(Refused, "features", "%v", err)
 	}
 }
 
-// scores tells of columns whose model file is another one. A score means the same whoever computes it, so weights go on.
-func (p *Plan) scores() {
+// planScoreColumns adds an item for each computed column whose model file has changed. A score has the same meaning
+// whichever model computes it, so its weights are kept.
+func (p *Plan) planScoreColumns() {
 	was := expr.FilesOf(p.from.Spec)
 	now := expr.FilesOf(p.to.Spec)
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		if old, ok := was[name]; ok && !slices.Equal(old, now[name]) {
-			p.add(Carried, "column "+name, "its scores are those of another file from now on")
+			p.add(Carried, "column "+name, "its scores now come from a different model file")
 		}
 	}
 }
@@ -292,7 +292,7 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 		}
 		return nil
 	}
-	const rename = "give it another name to have it begin anew"
+	const rename = "give it another name to train it from scratch"
 	for i := range now {
 		f := &now[i]
 		what := "feature " + f.Name
@@ -315,28 +315,28 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 			continue
 		}
 		if old.Window != f.Window {
-			p.add(Carried, what, "it was a %s and is a %s: its weights go on from where they were", old.Window, f.Window)
+			p.add(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
 			if f.Learns != "" && !p.from.Solves() {
-				p.add(Initialised, "what "+f.Name+" learns", "%s", f.Learns)
+				p.add(Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 			continue
 		}
 		why := ""
 		if old.Merges != f.Merges {
-			why = "its values keep their ids; others share one, or are left out"
+			why = "its values keep their ids, but different values are now merged or left out"
 		}
 		p.add(Carried, what, "%s", why)
 		switch {
 		case old.Learns == "" && f.Learns == "":
 		case old.Learns == f.Learns && old.Merges == f.Merges:
 			p.same[f.Name] = true
-			p.add(Carried, "what "+f.Name+" learned", "%s", f.Learns)
+			p.add(Carried, "transform of "+f.Name, "%s", f.Learns)
 		default:
 			if old.Learns != "" {
-				p.lose("what "+f.Name+" learned", "it learned %s", old.Learns)
+				p.lose("transform of "+f.Name, "it learned %s", old.Learns)
 			}
 			if f.Learns != "" {
-				p.add(Initialised, "what "+f.Name+" learns", "%s", f.Learns)
+				p.add(Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 		}
 	}
@@ -345,10 +345,10 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 			continue
 		}
 		if f.Dense {
-			p.lose("feature "+f.Name, "the spec lacks it, and its weights go")
+			p.lose("feature "+f.Name, "it is not in the new spec, so its weights are discarded")
 			continue
 		}
-		p.lose("feature "+f.Name, "the spec lacks it; its rows stay in the tables, where nobody looks them up")
+		p.lose("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
 		p.retired = append(p.retired, snapshot.RetiredFeature{Name: f.Name, Means: slices.Clone(f.Means)})
 	}
 	for _, r := range retired {
@@ -358,12 +358,12 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 	}
 }
 
-// learners decides on what an engine has learned beside parameters.
+// learners plans the engine's learned state other than parameters.
 func (p *Plan) learners() {
 	if !p.from.Solves() || !p.to.Solves() {
 		return
 	}
-	const what = "what the model learned of its columns"
+	const what = "learned column state"
 	a, b := p.from.Plan.Shape(), p.to.Plan.Shape()
 	if !slices.Equal(a.DenseNames, b.DenseNames) || !slices.Equal(a.FieldNames, b.FieldNames) {
 		was, now := append(slices.Clone(a.DenseNames), a.FieldNames...), append(slices.Clone(b.DenseNames), b.FieldNames...)
@@ -372,40 +372,42 @@ func (p *Plan) learners() {
 			differ = append(differ, "lacks "+strings.Join(gone, ", "))
 		}
 		if more := absent(now, was); len(more) > 0 {
-			differ = append(differ, "has "+strings.Join(more, ", ")+" besides")
+			differ = append(differ, "adds "+strings.Join(more, ", "))
 		}
 		if differ == nil {
 			differ = append(differ, "has them in another order")
 		}
-		p.add(Refused, what, "architecture %s solves for all columns together, and this job %s; train it from the start, or give it the features of then: %s",
+		p.add(Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
 			p.to.Spec.Architecture.Kind, strings.Join(differ, " and "), strings.Join(was, ", "))
 		return
 	}
 	if p.from.Spec.Rules >= tidemill.RulesTrees && p.to.Spec.Rules < tidemill.RulesTrees {
-		p.add(Refused, what, "it has trees, and this job's rules do not; leave rules out")
+		p.add(Refused, what, "the snapshot has trees, but the edition in this job's rules key does not; remove that key")
 		return
 	}
-	p.whole = true
+	p.keepLearned = true
 	p.add(Carried, what, "")
-	p.redated = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
+	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
 
 // converts reports whether the engine converts the rows of an old table.
-func (p *Plan) converts(table int) bool { return p.redated && p.from.Layout.Tables[table].Lasts == 0 }
+func (p *Plan) converts(table int) bool {
+	return p.delayChanged && p.from.Layout.Tables[table].Lasts == 0
+}
 
-// absent returns what of a is not in b.
+// absent returns the elements of a that are not in b.
 func absent(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
 }
 
-// layoutTables decides on tables.
+// layoutTables plans each sparse table.
 func (p *Plan) layoutTables() {
 	p.tables = make([]int, len(p.from.Layout.Tables))
 	for i, old := range p.from.Layout.Tables {
 		p.tables[i] = slices.IndexFunc(p.to.Layout.Tables, func(t snapshot.TableLayout) bool { return t.Name == old.Name })
 		what := "table " + old.Name
-		if old.Lasts > 0 && (p.forgets || p.tables[i] < 0) {
-			p.tables[i] = -1 // what the new job needs of it is read from the log
+		if old.Lasts > 0 && (p.dropPages || p.tables[i] < 0) {
+			p.tables[i] = -1 // the new job recomputes the aggregates that it needs from the log
 			continue
 		}
 		if p.tables[i] < 0 {
@@ -422,19 +424,19 @@ func (p *Plan) layoutTables() {
 			notes = append(notes, "rows that were never trained begin with other values")
 		}
 		if t.Admit.After > 0 {
-			notes = append(notes, "ids without a row are counted anew")
+			notes = append(notes, "admission counts of ids without a row restart at zero")
 		}
 		if t.Values != old.Values && t.Values != "" {
 			notes = append(notes, "weights are rounded to "+t.Values)
 		}
 		if t.Uses && !old.Uses {
-			notes = append(notes, "rows begin to count their uses")
+			notes = append(notes, "rows start to track their use")
 		}
 		if t.MaxRows != old.MaxRows && t.MaxRows > 0 {
 			notes = append(notes, fmt.Sprintf("no row is admitted while it holds more than %d", t.MaxRows))
 		}
 		if p.shards(p.from) != p.shards(p.to) && old.MaxRows > 0 {
-			notes = append(notes, "rows that ids of a full shard shared are dropped with the shard")
+			notes = append(notes, "the overflow row of each full shard is dropped with the shard")
 		}
 		p.add(Carried, what, "%s", strings.Join(notes, "; "))
 	}
@@ -452,26 +454,26 @@ func (p *Plan) shards(m *model.Model) int {
 	return m.Spec.Shards
 }
 
-// optimizers decides whether optimizer state stays.
+// optimizers decides whether the optimizer state is kept.
 func (p *Plan) optimizers() {
 	decide := func(what string, a, b tidemill.OptimizerChoice, oldRule, newRule any, state int) bool {
 		switch {
 		case a.Kind == b.Kind && (a.Kind != tidemill.FTRL && a.Memory == b.Memory || oldRule == newRule):
 			why := ""
 			if oldRule != newRule {
-				why = "its state stays; the new parameters hold from here on"
+				why = "its state is kept; the new parameters apply from now on"
 			}
 			p.add(Carried, what, "%s", why)
 			return true
 		case a.Kind == b.Kind:
 			if a.Kind != tidemill.FTRL {
-				p.lose(what+" state", "it is kept in units of its memory, which was %v and is %v; the weights stay", a.Memory, b.Memory)
+				p.lose(what+" state", "it depends on the optimizer's memory setting, which was %v and is %v; the weights are kept", a.Memory, b.Memory)
 				return false
 			}
 			// FTRL derives each weight from its state and its parameters.
-			p.lose(what+" state", "with other parameters it would stand for other weights; the weights stay, and it is derived from them anew")
+			p.lose(what+" state", "it does not match the new FTRL parameters; the weights are kept, and the state is recomputed from them")
 		case state > 0:
-			p.lose(what+" state", "the optimizer was %s and is %s; the weights stay", a.Kind, b.Kind)
+			p.lose(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
 		default:
 			p.add(Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
 		}
@@ -479,7 +481,7 @@ func (p *Plan) optimizers() {
 	}
 	a, b := p.from.Spec.Optimizer, p.to.Spec.Optimizer
 	p.keepSparse = make([]bool, len(p.tables))
-	one := len(a.Tables)+len(b.Tables) == 0 // one choice for all tables, and one decision
+	one := len(a.Tables)+len(b.Tables) == 0 // without per-table optimizers, one decision covers all tables
 	for t, to := range p.tables {
 		if to < 0 {
 			continue
@@ -502,7 +504,7 @@ func (p *Plan) optimizers() {
 	}
 }
 
-// choice is the optimizer of a table.
+// choice returns the optimizer of the named table.
 func choice(o tidemill.OptimizerSpec, table string) tidemill.OptimizerChoice {
 	if c, ok := o.Tables[table]; ok {
 		return c
@@ -510,31 +512,31 @@ func choice(o tidemill.OptimizerSpec, table string) tidemill.OptimizerChoice {
 	return o.Sparse
 }
 
-// averages decides on averaged weights.
+// averages plans the averaged weights.
 func (p *Plan) averages() {
 	const what = "averaged weights"
 	a, b := p.from.Spec.Optimizer.Average, p.to.Spec.Optimizer.Average
 	switch {
 	case a == nil && b == nil:
 	case a == nil:
-		p.add(Initialised, what, "they begin as the weights are")
+		p.add(Initialised, what, "they start equal to the current weights")
 	case b == nil:
-		p.lose(what, "the spec has none; what is served are the weights themselves")
+		p.lose(what, "the new spec has no averaging, so the plain weights are served")
 	case *a == *b:
 		p.add(Carried, what, "")
 	default:
-		p.add(Carried, what, "brought up to the snapshot with decay %v, then %v", a.Decay, b.Decay)
+		p.add(Carried, what, "averaged up to the snapshot with decay %v, then %v", a.Decay, b.Decay)
 	}
 }
 
-// rest decides on what is kept beside parameters.
-func (p *Plan) rest() {
+// planMetrics plans the progressive metrics and the watermark.
+func (p *Plan) planMetrics() {
 	if !p.sameStream {
-		p.add(Initialised, "progressive metrics", "they are of another stream")
+		p.add(Initialised, "progressive metrics", "they were measured on a different stream")
 		return
 	}
 	p.add(Carried, "progressive metrics", "")
 	if p.from.Spec.Time.Column != p.to.Spec.Time.Column {
-		p.add(Initialised, "watermark", "event time is another column's")
+		p.add(Initialised, "watermark", "the time column has changed")
 	}
 }

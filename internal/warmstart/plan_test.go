@@ -25,7 +25,7 @@ var schema = arrow.NewSchema([]arrow.Field{
 	{Name: "ts", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// base is a spec with a feature of every kind.
+// base returns a spec with a feature of every kind.
 func base() *tidemill.Spec {
 	return &tidemill.Spec{
 		Model: "m", Stream: tidemill.StreamSpec{Topic: "t"}, Label: tidemill.LabelSpec{Column: "label", Positive: []string{"1"}},
@@ -72,7 +72,7 @@ func target(m *model.Model) Target {
 	}
 }
 
-// A spec that says the same carries everything.
+// With an identical spec, all state is carried over.
 func TestSameSpec(t *testing.T) {
 	p := New(source(compile(t, base())), target(compile(t, base())))
 	for _, i := range p.Items {
@@ -85,12 +85,12 @@ func TestSameSpec(t *testing.T) {
 	}
 }
 
-// rule is a change of the spec, the source or the target, and what must be said of it. Whatever
-// else is said must be carried without loss.
+// rule is a test case: a change to the spec, the source or the target, and the plan items that it must produce. All
+// other items must be carried over without loss.
 type rule struct {
 	name   string
 	change func(s *tidemill.Spec, from *Source, to *Target)
-	want   []Item // Why: a part of it
+	want   []Item // expected items; each Why is matched as a substring
 }
 
 func at(s *tidemill.Spec, name string) *tidemill.FeatureSpec {
@@ -113,7 +113,7 @@ func rules() []rule {
 	yes := func(what, why string) Item { return Item{what, Carried, false, why} }
 	left := func(what, why string) Item { return Item{what, Dropped, false, why} }
 	return []rule{
-		// Features.
+		// Changes to features.
 		{"hash buckets", only(func(s *tidemill.Spec) { at(s, "item").Hash.Buckets = 200 }), []Item{no("feature item", "hash into 100 buckets before, hash into 200 buckets now")}},
 		{"column", only(func(s *tidemill.Spec) { at(s, "user").Column = "tags" }), []Item{no("feature user", "column user of text before, column tags of text now")}},
 		{"column of another type", only(func(s *tidemill.Spec) { at(s, "user").Column = "item" }), []Item{no("feature user", "column item of numbers now")}},
@@ -134,8 +134,8 @@ func rules() []rule {
 			[]Item{no("feature user_x_bucket", "cross of user and bucket before, cross of item and bucket now")}},
 		{"vocabulary", only(func(s *tidemill.Spec) { at(s, "word").Vocabulary.Values = []string{"a", "b", "c"} }), []Item{yes("feature word", "keep their ids")}},
 		{"multi-hot", only(func(s *tidemill.Spec) { at(s, "tags").MultiHot.Max = 3 }), []Item{yes("feature tags", "keep their ids")}},
-		{"quantiles", only(func(s *tidemill.Spec) { at(s, "quantile").Bucketize.Quantiles = 5 }), []Item{gone("what quantile learned"), fresh("what quantile learns")}},
-		{"learned vocabulary", only(func(s *tidemill.Spec) { at(s, "learned").Vocabulary.MaxSize = 5 }), []Item{gone("what learned learned"), fresh("what learned learns")}},
+		{"quantiles", only(func(s *tidemill.Spec) { at(s, "quantile").Bucketize.Quantiles = 5 }), []Item{gone("transform of quantile"), fresh("transform of quantile")}},
+		{"learned vocabulary", only(func(s *tidemill.Spec) { at(s, "learned").Vocabulary.MaxSize = 5 }), []Item{gone("transform of learned"), fresh("transform of learned")}},
 		{"feature removed", only(func(s *tidemill.Spec) { s.Features = s.Features[1:9] }), []Item{
 			gone("feature user"), gone("feature user_x_bucket"), yes("tensor hidden1", "14 carried, 0 initialised, 2 gone")}},
 		{"number removed", only(func(s *tidemill.Spec) { s.Features = append(s.Features[:8:8], s.Features[9]) }), []Item{
@@ -152,7 +152,7 @@ func rules() []rule {
 			from.Retired = []snapshot.RetiredFeature{{Name: "city", Means: []string{"column city of text"}}}
 		}, []Item{no("feature city", "an earlier spec had a feature of this name"), yes("tensor hidden1", "16 carried, 2 initialised, 0 gone")}},
 
-		// The model.
+		// Changes to the architecture.
 		{"dim", only(func(s *tidemill.Spec) { s.Architecture.Dim = 4 }), []Item{
 			no("table embeddings", "its rows had 2 values and would have 4"), yes("tensor hidden1", "")}},
 		{"hidden", only(func(s *tidemill.Spec) { s.Architecture.Hidden = []int{4} }), []Item{
@@ -165,14 +165,14 @@ func rules() []rule {
 		{"max rows", only(func(s *tidemill.Spec) { s.Train.MaxRows = 10 }), []Item{yes("table wide", "no row is admitted"), yes("table embeddings", "no row is admitted")}},
 		{"shards", only(func(s *tidemill.Spec) { s.Shards = 3 }), []Item{yes("table wide", "dropped with the shard"), yes("table embeddings", "dropped with the shard")}},
 
-		// The label.
+		// Changes to the label.
 		{"label type", only(func(s *tidemill.Spec) { s.Label = tidemill.LabelSpec{Column: "label", Type: tidemill.Regression} }), []Item{no("label", "its type was binary and is regression")}},
 		{"label column", only(func(s *tidemill.Spec) { s.Label.Column = "other_label" }), []Item{no("label", "its column was label")}},
 		{"label values", only(func(s *tidemill.Spec) { s.Label.Positive = []string{"2"} }), []Item{no("label", "other values are positive")}},
 		{"loss", only(func(s *tidemill.Spec) { s.Architecture.Loss = "squared" }), []Item{no("label", "the loss was logistic and is squared")}},
 
-		// Optimizers.
-		{"learning rate", only(func(s *tidemill.Spec) { s.Optimizer.Dense.LR = 0.5 }), []Item{yes("dense optimizer", "new parameters hold")}},
+		// Changes to optimizers.
+		{"learning rate", only(func(s *tidemill.Spec) { s.Optimizer.Dense.LR = 0.5 }), []Item{yes("dense optimizer", "new parameters apply")}},
 		{"FTRL's alpha", only(func(s *tidemill.Spec) { s.Optimizer.Sparse.Alpha = 0.2 }), []Item{gone("sparse optimizer state")}},
 		{"a table's own optimizer", only(func(s *tidemill.Spec) {
 			s.Optimizer.Tables = map[string]tidemill.OptimizerChoice{"wide": {Kind: tidemill.Adagrad}}
@@ -184,25 +184,25 @@ func rules() []rule {
 		{"no averages", only(func(s *tidemill.Spec) { s.Optimizer.Average = nil }), []Item{gone("averaged weights")}},
 		{"decay", only(func(s *tidemill.Spec) { s.Optimizer.Average = &tidemill.AverageSpec{Decay: 0.5} }), []Item{yes("averaged weights", "with decay 0.9, then 0.5")}},
 
-		// The stream.
+		// Changes to the stream.
 		{"time column", only(func(s *tidemill.Spec) { s.Time.Column = "" }), []Item{fresh("watermark")}},
 		{"another stream", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Topic = "u" }, []Item{fresh("position"), fresh("progressive metrics")}},
 		{"made again", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Identity = "two" }, []Item{fresh("position"), fresh("progressive metrics")}},
 		{"another stream, not said", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Topic, to.Says = "u", false }, []Item{no("position", "say with stream.from"), fresh("progressive metrics")}},
-		{"offsets", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Offsets = true }, []Item{no("position", "stream.offsets begins partition 0 at 5, and the snapshot holds what is before 10: rows would be trained twice")}},
+		{"offsets", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Offsets = true }, []Item{no("position", "stream.offsets begins partition 0 at 5, but the snapshot includes the rows before 10: rows would be trained twice")}},
 		{"the cut as offsets", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Offsets, to.Begin = true, tidemill.Cut{10, 20} }, nil},
 		{"later offsets", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Offsets, to.Begin = true, tidemill.Cut{12, 20} }, []Item{
-			left("rows of partition 0", "offsets 10 to 11 follow the snapshot and are never trained: stream.offsets leaves them out"), yes("position", "goes on at [12 20]")}},
+			left("rows of partition 0", "offsets 10 to 11 follow the snapshot and are never trained: stream.offsets leaves them out"), yes("position", "resumes at offsets [12 20]")}},
 		{"rows dropped", func(_ *tidemill.Spec, _ *Source, to *Target) { to.First = tidemill.Cut{5, 30} }, []Item{
-			left("rows of partition 1", "offsets 20 to 29 follow the snapshot and are never trained: the stream no longer holds them"), yes("position", "goes on at [10 30]")}},
+			left("rows of partition 1", "offsets 20 to 29 follow the snapshot and are never trained: the stream no longer holds them"), yes("position", "resumes at offsets [10 30]")}},
 		{"rows dropped, and offsets", func(_ *tidemill.Spec, _ *Source, to *Target) {
 			to.First, to.Offsets, to.Begin = tidemill.Cut{5, 30}, true, tidemill.Cut{10, 30}
-		}, []Item{left("rows of partition 1", "the stream no longer holds them"), yes("position", "goes on at [10 30]")}},
+		}, []Item{left("rows of partition 1", "the stream no longer holds them"), yes("position", "resumes at offsets [10 30]")}},
 		{"rows lost", func(_ *tidemill.Spec, _ *Source, to *Target) { to.Next = tidemill.Cut{9, 100} }, []Item{no("position", "partition 0 ends at 9, before the snapshot's 10")}},
 		{"fewer partitions", func(_ *tidemill.Spec, _ *Source, to *Target) { to.First, to.Next = tidemill.Cut{5}, tidemill.Cut{100} }, []Item{no("position", "2 partitions and the topic 1")}},
 		{"partitions added", func(_ *tidemill.Spec, _ *Source, to *Target) {
 			to.First, to.Next = tidemill.Cut{5, 5, 7}, tidemill.Cut{100, 100, 100}
-		}, []Item{yes("position", "goes on at [10 20 7]")}},
+		}, []Item{yes("position", "resumes at offsets [10 20 7]")}},
 	}
 }
 
@@ -242,7 +242,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// A removed feature whose rows stay is remembered until a spec has it again.
+// A removed feature whose rows remain is listed as retired until a later spec adds it again.
 func TestRetired(t *testing.T) {
 	less := base()
 	less.Features = less.Features[1:9]

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// layoutTensors decides on dense tensors.
+// layoutTensors plans each dense tensor.
 func (p *Plan) layoutTensors() {
 	was, now := inputRows(p.from), inputRows(p.to)
 	wasColumns, nowColumns := inputColumns(p.from), inputColumns(p.to)
@@ -40,8 +40,8 @@ func (p *Plan) layoutTensors() {
 			move.rows = identity(min(p.from.Layout.Tensors[k].Shape[0], t.Shape[0]), t.Shape[0])
 			p.add(Carried, what, "with initial values for the new classes")
 		case wasColumns[k] != nowColumns[i]:
-			p.lose(what, "its columns belong to the inputs, which are others now")
-			p.add(Initialised, what, "for the inputs as they are")
+			p.lose(what, "its columns correspond to the model's inputs, which have changed")
+			p.add(Initialised, what, "for the new inputs")
 			move.from = -1
 		case !slices.Equal(t.Shape, p.from.Layout.Tensors[k].Shape):
 			p.lose(what, "its shape was %v and is %v", p.from.Layout.Tensors[k].Shape, t.Shape)
@@ -54,18 +54,18 @@ func (p *Plan) layoutTensors() {
 	}
 	for _, o := range p.from.Layout.Tensors {
 		if !slices.ContainsFunc(p.to.Layout.Tensors, func(t snapshot.TensorLayout) bool { return t.Name == o.Name }) {
-			p.lose("tensor "+o.Name, "the spec has none of this name")
+			p.lose("tensor "+o.Name, "the new spec has no tensor of this name")
 		}
 	}
 }
 
-// inputRows names, for each tensor whose rows belong to inputs, what each row belongs to; nil
-// for other tensors.
+// inputRows returns, for each tensor whose rows correspond to model inputs, the name of each row's input. The entry is
+// nil for other tensors.
 func inputRows(m *model.Model) [][]string {
 	out := make([][]string, len(m.Layout.Tensors))
 	shape := m.Plan.Shape()
 	plan, err := engine.NewPlan(m.Spec, shape)
-	if err != nil { // the model was compiled from the same
+	if err != nil { // not expected, because the model was compiled from the same spec
 		return out
 	}
 	var dense []string
@@ -109,7 +109,7 @@ func inputRows(m *model.Model) [][]string {
 		}
 		for b := range vectors {
 			for a := range b {
-				// Whichever comes first, the product is the same.
+				// The product is commutative, so its name must not depend on the order of the fields.
 				rows = append(rows, fmt.Sprintf("%s times %s", min(vectors[a], vectors[b]), max(vectors[a], vectors[b])))
 			}
 		}
@@ -124,7 +124,7 @@ func inputRows(m *model.Model) [][]string {
 	return out
 }
 
-// deepInputs names the inputs of a perceptron over embeddings and numbers.
+// deepInputs returns the input names of a perceptron over embeddings and numeric features.
 func deepInputs(d *engine.Deep, shape engine.Shape, dense []string) []string {
 	var rows []string
 	for _, f := range d.Fields {
@@ -135,8 +135,8 @@ func deepInputs(d *engine.Deep, shape engine.Shape, dense []string) []string {
 	return append(rows, dense...)
 }
 
-// inputColumns names, for each tensor whose columns belong to inputs, all of these; "" for
-// other tensors. Such a tensor is carried whole or not at all.
+// inputColumns returns, for each tensor whose columns correspond to model inputs, the joined names of those inputs. The
+// entry is "" for other tensors. Such a tensor is carried over whole or not at all.
 func inputColumns(m *model.Model) []string {
 	out := make([]string, len(m.Layout.Tensors))
 	shape := m.Plan.Shape()

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A tensor whose columns belong to the inputs is carried whole or not at all; rows that belong
-// to inputs follow these.
+// A tensor whose columns correspond to inputs is carried over whole or not at all. Rows that correspond to inputs move
+// with their inputs.
 func TestTensorsOfInputs(t *testing.T) {
 	for _, kind := range []string{tidemill.DCN, tidemill.DLRM} {
 		make := func(change func(*tidemill.Spec)) *tidemill.Spec {

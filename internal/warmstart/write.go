@@ -20,13 +20,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// groupBytes is how much of a snapshot is held in memory at a time, roughly.
+// groupBytes is the approximate number of snapshot bytes held in memory at a time.
 const groupBytes = 512 << 20
 
-// Write writes the parts of the new job's first snapshot under names made of name, whose
-// Attempt it counts up, from the snapshot m that the plan's source is of. It holds some shards
-// at a time, and the dense tensors. A plan that refuses is refused; damage in what it reads is
-// tidemill.ErrCorrupt, with the blob's name.
+// Write converts m, the plan's source snapshot, and writes the parts of the new job's first snapshot. Blob names are
+// derived from name, with a different Attempt for each part. Write holds one group of shards and all dense tensors in
+// memory at a time. It returns p.Err() if the plan has refused items, and tidemill.ErrCorrupt, with the blob's name, if
+// m is damaged.
 func (p *Plan) Write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, name snapshot.PartName) ([]snapshot.Part, error) {
 	return p.write(ctx, b, m, name, groupBytes)
 }
@@ -43,11 +43,11 @@ func (p *Plan) write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, 
 	}
 	v := p.shards(p.to)
 	groups := int(min(int64(v), max(1, (total+limit-1)/limit)))
-	c := &converter{p: p, was: p.shards(p.from), v: v, examples: uint64(m.Examples), seen: map[blockAt]snapshot.Block{}, aux: map[string][]byte{}}
+	c := &converter{p: p, oldShards: p.shards(p.from), newShards: v, examples: uint64(m.Examples), seen: map[blockAt]snapshot.Block{}, aux: map[string][]byte{}}
 	var parts []snapshot.Part
 	for g := range groups {
 		c.begin(g*v/groups, (g+1)*v/groups)
-		// The first pass brings everything, since a new block may be made of any old ones.
+		// The first pass reads all shards, because a new dense block may need values from any old block.
 		want := func(shard int) bool { return g == 0 || c.needs(shard) }
 		if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, want, c); err != nil {
 			return nil, err
@@ -71,24 +71,24 @@ func (p *Plan) write(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, 
 	return parts, nil
 }
 
-// converter is a snapshot.Sink that makes new shards of old ones, those in [lo, hi) at a time.
+// converter is a snapshot.Sink that converts old shards to new ones. Each pass produces the new shards in [lo, hi).
 type converter struct {
-	p        *Plan
-	was, v   int // shards before and now
-	examples uint64
-	lo, hi   int
-	pass     int
-	shards   []shardRows // by number - lo
-	row      []float32
-	wide     []float32                  // the result of widen
-	seen     map[blockAt]snapshot.Block // old blocks; all of them after the first pass
-	aux      map[string][]byte          // of the old home shard
-	fresh    map[uint64]bool            // pages of the shards at hand that were made anew
+	p                    *Plan
+	oldShards, newShards int // old and new number of shards
+	examples             uint64
+	lo, hi               int
+	pass                 int
+	shards               []shardRows // rows of the new shards, indexed by shard number minus lo
+	row                  []float32
+	wide                 []float32                  // buffer for the result of widen
+	seen                 map[blockAt]snapshot.Block // dense blocks of the old snapshot; complete after the first pass
+	aux                  map[string][]byte          // aux entries of the old home shard
+	backfilled           map[uint64]bool            // ids of the backfilled pages in the current shards
 }
 
 type blockAt struct{ tensor, block int }
 
-// shardRows is what a new shard gets of each table.
+// shardRows holds the ids and rows of a new shard, indexed by table.
 type shardRows struct {
 	ids  [][]uint64
 	rows [][]float32
@@ -104,10 +104,10 @@ func (c *converter) begin(lo, hi int) {
 	c.addBackfilled()
 }
 
-// needs reports whether an old shard has ids of the new shards in [lo, hi): a shard is a range
-// of hashes, whatever their number.
+// needs reports whether an old shard has ids that belong to the new shards in [lo, hi). For any number of shards, each
+// shard is a contiguous range of hashes.
 func (c *converter) needs(shard int) bool {
-	return shard*c.v < c.hi*c.was && (shard+1)*c.v > c.lo*c.was
+	return shard*c.newShards < c.hi*c.oldShards && (shard+1)*c.newShards > c.lo*c.oldShards
 }
 
 // Rows implements snapshot.Sink.
@@ -118,15 +118,15 @@ func (c *converter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	}
 	width, paged := c.p.from.Layout.Tables[table].Width(), c.p.from.Layout.Tables[table].Lasts > 0
 	for i, id := range ids {
-		if paged && c.fresh[id] {
+		if paged && c.backfilled[id] {
 			continue
 		}
 		s := shard
-		if c.was != c.v {
+		if c.oldShards != c.newShards {
 			if id == math.MaxUint64-uint64(shard) && c.p.from.Layout.Tables[table].MaxRows > 0 {
-				continue // the row that ids of the full shard shared
+				continue // drop the overflow row, which the ids rejected by a full shard share
 			}
-			s = tidemill.ShardOf(id, c.v)
+			s = tidemill.ShardOf(id, c.newShards)
 		}
 		if s < c.lo || s >= c.hi {
 			continue
@@ -138,7 +138,7 @@ func (c *converter) Rows(shard, table int, ids []uint64, rows []float32) error {
 	return nil
 }
 
-// convert returns a row in its new layout, in memory that the next call uses again.
+// convert returns a row in its new layout. The next call reuses the row's memory.
 func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 	to := c.p.tables[table]
 	old, now := c.p.from.Layout.Tables[table], c.p.to.Layout.Tables[to]
@@ -155,7 +155,7 @@ func (c *converter) convert(table int, id uint64, row []float32) []float32 {
 		copy(w, old.Weight(row))
 	}
 	if f, ok := quant.Parse(now.Values); ok {
-		f.Nearest(w) // as the parameter server, which packs them, has to find them
+		f.Nearest(w) // round to the table's precision, as the parameter server expects for packing
 	}
 	if c.p.keepSparse[table] {
 		copy(now.StateOf(out), old.StateOf(row))
@@ -199,22 +199,22 @@ func (c *converter) Block(_ int, b snapshot.Block) error {
 
 // Aux implements snapshot.Sink.
 func (c *converter) Aux(shard int, name string, data []byte) error {
-	// What a shard counts is about the tables that it has, and each shard begins anew.
+	// Per-shard counters and admission counts refer to the old tables, so each new shard starts them at zero.
 	counted := name == snapshot.AuxCounts || strings.HasPrefix(name, snapshot.AuxAdmission)
-	if c.pass == 0 && shard == tidemill.HomeShard(c.was) && !counted {
+	if c.pass == 0 && shard == tidemill.HomeShard(c.oldShards) && !counted {
 		c.aux[name] = data
 	}
 	return nil
 }
 
-// images returns the shards in [lo, hi).
+// images returns the images of the new shards in [lo, hi).
 func (c *converter) images() ([]snapshot.ShardImage, error) {
 	var images []snapshot.ShardImage
 	blocks := map[int][]snapshot.Block{}
 	for t, l := range c.p.to.Layout.Tensors {
-		var whole *values
+		var whole *tensorValues
 		for b := range l.Blocks() {
-			s := tidemill.BlockShard(l.Name, b, c.v)
+			s := tidemill.BlockShard(l.Name, b, c.newShards)
 			if s < c.lo || s >= c.hi {
 				continue
 			}
@@ -231,7 +231,7 @@ func (c *converter) images() ([]snapshot.ShardImage, error) {
 				img.Tables[t].Rows = &tableRows{ids: ids, rows: rows.rows[t], width: c.p.to.Layout.Tables[t].Width()}
 			}
 		}
-		if img.Shard == tidemill.HomeShard(c.v) {
+		if img.Shard == tidemill.HomeShard(c.newShards) {
 			var err error
 			if img.Aux, err = c.home(); err != nil {
 				return nil, err
@@ -242,7 +242,7 @@ func (c *converter) images() ([]snapshot.ShardImage, error) {
 	return images, nil
 }
 
-// tableRows are the rows of one table in a new shard: all of them are written.
+// tableRows implements snapshot.Rows for one table of a new shard. All its rows count as changed.
 type tableRows struct {
 	ids   []uint64
 	rows  []float32
@@ -270,8 +270,9 @@ func (r *tableRows) Copy(dst []float32, rows []uint32) {
 	}
 }
 
-// block returns block b of new tensor t; whole is given when it is made row by row.
-func (c *converter) block(t, b int, whole *values) snapshot.Block {
+// block returns block b of new tensor t. whole is the result of remap if the tensor is converted row by row, and
+// otherwise nil.
+func (c *converter) block(t, b int, whole *tensorValues) snapshot.Block {
 	l := c.p.to.Layout.Tensors[t]
 	n := l.BlockLen(b)
 	rule := c.p.to.Dense
@@ -318,18 +319,18 @@ func (c *converter) catchUp(dst []float32, old snapshot.Block) {
 	snapshot.CatchUp(dst, old.Weight, old.Average, c.p.from.Decay(), c.examples-min(c.examples, old.At))
 }
 
-// values is a whole tensor, made of rows of an old one and of initial values.
-type values struct {
+// tensorValues is a complete new tensor, assembled from rows of an old tensor and initial values.
+type tensorValues struct {
 	weight, average []float32
-	// state[g] is the g-th number of optimizer state per value; known says which values have
-	// one. rest is what the optimizer keeps per block beside that.
+	// state[g][i] is the g-th optimizer state value of weight i, and known[i] is set if it was carried over. rest is
+	// the optimizer's additional per-block state.
 	state [][]float32
 	known []bool
 	rest  []float32
 }
 
-// putState overwrites the state of the n values from at on by what was carried.
-func (v *values) putState(dst []float32, at, n int) {
+// putState copies the carried-over optimizer state of the n weights starting at index at into dst.
+func (v *tensorValues) putState(dst []float32, at, n int) {
 	for g, s := range v.state {
 		for i := range n {
 			if v.known[at+i] {
@@ -340,15 +341,15 @@ func (v *values) putState(dst []float32, at, n int) {
 	copy(dst[len(v.state)*n:], v.rest)
 }
 
-// remap makes new tensor t of the old one, row by row.
-func (c *converter) remap(t int) *values {
+// remap builds new tensor t from the old one, row by row.
+func (c *converter) remap(t int) *tensorValues {
 	move := c.p.tensors[t]
 	now, old := c.p.to.Layout.Tensors[t], c.p.from.Layout.Tensors[move.from]
 	rule := c.p.from.Dense
-	// All optimizers keep so many numbers per value, then some per row or block.
+	// Every optimizer keeps a fixed number of state values per weight, followed by some per row or block.
 	groups := rule.StateLen(2) - rule.StateLen(1)
 	n := now.Len()
-	v := &values{weight: make([]float32, n), average: make([]float32, n), state: make([][]float32, groups), known: make([]bool, n)}
+	v := &tensorValues{weight: make([]float32, n), average: make([]float32, n), state: make([][]float32, groups), known: make([]bool, n)}
 	for g := range v.state {
 		v.state[g] = make([]float32, n)
 	}
@@ -388,26 +389,26 @@ func (c *converter) remap(t int) *values {
 	return v
 }
 
-// auxNotes are the home shard's notes: a JSON object.
+// auxNotes is the name of the aux entry with the home shard's notes, a JSON object.
 const auxNotes = "notes"
 
-// home returns what the home shard keeps beside parameters.
+// home returns the aux entries of the new home shard.
 func (c *converter) home() (map[string][]byte, error) {
 	out := map[string][]byte{}
 	state := c.p.to.NewLearned()
 	data, ok := c.aux[snapshot.AuxTransforms]
-	if adder, adds := c.p.to.Engine.(engine.ClassAdder); ok && adds && c.p.whole && c.p.had > 0 {
+	if adder, adds := c.p.to.Engine.(engine.ClassAdder); ok && adds && c.p.keepLearned && c.p.oldClasses > 0 {
 		var err error
 		if state, err = c.learnedWithClasses(adder, out); err != nil {
 			return nil, err
 		}
-	} else if ok && c.p.whole {
+	} else if ok && c.p.keepLearned {
 		var err error
 		if state, err = c.p.to.LoadLearned(data); err != nil {
 			return nil, err
 		}
-		// Rows that were kept without a label delay have label averages that give their own labels away.
-		leaky := c.p.redated && !c.p.to.Spec.Label.Delay.IsZero()
+		// Recent rows from a job without a label delay have label averages that leak their own labels, so drop them.
+		leaky := c.p.delayChanged && !c.p.to.Spec.Label.Delay.IsZero()
 		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent
 		}
@@ -456,9 +457,8 @@ func withoutMember(data []byte, name string) ([]byte, error) {
 	return json.Marshal(members)
 }
 
-// Manifest returns what the record of the new job's first snapshot says of its state, made of
-// parts, and of where it comes from: m. Job, Lineage, Number, Generation, Schema and Created are
-// left for the caller to fill in.
+// Manifest returns the manifest of the new job's first snapshot, with the given parts and with m as its ancestor. The
+// caller must fill in Job, Lineage, Number, Generation, Schema and Created.
 func (p *Plan) Manifest(m *snapshot.Manifest, parts []snapshot.Part) *snapshot.Manifest {
 	out := &snapshot.Manifest{
 		Format: snapshot.Format, Model: p.to.Spec.Model,

@@ -29,10 +29,10 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// state is all that a snapshot holds, by name rather than by shard.
+// state is the content of a snapshot, keyed by table or tensor name rather than by shard.
 type state struct {
-	rows   map[string]map[uint64][]float32 // by table, id
-	shard  map[string]map[uint64]int       // where each was
+	rows   map[string]map[uint64][]float32 // rows, keyed by table name and id
+	shard  map[string]map[uint64]int       // shard of each row, keyed by table name and id
 	blocks map[string]map[int]snapshot.Block
 	aux    map[string][]byte
 }
@@ -78,7 +78,7 @@ func (r reader) Aux(_ int, name string, data []byte) error {
 
 const examples = 500
 
-// trained writes a made-up snapshot of m's job and returns its manifest.
+// trained writes a synthetic snapshot of m's job and returns its manifest.
 func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapshot.Manifest {
 	t.Helper()
 	rnd := rand.New(rand.NewPCG(seed, 1))
@@ -110,7 +110,7 @@ func trained(t testing.TB, b *blob.Bucket, m *model.Model, seed uint64) *snapsho
 			id := rnd.Uint64()
 			add(tidemill.ShardOf(id, v), table, id)
 		}
-		add(2, table, math.MaxUint64-2) // shared by the ids that a full shard did not admit
+		add(2, table, math.MaxUint64-2) // the overflow row, shared by the ids that a full shard did not admit
 	}
 	for i, l := range m.Layout.Tensors {
 		for k := range l.Blocks() {
@@ -162,7 +162,7 @@ func read(t testing.TB, b *blob.Bucket, m *snapshot.Manifest) *state {
 	return s
 }
 
-// carried writes what plan p makes of m and reads it back.
+// carried converts m with plan p and reads the result back.
 func carried(t testing.TB, b *blob.Bucket, p *Plan, m *snapshot.Manifest, limit int64) (*snapshot.Manifest, *state) {
 	t.Helper()
 	parts, err := p.write(ctx, b, m, snapshot.PartName{Job: "new", Number: 1, Generation: 1, Member: "n"}, limit)
@@ -178,8 +178,8 @@ func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// With the same spec every bit is carried, whatever is held in memory at a time; with another
-// number of shards every row is where it is looked for.
+// With the same spec, every bit is carried over for any memory limit. With a different number of shards, every row ends
+// up in its correct shard.
 func TestWriteSame(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		seed := rapid.Uint64().Draw(r, "seed")
@@ -194,7 +194,7 @@ func TestWriteSame(t *testing.T) {
 		p := New(source(old), target(compile(t, s)))
 		out, got := carried(t, b, p, m, limit)
 		want := read(t, b, m)
-		delete(want.aux, snapshot.AuxCounts) // each shard counts anew
+		delete(want.aux, snapshot.AuxCounts) // per-shard counters are reset
 		if v == old.Spec.Shards {
 			if out.Digest != m.Digest {
 				r.Fatalf("digest %s of %s", out.Digest, m.Digest)
@@ -234,7 +234,7 @@ func TestWriteSame(t *testing.T) {
 	})
 }
 
-// write carries a made-up snapshot of base into a changed spec.
+// write converts a synthetic snapshot of the base spec for a changed spec.
 func write(t *testing.T, change func(s *tidemill.Spec, to *Target)) (old, now *model.Model, was, is *state, out *snapshot.Manifest) {
 	t.Helper()
 	b := memblob.OpenBucket(nil)
@@ -269,7 +269,7 @@ func TestWriteOptimizers(t *testing.T) {
 					if !sameBits(l.Weight(got), o.Weight(row)) || !sameBits(l.StateOf(got), want) || !sameBits(l.AverageOf(got), o.AverageOf(row)) || l.At(got) != o.At(row) {
 						t.Fatalf("table %s, id %d: %v of %v", l.Name, id, got, row)
 					}
-					// FTRL derives the weight from its state: a gradient of next to nothing must leave it.
+					// FTRL derives the weight from its state, so a near-zero gradient must leave the weight unchanged.
 					if now.Spec.Optimizer.Sparse.Kind == tidemill.FTRL {
 						w, g := slices.Clone(l.Weight(got)), make([]float32, l.Dim)
 						for k := range g {
@@ -353,10 +353,10 @@ func TestWriteAverages(t *testing.T) {
 	})
 }
 
-// Rows of input tensors follow their features: in another order, with one gone and one new.
+// The rows of input tensors move with their features when features are reordered, removed and added.
 func TestWriteInputRows(t *testing.T) {
 	old, now, was, is, _ := write(t, func(s *tidemill.Spec, _ *Target) {
-		s.Features[7], s.Features[8] = s.Features[8], s.Features[7] // score before age
+		s.Features[7], s.Features[8] = s.Features[8], s.Features[7] // swap the features age and score
 		s.Features = append([]tidemill.FeatureSpec{{Name: "price", Column: "price"}}, s.Features...)
 		s.Features = slices.DeleteFunc(s.Features, func(f tidemill.FeatureSpec) bool { return f.Name == "tags" })
 	})
@@ -405,7 +405,7 @@ func TestWriteInputRows(t *testing.T) {
 	}
 }
 
-// What was learned, judged and noted comes along where it still means the same.
+// Learned transforms, progressive metrics and notes are carried over if they keep their meaning.
 func TestWriteAux(t *testing.T) {
 	_, now, was, is, out := write(t, func(s *tidemill.Spec, _ *Target) { s.Time.Column = "" })
 	if string(is.aux[auxNotes]) != `{"bad":[{"partition":1,"offset":3,"reason":"x"}]}` || !slices.Equal(is.aux[snapshot.AuxProgress], was.aux[snapshot.AuxProgress]) || out.WatermarkMS != 0 {
@@ -425,7 +425,7 @@ func TestWriteAux(t *testing.T) {
 	}
 }
 
-// A refused plan writes nothing; damage is found, and named.
+// A refused plan writes nothing, and a damaged source snapshot causes an error that names the blob.
 func TestWriteRefuses(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

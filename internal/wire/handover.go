@@ -7,109 +7,113 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// AdoptRequest tells a ps that it will own a shard.
+// AdoptRequest instructs a parameter server to fetch a shard that it will own.
 type AdoptRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
 	Shard      int
-	// Rest: every ps stands after Round and at Cut, and nobody pushes; fetch what is missing.
-	// Otherwise: copy the shard while training goes on.
+	// Rest selects the final phase of a handover, in which the new owner fetches the remaining changes. All parameter
+	// servers are then paused after Round, at Cut, and no worker pushes. If Rest is false, the shard is copied while
+	// training continues.
 	Rest  bool
 	Round int64
 	Cut   tidemill.Cut
 }
 
-// CopyRequest asks the owner of a shard for it.
+// CopyRequest requests a shard's state from its current owner.
 type CopyRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
 	Shard      int
-	// Copy 0 asks for all of the shard; the number of an answer asks for what has changed since.
-	// Only the newest answer can be gone on from.
+	// Copy is 0 to request the whole shard, or the number of a previous response to request the changes since then.
+	// Only the newest response can be continued.
 	Copy uint64
-	// Rest asks for what is left to know, after Round and at Cut.
+	// Rest requests the final changes and the remaining state, as of Round and Cut.
 	Rest  bool
 	Round int64
 	Cut   tidemill.Cut
 }
 
-// Piece is a part of a shard's state. Whoever receives it must not keep its slices.
+// Piece is a part of a shard's state. The receiver must not keep its slices.
 type Piece struct {
-	Copy  uint64    // number of the answer
-	Table int       // position in the layout
-	IDs   []uint64  // rows of the table; later pieces replace earlier ones
-	Rows  []float32 // interleaved as in a snapshot, [len(IDs) × width]
-	// Removed are ids of the table whose rows went; later pieces may bring them back.
+	Copy  uint64    // number of the response that this piece belongs to
+	Table int       // index of the table in the layout
+	IDs   []uint64  // row ids; a row in a later piece replaces the same row in an earlier one
+	Rows  []float32 // row values, laid out as in a snapshot, with shape [len(IDs) × width]
+	// Removed lists the ids of the table's deleted rows. Later pieces may create them again.
 	Removed []uint64
-	// Blocks, Aux (what the home shard learns beside parameters, and admissions) and Overflow (by table) come
-	// with the rest.
+	// Blocks, Aux and Overflow are sent only in the final phase (CopyRequest.Rest). Aux holds admission counts and the
+	// home shard's learned state other than parameters. Overflow is indexed by table.
 	Blocks   []snapshot.Block
 	Aux      map[string][]byte
 	Overflow []int64
-	// Since, with the rest, says of the table what a snapshot need not write again; nil: it has to
-	// be written whole.
+	// Since is sent in the final phase. It lists the table's changes since the last snapshots, so that the next
+	// snapshot can be incremental. If it is nil, the table must be written in full.
 	Since *Since
-	// Left, in the last piece of an answer, is how many rows have changed since.
+	// Left is set in the last piece of a response. It is the number of rows that have changed again since the response
+	// began.
 	Left int64
-	// Ledger, in the last piece of the rest, is what the owner has applied.
+	// Ledger is set in the last piece of the final phase. It records the batches that the owner has applied.
 	Ledger *Ledger
 }
 
-// Ledger is what a ps has applied, as another one takes it over with its first shard.
+// Ledger records the batches that a parameter server has applied. Another server adopts it together with its first
+// shard of the job.
 type Ledger struct {
 	Round    int64    `json:"round"`
 	Examples int64    `json:"examples"`
-	Marks    []Mark   `json:"marks"`  // by partition
-	Epochs   []uint64 `json:"epochs"` // by partition: the newest that has fenced its predecessor
-	// Committed and Tried are the snapshots that every Since of the ps is about: the one that its
-	// last capture was written on top of, and that capture's own; 0: none.
+	Marks    []Mark   `json:"marks"`  // applied offsets, indexed by partition
+	Epochs   []uint64 `json:"epochs"` // newest epoch that has fenced its predecessor, indexed by partition
+	// Committed and Tried are the numbers of the snapshots that the server's Since values refer to. Tried is the
+	// server's last capture, and Committed is the snapshot on which that capture was based. 0 means none.
 	Committed int64 `json:"committed,omitempty"`
 	Tried     int64 `json:"tried,omitempty"`
 }
 
-// Since is what the owner of a table's rows knows of them in comparison with the last snapshots.
-// Base and Tried.Wrote are nil where nothing is known.
+// Since describes how a table's rows in one shard differ from the last snapshots. Base and Tried.Wrote are nil if they
+// are unknown.
 type Since struct {
-	Rows  []uint64        `json:"-"`     // ids, ascending by row: changed since the last capture
-	Gone  []uint64        `json:"-"`     // ids whose rows went since then
-	Was   snapshot.Digest `json:"was"`   // what those of them that Tried does not hold were in the base
-	Again snapshot.Digest `json:"again"` // what those that Tried holds were in it
+	Rows  []uint64        `json:"-"`     // ids of the rows changed since the last capture, in row order
+	Gone  []uint64        `json:"-"`     // ids of the rows deleted since the last capture
+	Was   snapshot.Digest `json:"was"`   // digest of the base's values of the changed rows that are not in Tried
+	Again snapshot.Digest `json:"again"` // digest of the last capture's values of the changed rows that are also in Tried
 	Base  *Stored         `json:"base,omitempty"`
-	Tried *Tried          `json:"tried,omitempty"` // the last capture, until it is known to be committed
+	Tried *Tried          `json:"tried,omitempty"` // last capture; nil once it is known to be committed
 }
 
-// Tried is a capture that is not known to be committed.
+// Tried describes a captured snapshot that is not yet known to be committed.
 type Tried struct {
-	Rows  []uint64        `json:"-"` // ids that differ from the base
+	Rows  []uint64        `json:"-"` // ids of the rows that differ from the base
 	Gone  []uint64        `json:"-"`
 	Was   snapshot.Digest `json:"was"`
-	Sum   snapshot.Digest `json:"sum"` // of all rows
+	Sum   snapshot.Digest `json:"sum"` // digest of all rows at the capture
 	Wrote *Stored         `json:"wrote,omitempty"`
 }
 
-// Stored is what a snapshot holds of a table's rows of one shard.
+// Stored lists the blobs in which a snapshot holds one shard of a table.
 type Stored struct {
 	Blobs  []snapshot.Blob `json:"blobs"`
-	Digest snapshot.Digest `json:"digest"` // of the rows
+	Digest snapshot.Digest `json:"digest"` // digest of the stored rows
 }
 
-// Mark is a ledger's entry for one partition: everything below Next is applied, everything below
-// Floor on every ps, and Applied are the ranges between, as they were pushed.
+// Mark is a Ledger's entry for one partition. This server has applied all offsets below Next, and every server has
+// applied those below Floor. Applied lists the ranges between Floor and Next as they were pushed.
 type Mark struct {
 	Floor   int64            `json:"floor"`
 	Next    int64            `json:"next"`
 	Applied []tidemill.Range `json:"applied,omitempty"`
 }
 
-// Handover is how a shard passes from one ps to another while its job is trained. The trainer
-// calls Adopt of the new owner, twice; the new owner calls Copy of the old one.
+// Handover moves a shard from one parameter server to another while its job keeps training. The trainer calls Adopt on
+// the new owner twice, once for the bulk copy and once for the final phase. The new owner calls Copy on the old owner.
 //
-// Errors beyond those of PS: ErrConflict when there is no copy to go on from; begin again.
+// The methods return the errors of PS. They also return ErrConflict if there is no earlier copy to continue, and the
+// handover must then restart.
 type Handover interface {
-	// Adopt returns once the shard is copied, or at a quiet point whole.
+	// Adopt returns once the shard has been copied. After a call with req.Rest set, the copy is complete and current.
 	Adopt(ctx context.Context, req *AdoptRequest) error
-	// Copy calls piece for each part of the answer, in order; its error ends the copy.
+	// Copy calls piece for each part of the response, in order. An error from piece stops the copy.
 	Copy(ctx context.Context, req *CopyRequest, piece func(*Piece) error) error
 }

@@ -9,25 +9,27 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Session is the value of a process's lease in the sessions, under MemberPrefix.
+// Session is the value of a process's session lease, which is stored under MemberPrefix.
 type Session struct {
 	tidemill.Member
 	Roles []string `json:"roles"`
 	Slots int      `json:"slots,omitempty"`
-	// Profiles are the numeric profiles that its slots and shards can compute with, the fastest
-	// first; none: it does not say, and is taken to offer all.
+	// Profiles lists the numeric profiles that the process's slots and shards support, fastest first. If it is empty,
+	// the process is assumed to support all.
 	Profiles []string `json:"profiles,omitempty"`
-	// Protocols that the process speaks; zero: it does not say.
+	// Protocols are the protocol versions that the process supports; zero if it does not report them.
 	Protocols tidemill.Protocols `json:"protocols,omitzero"`
-	// Leaving: the process will end once it owns nothing any more, or soon after.
+	// Leaving is set if the process will exit once it has handed over all its work, or soon after.
 	Leaving bool `json:"leaving,omitempty"`
-	// Version of the program.
+	// Version is the version of the tidemill program.
 	Version string `json:"version,omitempty"`
-	// Unreached are the ids of members that the process has to call, and has not reached for some seconds; StoreNode may be one.
+	// Unreached lists the ids of members that the process needs to call but has not reached for several seconds. It may
+	// include StoreNode.
 	Unreached []string `json:"unreached,omitempty"`
 }
 
-// MayTakeOver reports whether the process is a trainer that stays and reaches the object store.
+// MayTakeOver reports whether the process can become the leader: it has the trainer role, is not leaving, and can reach
+// the object store.
 func (s *Session) MayTakeOver() bool {
 	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
 }
@@ -35,22 +37,23 @@ func (s *Session) MayTakeOver() bool {
 // Lease is a Session with the fields that only other nodes read.
 type Lease struct {
 	Session
-	// Rules is the newest edition of a job's rules (tidemill.Spec.Rules) that the process knows; 0: it does not say.
+	// Rules is the newest edition of the job rules (tidemill.Spec.Rules) that the process supports, or 0 if it does not
+	// report one.
 	Rules int `json:"rules,omitempty"`
-	// VersionFormat is the newest format of versions that the process reads; 0 means 2.
+	// VersionFormat is the newest version format that the process can read; 0 means 2.
 	VersionFormat int `json:"version_format,omitempty"`
-	// Room is the memory of a parameter server; nil if it does not say.
+	// Room is the memory usage of a parameter server, or nil if the process does not report it.
 	Room *Room `json:"room,omitempty"`
 }
 
 // Room describes the memory of a parameter server, in bytes.
 type Room struct {
 	Free   int64            `json:"free"`
-	Tables map[string]int64 `json:"tables,omitempty"` // the memory that each job's tables have now; small ones are left out
+	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
 }
 
-// Knows returns the newest edition of the rules that the process can train and serve. The released programs state their protocols and no
-// edition, and know tidemill.RulesStart at most.
+// Knows returns the newest edition of the rules that the process can train and serve. Older releases report their
+// protocols but no edition, and support at most tidemill.RulesStart.
 func (l *Lease) Knows() int {
 	switch {
 	case l.Rules > 0:
@@ -61,16 +64,16 @@ func (l *Lease) Knows() int {
 	return tidemill.RulesNow
 }
 
-// JobOrder is what somebody tells a running job. One of its fields is set.
+// JobOrder is a command for a running job. Exactly one of its fields is set.
 type JobOrder struct {
-	Pause  string // stop training, and the reason; the state stays
+	Pause  string // if not empty, pauses training with this reason; the job keeps its state
 	Resume *ResumeJob
 	End    *EndJob
 	Cut    bool              // take a snapshot now
-	Read   []tidemill.Origin // logs to read as well from now on
+	Read   []tidemill.Origin // additional logs for the job to read from now on
 }
 
-// Reason says why, in a state that it brings a job to.
+// Reason returns the reason given for pausing or ending the job.
 func (o *JobOrder) Reason() string {
 	if o.End != nil {
 		return o.End.Reason
@@ -78,40 +81,43 @@ func (o *JobOrder) Reason() string {
 	return o.Pause
 }
 
-// ResumeJob has a paused job go on. Rows put aside so far are accepted.
+// ResumeJob resumes a paused job. The bad rows skipped so far are accepted.
 type ResumeJob struct {
-	MaxBadRows tidemill.BadBudget // from now on; zero: as before
+	MaxBadRows tidemill.BadBudget // new limit on bad rows; zero keeps the current limit
 }
 
-// EndJob ends a job for good.
+// EndJob ends a job permanently.
 type EndJob struct {
-	Cancel bool // without a last snapshot
+	Cancel bool // if set, the job ends without a final snapshot
 	Reason string
 }
 
-// JobLive is what the leading trainer alone knows of a job that it runs.
+// JobLive is the live status of a running job, which only the leading trainer has.
 type JobLive struct {
-	// Notices say how the newest rows differ from what the job expects.
+	// Notices describe how the newest rows differ from the job's expectations.
 	Notices []Notice
-	Lag     []Lag // by partition, as measured within the last seconds
-	// Offsets converts a parameter server's cut in generation OffsetsOf to one by the job's partitions; nil: the job has no lanes.
+	Lag     []Lag // lag of each partition, measured within the last few seconds
+	// Offsets converts a parameter server's cut in generation OffsetsOf to offsets in the job's partitions. It is nil
+	// if the job has no lanes.
 	Offsets   func(tidemill.Cut) tidemill.Cut
 	OffsetsOf uint64
-	// Blocked are nodes that cannot call each other, and so do not share the job's work.
+	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.
 	Blocked []Blocked
-	// Waits is what the job needs in order to go on: a kind of node that is missing, or an answer that has been due for some seconds.
+	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
-	// Snapshot is the last snapshot that this leader has committed or gone back to; nil: none yet.
+	// Snapshot is the last snapshot that this leader has committed or rewound to, or nil if there is none yet.
 	Snapshot *SnapshotSummary
-	// DeadWaiting rows are listed in a manifest and not in the dead-letter topic yet; DeadTrouble says what is in the way.
+	// DeadWaiting is the number of rows that are listed in a manifest but not yet in the dead-letter topic. DeadTrouble
+	// describes the problem that delays them.
 	DeadWaiting int
 	DeadTrouble string
-	// Shards as measured last, in generation ShardsOf; none until they were.
+	// Shards holds the latest measurement of each shard, taken in generation ShardsOf. It is empty before the first
+	// measurement.
 	Shards   []ShardRate
 	ShardsOf uint64
 }
 
-// SnapshotSummary is what a job's status shows of a snapshot's manifest. It is not changed after it is made.
+// SnapshotSummary holds the fields of a snapshot's manifest that a job's status shows. It is immutable.
 type SnapshotSummary struct {
 	Lineage   string
 	Number    int64
@@ -131,41 +137,42 @@ func Summarize(m *snapshot.Manifest) *SnapshotSummary {
 	}
 }
 
-// Notice is something that the owner of a job should know of its newest rows, or of how its model learns. They are trained all the same.
+// Notice is a warning for a job's owner about its newest rows or about how its model is learning. The job still trains
+// on the rows.
 type Notice struct {
 	Kind   string `json:"kind"`
 	Column string `json:"column"`
 	What   string `json:"what"`
 }
 
-// Kinds of notices beside those of package columnstats.
+// Kinds of Notice, in addition to those of package columnstats.
 const (
-	NoticeNumber = "number" // what the job computes is no number for some rows; that may be as it should
-	NoticeLoss   = "loss"   // the model diverges, or a constant does better
+	NoticeNumber = "number" // a computed value is NaN for some rows, which may be intended
+	NoticeLoss   = "loss"   // the model diverges, or does worse than the constant baseline
 	NoticeMemory = "memory" // the job's tables are large and grow without a limit
 	NoticeGap    = "gap"    // live updates do not reach the replicas
-	NoticeDrift  = "drift"  // a column's newest values are unlike those before; without a column: predictions have become worse
+	NoticeDrift  = "drift"  // a column's distribution has changed; if no column is named, predictions have become worse
 
-	NoticeRepeats  = "repeats"  // many rows are copies of others
-	NoticeUnusable = "unusable" // the job has read rows, and could train on none of them
+	NoticeRepeats  = "repeats"  // many rows are duplicates
+	NoticeUnusable = "unusable" // the job has read rows, but could not train on any of them
 )
 
-// ShardRate is one shard as it was measured last.
+// ShardRate is the latest measurement of one shard's size and traffic.
 type ShardRate struct {
 	Shard int    `json:"shard"`
 	Owner string `json:"owner"`
-	Rows  int64  `json:"rows"` // held
+	Rows  int64  `json:"rows"` // number of parameter rows in the shard
 	// Pulled and Pushed count rows since the owner restored the shard or took it over.
 	Pulled int64 `json:"pulled"`
 	Pushed int64 `json:"pushed"`
-	// RowsPerSecond is how many are pulled and pushed; nil: not known yet.
+	// RowsPerSecond is the combined rate of pulled and pushed rows, or nil if it is not known yet.
 	RowsPerSecond *float64 `json:"rows_per_second"`
 }
 
-// StoreNode stands for the node that carries the object store, where a member's id would be. No member has this id.
+// StoreNode is used in place of a member id to denote the node that hosts the object store. No member has this id.
 const StoreNode = "store"
 
-// Blocked is a node that cannot call another one of the same job.
+// Blocked identifies a node that cannot connect to another node of the same job.
 type Blocked struct {
 	From     string `json:"from"`
 	To       string `json:"to"`
@@ -173,15 +180,16 @@ type Blocked struct {
 	ToAddr   string `json:"to_addr"`
 }
 
-// String says what is wrong and what to do.
+// String describes the problem and its remedy.
 func (b Blocked) String() string {
 	if b.To == StoreNode {
-		return fmt.Sprintf("node %s (%s) cannot connect to the node that carries the object store: open its RPC port between the two machines", b.From, b.FromAddr)
+		return fmt.Sprintf("node %s (%s) cannot connect to the node that hosts the object store: open its RPC port between the two machines", b.From, b.FromAddr)
 	}
 	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
 }
 
-// Trained returns the cut that a parameter server has reached, by the job's partitions, or nil if that is not known. l may be nil.
+// Trained returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
+// unknown. l may be nil.
 func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
 	switch {
 	case len(a.Lanes) == 0:

@@ -7,42 +7,45 @@ import (
 
 // Keys in the lease stores that more than one role reads.
 const (
-	JobPrefix    = "jobs."    // records: one assignment per job
-	MemberPrefix = "members." // sessions: one for each process
-	LeaderKey    = "leader"   // sessions: the leading trainer, a Leader
-	JudgePrefix  = "judges."  // sessions: who judges a model, a Judging
+	JobPrefix    = "jobs."    // in the records store: one assignment per job
+	MemberPrefix = "members." // in the sessions store: one lease per process
+	LeaderKey    = "leader"   // in the sessions store: the leading trainer's lease, with a Leader as its value
+	JudgePrefix  = "judges."  // in the sessions store: the lease of each model's judge, with a Judging as its value
 )
 
 // Leader is the value of the leading trainer's lease.
 type Leader struct {
 	tidemill.Member
-	// Offers names the models of which versions may still come. None of those will have been trained to less than the
-	// cut, by the topic's partitions; null: nothing is known of that.
+	// Offers lists the models that may still get new versions. Each cut, indexed by the topic's partitions, is a lower
+	// bound on the cuts of those versions. A nil cut means that no bound is known.
 	Offers map[string]tidemill.Cut `json:"offers,omitempty"`
 }
 
-// Judging is the value of the lease of the process that judges a model: how that stands, for everybody who asks.
+// Judging is the value of the lease held by a model's judge. It publishes the judge's status to other processes.
 type Judging struct {
 	Judge tidemill.Member `json:"judge"`
-	// Seen is the newest version that the rest takes into account.
+	// Seen is the newest version that the other fields take into account.
 	Seen int64 `json:"seen,omitempty"`
-	// Record is the number of the model's last champion record that the judge knows. Readers of the chain can begin there.
+	// Record is the number of the last champion record that the judge has seen. Readers of the chain can start there.
 	Record int64 `json:"record,omitempty"`
-	// From is where the rows begin that versions are yet to be judged on, by the topic's partitions.
+	// From is the offset, in each partition of the topic, of the first row still needed for evaluating versions.
 	From tidemill.Cut `json:"from,omitempty"`
-	// Waits says what versions under test wait for; Last is the newest of them that was scored, or the newest.
+	// Waits describes the evidence that each version under test is waiting for. Last is the newest of these versions
+	// that has been scored, or the newest if none has.
 	Waits map[int64]string `json:"waits,omitempty"`
 	Last  int64            `json:"last,omitempty"`
-	// Live is how what serves does on the newest rows, beside a constant prediction; Watch is trouble with it.
+	// Live is the champion's performance on the newest rows, compared with the constant baseline. Watch is a warning
+	// about it, or empty.
 	Live  *gate.Reign `json:"live,omitempty"`
 	Watch string      `json:"watch,omitempty"`
-	// Served is the model's headline figure. The judge also stores it with each decision.
+	// Served is the summary of the model's serving loss. The judge also stores it with each decision.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
-	// Drift says what the newest rows have that those before had not.
+	// Drift describes how the newest rows differ from earlier ones.
 	Drift []Notice `json:"drift,omitempty"`
-	// Contenders are the model's followed versions, its rivals and, beside these, its own job.
+	// Contenders lists the model's followed versions and rivals, and the model's own job for comparison with them.
 	Contenders []Contender `json:"contenders,omitempty"`
-	// Pending is the newest version if it does not serve, and Lacks the evidence that it lacks now. It may be held already.
+	// Pending is the newest version if it is not serving; it may already be held. Lacks describes the evidence that it
+	// still needs.
 	Pending int64  `json:"pending,omitempty"`
 	Lacks   string `json:"lacks,omitempty"`
 }
@@ -51,32 +54,34 @@ type Judging struct {
 const (
 	ContenderJob      = "job"      // the newest versions of the model's own job
 	ContenderRival    = "rival"    // the newest versions of a rival job
-	ContenderImport   = "import"   // a version that was made of a file
+	ContenderImport   = "import"   // a version imported from a model file
 	ContenderLabelled = "labelled" // any other version that has a label
 )
 
-// Contender is a version, or the newest versions of a job, whose quality on a model's newest rows is measured.
+// Contender is a version, or a job's sequence of newest versions, whose quality is measured on a model's newest rows.
 type Contender struct {
 	Model string `json:"model"`
 	Kind  string `json:"kind"`
-	Name  string `json:"name"` // of the job, the file or the label
-	// Version is the one that is scored at present, of a rival in its own model; 0: none yet.
+	Name  string `json:"name"` // name of the job, the imported file or the label
+	// Version is the version currently being scored, or 0 if there is none yet. For a rival, it is a version number of
+	// the rival's own model.
 	Version int64    `json:"version"`
 	Serves  bool     `json:"serves"`
-	State   string   `json:"state,omitempty"`  // how its comparison with the champion stands
-	Recent  *Quality `json:"recent,omitempty"` // nil: no rows have come that it had not learned
+	State   string   `json:"state,omitempty"`  // status of the comparison with the champion
+	Recent  *Quality `json:"recent,omitempty"` // quality on recent rows; nil until rows arrive that the contender was not trained on
 }
 
-// Followed reports whether c is one version.
+// Followed reports whether c is a single version rather than a job.
 func (c *Contender) Followed() bool { return c.Kind == ContenderImport || c.Kind == ContenderLabelled }
 
-// Quality is how good predictions were on labelled rows.
+// Quality holds the metrics of predictions on labelled rows.
 type Quality struct {
 	Rows int64 `json:"rows"`
-	// Loss is the log loss, of a regression the RMSE. Baseline is that of the best constant prediction for the same rows.
+	// Loss is the log loss, or the RMSE for a regression. Baseline is the loss of the best constant prediction on the
+	// same rows.
 	Loss     float64 `json:"loss"`
 	Baseline float64 `json:"baseline_loss"`
-	// A regression has neither accuracy nor AUC, and rows of one class have no AUC.
+	// Accuracy and AUC are nil for a regression. AUC is also nil if all rows have the same class.
 	Accuracy *float64 `json:"accuracy,omitempty"`
 	AUC      *float64 `json:"auc,omitempty"`
 }

@@ -10,31 +10,33 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// PipePrefix begins the keys of pipes, which are jobs without a model: in the records what each does (package pipe), in the sessions
-// who runs it, a Piping.
+// PipePrefix is the key prefix of pipes, which are jobs without a model. The records store holds each pipe's definition
+// (package pipe). The sessions store holds the lease of the process that runs it, with a Piping as its value.
 const PipePrefix = "pipes."
 
-// Piping is the value of the lease of the process that runs a pipe: how that stands, for everybody who asks.
+// Piping is the value of the lease held by the process that runs a pipe. It publishes the pipe's status to other
+// processes.
 type Piping struct {
 	Member tidemill.Member `json:"member"`
-	// Lineage is that of the record which it runs.
+	// Lineage identifies the pipe record that the process is running.
 	Lineage string `json:"lineage"`
-	// Cut is up to where rows were read and are where they belong.
+	// Cut is the position up to which rows have been read and their output written.
 	Cut tidemill.Cut `json:"cut,omitempty"`
-	Lag []Lag        `json:"lag,omitempty"` // by partition
-	// Written counts the rows added to the target.
+	Lag []Lag        `json:"lag,omitempty"` // lag of each partition
+	// Written counts the rows appended to the target topic.
 	Written int64 `json:"written,omitempty"`
-	// Versions are those that score, by model; 0: a constant answers.
+	// Versions maps each model that the pipe calls to the version in use; 0 means the constant baseline.
 	Versions map[string]int64 `json:"versions,omitempty"`
-	// Waiting counts the rows whose labels may still come; Odd the labels that changed nothing, by what was odd about them: they came
-	// early, outside their row's time, late when it was settled, or lone without a row.
+	// Waiting counts the rows whose labels may still arrive. Odd counts the labels that had no effect, by reason:
+	// "early", "outside" the row's time window, "late" after the row was finalized, or "lone" without a row.
 	Waiting int64            `json:"waiting,omitempty"`
 	Odd     map[string]int64 `json:"odd,omitempty"`
-	// NotNumbers counts by column the values that are missing because what was computed is no number, or could not be read.
+	// NotNumbers counts, for each column, the values that are missing because the computed result was not a number or
+	// could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
-	// LeftOut counts the rows that were not written, by reason. DescribeLeftOut has the reasons.
+	// LeftOut counts the rows that were not written, by reason. DescribeLeftOut formats the counts.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
-	// Trouble says why it does not go on at present.
+	// Trouble describes why the pipe is currently stalled, or is empty.
 	Trouble string `json:"trouble,omitempty"`
 }
 
@@ -45,7 +47,7 @@ var leftOutReasons = map[string]string{
 	"ahead":   "whose time is far ahead of the rows that follow",
 	"late":    "that arrived too late to be joined (to wait longer, raise time.max_out_of_order)",
 	"untimed": "without a time",
-	"repeat":  "whose id had come before",
+	"repeat":  "with a duplicate id",
 }
 
 // DescribeLeftOut returns a phrase for each count of Piping.LeftOut, such as "3 rows without a time".
@@ -60,40 +62,40 @@ func DescribeLeftOut(counts map[string]int64) (phrases []string) {
 	return phrases
 }
 
-// Lag is how far a partition is behind its log.
+// Lag measures how far the reader of a partition is behind the end of its log.
 type Lag struct {
 	Rows    int64   `json:"rows"`
-	Seconds float64 `json:"seconds"` // about how long the first of them has been there
+	Seconds float64 `json:"seconds"` // approximate age of the oldest unread row
 }
 
-// PipeOrder is a pipe that somebody hands in.
+// PipeOrder is a request to start a pipe.
 type PipeOrder struct {
 	SQL      []byte
-	File     string // its name, for errors
-	UntilEnd bool   // finish at the end of the topic as it is now
+	File     string // name of the SQL file, for error messages
+	UntilEnd bool   // whether to finish at the current end of the topic
 }
 
-// PipeStatus is how a pipe stands.
+// PipeStatus is the status of a pipe.
 type PipeStatus struct {
 	Name          string
-	Topic, Into   string // it reads, and fills
-	Labels        string // topic in which the rows' labels come later; "": they do not
-	Settles       bool   // it fills Into with all rows of Topic, once their labels are settled
+	Topic, Into   string // source topic and target topic
+	Labels        string // topic in which the rows' labels arrive later; empty if there is none
+	Settles       bool   // whether the pipe copies every row of Topic to Into once its label is final
 	State, Reason string
-	SQL           string       // as it was handed in
-	Cut           tidemill.Cut // rows before it are where they belong
-	Read          int64        // rows of the topic
-	Written       int64        // rows of the target
-	Lag           []Lag        // of each partition, while it runs
+	SQL           string       // the statement as it was submitted
+	Cut           tidemill.Cut // position up to which rows have been read and their output written
+	Read          int64        // number of rows read from Topic
+	Written       int64        // number of rows written to Into
+	Lag           []Lag        // lag of each partition; set only while the pipe runs
 	Versions      map[string]int64
-	Waiting       int64            // see Piping
-	Odd           map[string]int64 // likewise
-	NotNumbers    map[string]int64 // likewise
-	LeftOut       map[string]int64 // likewise
-	Member        string           // who runs it; "": nobody at present
+	Waiting       int64            // number of rows whose labels may still arrive
+	Odd           map[string]int64 // labels that had no effect, by reason; see Piping.Odd
+	NotNumbers    map[string]int64 // missing computed values, by column; see Piping.NotNumbers
+	LeftOut       map[string]int64 // rows that were not written, by reason; see Piping.LeftOut
+	Member        string           // member that runs the pipe; empty if none does
 	Trouble       string
 	Submitted     time.Time
 
-	Within     time.Duration // how long after its row a label may come; 0 without Labels
+	Within     time.Duration // maximum delay between a row and its label; 0 if Labels is empty
 	TimeColumn string        // column of Into with the time that Within counts from; "" if the pipe does not write it
 }

@@ -11,75 +11,75 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Header says on whose behalf and for when a request speaks.
+// Header identifies the job, partition and round of a request, and carries its fencing tokens.
 type Header struct {
 	Job        string
 	Generation uint64
 	Partition  int
-	Epoch      uint64 // of the partition
-	Round      int64  // staleness 0: the round it is for
-	Routes     uint64 // the map of shards that it was made under (Assignment.Routes)
+	Epoch      uint64 // epoch of the partition's owner
+	Round      int64  // round that the request belongs to; used at staleness 0
+	Routes     uint64 // version of the shard map that the sender used (Assignment.Routes)
 }
 
-// PullRequest asks for rows, and the dense tensors and transform state that this ps owns.
+// PullRequest requests parameter rows, and the dense blocks and transform state that the parameter server owns.
 type PullRequest struct {
 	Header
-	IDs   [][]uint64 // by table; only ids whose shards this ps owns
-	Bare  bool       // only the transform state
-	Apart bool       // only the transform state and rows, no blocks
-	// Known names what the caller has of the transform state and will not change any more (feature.State.Frozen), so
-	// that it is not sent again; 0: nothing.
+	IDs   [][]uint64 // row ids, indexed by table; only ids in shards that this server owns
+	Bare  bool       // if set, only the transform state is returned
+	Apart bool       // if set, the transform state and rows are returned, but no dense blocks
+	// Known identifies the frozen part of the transform state that the caller already has (feature.State.Frozen), so
+	// that it is not sent again. 0 means that the caller has none.
 	Known uint64
-	// After holds the answer back, at a staleness other than 0, until the partition's offsets below it are applied.
+	// After delays the response until the partition's offsets below it are applied. It is used only if the staleness is
+	// not 0.
 	After int64
 }
 
-// PullReply receives parameters. The caller owns it and may use it again; its slices are
-// reused.
+// PullReply receives parameters. The caller owns it and may pass it to another Pull, which reuses its slices.
 type PullReply struct {
-	Rows   [][]float32 // by table, [len(ids) × dim], in the order of the ids
-	Blocks []Block     // dense blocks owned by this ps; Values alias nothing
-	// Home is the transform state that workers need, from the ps that owns the home shard of a
-	// job that learns transforms; nil from others.
+	Rows   [][]float32 // weights for each table, with shape [len(ids) × dim], in the order of the ids
+	Blocks []Block     // dense blocks that this server owns; their Values are copies
+	// Home is the transform state that workers need. It is set only by the owner of the home shard, and only if the job
+	// learns transforms.
 	Home []byte
 }
 
-// Block is values or gradients of one block of a dense tensor.
+// Block holds the values or gradients of one block of a dense tensor.
 type Block struct {
 	Tensor, Index int
 	Values        []float32
 }
 
-// PushRequest brings a batch's gradient. The ps keeps its slices until the round is applied;
-// the caller may use them again once a pull for the next round has been served, or at other
-// staleness once Push returns.
+// PushRequest carries a batch's gradient. The parameter server keeps its slices until the round is applied. At
+// staleness 0 the caller may reuse them once a pull for the next round has returned; at any other staleness, once Push
+// returns.
 type PushRequest struct {
 	Header
 	Range    tidemill.Range
-	Floor    int64 // every shard has applied everything of the partition below it
-	Members  []int // partitions of the round, ascending
+	Floor    int64 // offset below which every shard has applied all of the partition's rows
+	Members  []int // partitions that take part in the round, in ascending order
 	Examples int64
-	Clock    int64       // median event time of the batch in Unix milliseconds, where the job remembers; else 0
-	IDs      [][]uint64  // by table, as pulled
-	Grads    [][]float32 // by table, [len(ids) × dim]
+	Clock    int64       // median event time of the batch in Unix milliseconds; 0 if the job has no windowed aggregates
+	IDs      [][]uint64  // row ids for each table, as in the pull
+	Grads    [][]float32 // gradients for each table, with shape [len(ids) × dim]
 	Blocks   []Block
-	// Tag is what else the batch changes, sent to the owner of the home shard alone.
+	// Tag holds the batch's updates to state other than parameters. It is sent only to the owner of the home shard.
 	Tag *Tag
-	// Done, where set, is called once the batch is applied: nothing of the request is read after that. Of a request
-	// that is refused, or that repeats another, nobody says so.
+	// Done, if set, is called once the batch is applied, after which the request is no longer read. It is not called
+	// for a rejected or duplicate request.
 	Done func()
 }
 
-// Tag is what a batch changes beside parameters (PROTOCOL 12). It lives in the home shard.
+// Tag holds a batch's updates to state other than parameters (PROTOCOL 12). That state is kept in the home shard.
 type Tag struct {
-	Transforms []byte // delta of learned transforms; empty if none
-	Outcomes   []byte // progress.AppendOutcomes
-	Weights    []byte // progress.AppendWeights
+	Transforms []byte // update to the learned transforms; empty if there is none
+	Outcomes   []byte // prediction outcomes, encoded by progress.AppendOutcomes
+	Weights    []byte // example weights, encoded by progress.AppendWeights
 	EventMax   int64  // newest event time in Unix milliseconds; 0 if unknown
 	Bad        []snapshot.BadRow
 }
 
-// FenceRequest makes Epoch the partition's only pusher.
+// FenceRequest makes the owner with the given Epoch the only one that may push for the partition.
 type FenceRequest struct {
 	Job        string
 	Generation uint64
@@ -88,62 +88,63 @@ type FenceRequest struct {
 	Routes     uint64
 }
 
-// Held is what a ps has of one partition, as its new owner must know it.
+// Held is a parameter server's progress on one partition, which the partition's new owner needs in order to resume.
 type Held struct {
 	Round   int64 // last round applied
-	Applied int64 // offsets below are applied
-	// Buffered is the entry held for round Round+1, empty if there is none.
+	Applied int64 // offset below which all rows are applied
+	// Buffered is the range of the batch that is buffered for round Round+1, or empty if there is none.
 	Buffered tidemill.Range
 }
 
-// SnapshotRequest asks for the state at Cut, which is reached after Round.
+// SnapshotRequest requests a snapshot of the state at Cut, which is reached after Round.
 type SnapshotRequest struct {
 	Job        string
 	Generation uint64
 	Number     int64
 	Round      int64
 	Cut        tidemill.Cut
-	// Base is the last snapshot that was committed, 0 for none: what it holds and did not
-	// change since need not be written again.
+	// Base is the number of the last committed snapshot, or 0 if there is none. Rows that are unchanged since then need
+	// not be written again.
 	Base int64
-	// Settled: rows put aside below it are in the dead-letter topic, and no snapshot needs to
-	// list them any more. It may be shorter than Cut.
+	// Settled is the cut below which all skipped rows are in the dead-letter topic, so that snapshots no longer need to
+	// list them. It may have fewer partitions than Cut.
 	Settled tidemill.Cut
 	Routes  uint64
 }
 
-// ChangesRequest asks for delta Number: the served parameters that have changed up to Cut, which is reached after Round.
+// ChangesRequest requests a server's part of the delta with the given Number: the served parameters that have changed
+// up to Cut, which is reached after Round.
 type ChangesRequest struct {
 	Job        string
 	Generation uint64
 	Routes     uint64
 	Number     int64
-	// Base is the number of the delta before, since which changes count. 0: those count that came after the last snapshot, which is
-	// number Since or an earlier one.
+	// Base is the number of the previous delta, from which changes are counted. If it is 0, changes are counted from
+	// the last snapshot, whose number is Since or lower.
 	Base  int64
 	Since int64
 	Round int64
 	Cut   tidemill.Cut
 }
 
-// Written is what a ps has put into the store for a snapshot.
+// Written describes the data that a parameter server has stored for a snapshot.
 type Written struct {
 	Part     snapshot.Part
-	Examples int64 // that the state includes
+	Examples int64 // number of examples that the state includes
 	// Home is set by the owner of the home shard.
 	Home *Home
 }
 
-// Home is the snapshot's share of the home shard that the trainer reads.
+// Home holds the parts of the home shard's state that the trainer needs for a snapshot's manifest.
 type Home struct {
-	Progress   []byte // progress.State
-	Transforms []byte // feature state, public form
+	Progress   []byte // encoded progress.State
+	Transforms []byte // state of the feature transforms, in its public form
 	EventMax   []int64
-	Bad        []snapshot.BadRow // put aside and not settled, by partition and offset
-	BadCounts  map[string]int64  // rows put aside so far, by cause
+	Bad        []snapshot.BadRow // skipped rows that are not yet known to be dead letters, sorted by partition and offset
+	BadCounts  map[string]int64  // number of rows skipped so far, by cause
 }
 
-// Status is a job as one ps sees it.
+// Status is a job's state on one parameter server.
 type Status struct {
 	Generation uint64
 	Ready      bool
@@ -153,37 +154,39 @@ type Status struct {
 	Shards     int
 	Rows       int64
 	Overflow   int64
-	Declined   int64            // pushed rows of ids that had no row and were not admitted
-	Progress   []byte           // from the owner of the home shard
-	BadCounts  map[string]int64 // rows put aside so far, by cause; from the owner of the home shard
-	Pulled     int64            // rows read for workers since this ps heard of the job, over all shards it has had
-	Pushed     int64            // likewise rows whose gradients were applied
-	Load       []ShardLoad      // of the shards here, ascending; of a ps of an earlier release nil
+	Declined   int64            // number of pushed rows that were dropped because their id was not admitted
+	Progress   []byte           // progressive validation state; set only by the owner of the home shard
+	BadCounts  map[string]int64 // number of rows skipped so far, by cause; set only by the owner of the home shard
+	Pulled     int64            // rows read for workers since this server got the job, including shards that it no longer owns
+	Pushed     int64            // rows whose gradients were applied, counted in the same way as Pulled
+	Load       []ShardLoad      // load of each shard on this server, sorted by shard; nil from older releases
 }
 
-// ShardLoad is what one shard holds, and what it was asked for since its owner restored it or
-// took it over. Dense blocks are not counted: every request is for all of them.
+// ShardLoad is one shard's size, and its traffic since its owner restored it or took it over. Dense blocks are not
+// counted, because every request touches all of them.
 type ShardLoad struct {
 	Shard  int
-	Rows   int64 // held in sparse tables
+	Rows   int64 // number of rows in the shard's sparse tables
 	Pulled int64 // rows read for workers
 	Pushed int64 // rows whose gradients were applied
 }
 
-// PS is what a parameter server offers to workers (Pull, Push, Fence) and to the trainer (Snapshot,
-// Status). ps.Server is the in-process twin, ps.Client speaks gRPC.
+// PS is the interface of a parameter server for workers (Pull, Push, Fence) and for the trainer (Snapshot, Status).
+// ps.Server implements it in process, and ps.Client over gRPC.
 //
-// Errors: ErrFenced when generation or epoch is over; ErrNotReady when this ps has not caught
-// up with the caller (retry); ErrInvalid when the request contradicts what is applied.
+// Methods return ErrFenced if the generation or epoch is outdated. They return ErrNotReady if the server has not caught
+// up with the caller, which should retry. They return ErrInvalid if the request contradicts batches that are already
+// applied.
 type PS interface {
 	Pull(ctx context.Context, req *PullRequest, into *PullReply) error
 	Push(ctx context.Context, req *PushRequest) error
 	Fence(ctx context.Context, req *FenceRequest) (Held, error)
-	// Snapshot waits for the cut, calls marked once the state is captured and training may
-	// go on, then writes it and returns what it wrote.
+	// Snapshot waits for the cut and captures the state. It then calls marked, after which training may continue,
+	// writes the state, and returns a description of the written data.
 	Snapshot(ctx context.Context, req *SnapshotRequest, marked func()) (Written, error)
-	// Changes waits for the cut, calls marked once the state is captured, and returns this ps's part of a delta. tidemill.ErrConflict: it
-	// cannot be had any more; one with Base 0 can, at the latest after the next snapshot.
+	// Changes waits for the cut, calls marked once the state is captured, and returns this server's part of a delta. It
+	// returns tidemill.ErrConflict if the changes since req.Base are no longer available. A request with Base 0 then
+	// succeeds, at the latest after the next snapshot.
 	Changes(ctx context.Context, req *ChangesRequest, marked func()) (*delta.Delta, error)
 	Status(ctx context.Context, job string) (Status, error)
 	// Counts is Status for callers that poll. It may leave out Progress, which is most of the bytes.

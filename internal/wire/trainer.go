@@ -7,56 +7,59 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 )
 
-// Offer is Count batches that a worker can take next: batch k is [First+k·Step, First+(k+1)·Step).
+// Offer describes Count batches that a worker can train next. Batch k covers the offsets [First+k·Step,
+// First+(k+1)·Step).
 type Offer struct {
 	First, Step, Count int64
 }
 
-// Report is what a worker tells the trainer about a partition it owns.
+// Report is a worker's status message to the trainer about a partition that it owns.
 type Report struct {
 	Generation uint64 `json:"generation"`
 	Partition  int    `json:"partition"`
 	Epoch      uint64 `json:"epoch"`
-	Routes     uint64 `json:"routes"` // the map of shards that the worker acts on
-	// Joined: the predecessor is fenced and everything below Next is held by every ps; also
-	// said again by an owner that was cut off. Grants from Next on are repeated.
+	Routes     uint64 `json:"routes"` // version of the shard map that the worker is using
+	// Joined is set once the worker has fenced the previous owner and every parameter server has all rows below Next. A
+	// worker also sets it after a lost connection. The trainer then repeats its grants from Next on.
 	Joined bool  `json:"joined,omitempty"`
 	Next   int64 `json:"next"`
-	// Acked: every ps has everything below.
+	// Acked is the offset below which every parameter server has all of the partition's batches.
 	Acked int64 `json:"acked"`
-	// Offers are batches that can be read from the newest offered or granted offset on.
+	// Offers lists the batches that are ready to read, starting at the highest offset that was offered or granted.
 	Offers []Offer `json:"offers,omitempty"`
-	// AtEnd: the worker has nothing to offer from End on now.
+	// AtEnd is set if the worker currently has no rows to offer from offset End on.
 	AtEnd bool  `json:"at_end,omitempty"`
 	End   int64 `json:"end,omitempty"`
-	// Torn: some ps have applied what others do not have; only a rewind helps.
+	// Torn is set if some parameter servers have applied a batch that others never received. The job must then rewind.
 	Torn bool `json:"torn,omitempty"`
-	// Fault is a failure that trying again will not mend; the job fails with it.
+	// Fault describes a failure that a retry cannot fix. The job fails with this message.
 	Fault string `json:"fault,omitempty"`
 }
 
-// Grant is what the trainer tells a partition's owner. It answers every Joined report at
-// least once, with an empty Run if nothing is granted.
+// Grant is the trainer's message to a partition's owner that permits it to train a run. The trainer answers every
+// Joined report with at least one Grant, whose Run is empty if nothing is granted.
 type Grant struct {
 	Job        string       `json:"job"`
 	Generation uint64       `json:"generation"`
 	Partition  int          `json:"partition"`
 	Epoch      uint64       `json:"epoch"`
-	Routes     uint64       `json:"routes"` // only a worker that acts on the same map takes it
+	Routes     uint64       `json:"routes"` // version of the shard map; a worker that uses another version ignores the grant
 	Run        tidemill.Run `json:"run"`
-	// Next: everything of the partition below it is granted, to whomever; offers begin there.
+	// Next is the offset below which all of the partition's rows are granted, to this or an earlier owner. New offers
+	// start there.
 	Next int64 `json:"next"`
-	// Order, in a grant to a lane, is the ranks of all lanes in Run. All ranks below Floor are trained.
+	// Order is set in a grant to a lane. It gives the order of the rows that all lanes train in Run. All ranks below
+	// Floor have been trained.
 	Order order.Span `json:"order,omitzero"`
 	Floor int64      `json:"floor,omitempty"`
 }
 
-// Window is how many rows of a partition the trainer grants ahead of what is acknowledged: enough
-// small batches for a report and its grant to be back long before they are used up, and not so
-// many large ones that a cut, which lies behind all that is granted, is long in coming.
+// Window returns the number of rows of a partition that the trainer grants ahead of the acknowledged offset. With small
+// batches, it is large enough for the next grant to arrive well before the worker runs out. With large batches, it is
+// small enough that a cut, which must wait for all granted rows, is reached quickly.
 func Window(batch int) int64 { return max(1024, 4*int64(batch), min(16*int64(batch), 16384)) }
 
-// Coordinator is what the leading trainer offers to workers.
+// Coordinator is the leading trainer's interface for workers.
 type Coordinator interface {
 	// Connect opens a link for member. The link ends with ctx, or when the trainer stops
 	// leading; its grants arrive in order.
