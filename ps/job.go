@@ -33,6 +33,7 @@ type job struct {
 	log    *slog.Logger
 	record func(job string, ev *core.Event, effects []core.Effect) // Config.Record; nil if events are not recorded
 
+	shardCount     atomic.Int32              // len(shards), for requests that split their ids before they take mu
 	sharing        atomic.Pointer[taskGroup] // parallel work of the holder of mu, which waiters may help with; nil if none
 	mu             sync.RWMutex
 	core           *core.Core

@@ -130,6 +130,7 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 func (s *Server) reload(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
 	large, stopEarlier := j.tableBytes() >= largeTables, j.stopRestore
 	j.shards, j.owned = nil, nil
+	j.shardCount.Store(0)
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	j.stopRestore = func() (interrupted bool) {
@@ -197,6 +198,7 @@ func (s *Server) restore(ctx context.Context, j *job, a tidemill.Assignment) {
 	}
 	j.fault = nil
 	j.model, j.shards, j.owned = m, shards, j.owned[:0]
+	j.shardCount.Store(int32(len(shards)))
 	for _, sh := range shards {
 		if sh != nil {
 			j.owned = append(j.owned, sh)
@@ -266,7 +268,7 @@ func (s *Server) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 		return err
 	}
 	c := calls.Get().(*call)
-	c.pull, c.reply, c.ids = req, into, share(c.ids[:0], req.IDs, len(j.shards), false)
+	c.pull, c.reply, c.ids = req, into, share(c.ids[:0], req.IDs, int(j.shardCount.Load()), false)
 	err = j.do(ctx, &core.Event{
 		Kind: core.Pull, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round, After: req.After,
 	}, c)
@@ -285,7 +287,7 @@ func (s *Server) Push(ctx context.Context, req *wire.PushRequest) error {
 	c.push = req
 	err = j.do(ctx, &core.Event{
 		Kind: core.Push, Generation: req.Generation, Routes: req.Routes, Partition: req.Partition, Epoch: req.Epoch, Round: req.Round,
-		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, share(make([]shares, 0, len(req.IDs)), req.IDs, len(j.shards), true)},
+		Range: req.Range, Floor: req.Floor, Members: req.Members, Examples: req.Examples, Payload: &Pushed{req, share(make([]shares, 0, len(req.IDs)), req.IDs, int(j.shardCount.Load()), true)},
 	}, c)
 	c.push = nil
 	calls.Put(c)
