@@ -236,7 +236,7 @@ func contents(m *serving.Made, rows int) (*pb.InferTensorContents, error) {
 	case *array.Float64:
 		out.Fp64Contents = slices.Clone(col.Float64Values())
 	case *array.Boolean:
-		for i := range rows {
+		for i := range col.Len() {
 			out.BoolContents = append(out.BoolContents, col.Value(i))
 		}
 	case *array.String:
