@@ -101,10 +101,10 @@ func Join(parts []*Delta) (*Delta, error) {
 				return nil, fmt.Errorf("delta: %d weights for %d rows of dimension %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
 			}
 			o.IDs, o.Weights, o.Gone = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...), append(o.Gone, t.Gone...)
+			if more := len(t.Held) - len(o.Held); more > 0 {
+				o.Held = append(o.Held, make([]int64, more)...)
+			}
 			for s, n := range t.Held {
-				if o.Held == nil {
-					o.Held = make([]int64, len(t.Held))
-				}
 				o.Held[s] += n
 			}
 		}
