@@ -2,18 +2,19 @@ package autospec
 
 import "github.com/tidemill/tidemill"
 
-// mostSolved bounds what architecture auto is chosen for: it learns each class by itself, and keeps inputs² numbers of it.
-const mostSolved = 1 << 21
+// maxAutoStats is the largest value of classes × inputs² for which architecture auto is chosen. It learns each class
+// separately and keeps inputs² numbers per class.
+const maxAutoStats = 1 << 21
 
-// learner is the architecture of a job that names none: the one that learns best without settings, or where that would learn
-// too many classes, the one that learns them together.
+// learner returns the architecture for a job that names none. That is auto, which learns best without tuning, unless
+// there are too many classes for it. Then it is softmax, which learns all classes together.
 func (c *chooser) learner() string {
 	inputs := 1
 	for _, f := range c.found {
 		inputs += f.inputs()
 	}
-	inputs = min(inputs, max(mostInputs, len(c.found)))
-	if classes := len(c.s.Label.Classes); classes > 2 && classes*inputs*inputs > mostSolved {
+	inputs = min(inputs, max(maxInputs, len(c.found)))
+	if classes := len(c.s.Label.Classes); classes > 2 && classes*inputs*inputs > maxAutoStats {
 		return tidemill.Softmax
 	}
 	return tidemill.Auto

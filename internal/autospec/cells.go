@@ -15,14 +15,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kind is what a column's type says of it.
+// kind classifies a column by its Arrow type.
 type kind uint8
 
 const (
 	other kind = iota
 	number
 	boolean
-	moment // a time or a date
+	moment // a timestamp or a date
 	text
 	list
 )
@@ -49,20 +49,20 @@ func kindOf(t arrow.DataType) kind {
 	return other
 }
 
-// column is one column of the sample. A value that is missing is NaN, or "" with present false.
+// column is one column of the sample. A missing value has present set to false, and is stored as NaN or "".
 type column struct {
 	name    string
 	kind    kind
-	whole   bool // its type is one of whole numbers
+	whole   bool // the column has an integer type
 	numbers []float64
 	texts   []string
 	present []bool
-	exact   map[int]string // whole numbers whose last digits a float64 does not hold, by row
+	exact   map[int]string // digits of the integers that are too large for a float64, keyed by row
 }
 
 func (c *column) len() int { return len(c.present) }
 
-// read collects a column of all parts of the sample.
+// read collects the values of field f from all parts of the sample.
 func read(f arrow.Field, parts []arrow.RecordBatch) *column {
 	c := &column{name: f.Name, kind: kindOf(f.Type), whole: arrow.IsInteger(f.Type.ID())}
 	for _, part := range parts {
@@ -106,7 +106,7 @@ func (c *column) set(i int, x float64, s string, present bool) {
 	}
 }
 
-// at returns row i of an array for set.
+// at returns row i of an array, in the form that set takes.
 func (c *column) at(a arrow.Array, i int) (x float64, s string, present bool) {
 	if a.IsNull(i) {
 		return math.NaN(), "", false
@@ -115,18 +115,19 @@ func (c *column) at(a arrow.Array, i int) (x float64, s string, present bool) {
 	return x, s, c.kind != number || x == x
 }
 
-// mostExact is the greatest whole number below which a float64 holds each.
-const mostExact = 1 << 53
+// maxExact is the limit up to which a float64 represents every integer exactly.
+const maxExact = 1 << 53
 
-// whole returns a whole number as value does.
+// whole converts an integer to a float64. If that may lose digits, it also returns the integer as text.
 func whole[T int64 | uint64](v T) (float64, string) {
-	if v <= mostExact && (v >= 0 || -v <= mostExact) {
+	if v <= maxExact && (v >= 0 || -v <= maxExact) {
 		return float64(v), ""
 	}
 	return float64(v), fmt.Sprint(v)
 }
 
-// value returns a value as a number or as text; times are Unix seconds. A number has text where it is whole and a float64 does not hold it.
+// value returns row i of an array as a number or as text. Times become Unix seconds. An integer that is too large for a
+// float64 is returned in both forms.
 func value(a arrow.Array, i int) (float64, string) {
 	switch a := a.(type) {
 	case *array.Int8:
@@ -176,7 +177,7 @@ func value(a arrow.Array, i int) (float64, string) {
 	return 0, ""
 }
 
-// write is value i as a spec writes it.
+// write formats the value of row i as it would appear in a spec.
 func (c *column) write(i int) string {
 	switch c.kind {
 	case text:
@@ -190,7 +191,7 @@ func (c *column) write(i int) string {
 	return strconv.FormatFloat(c.numbers[i], 'f', -1, 64)
 }
 
-// distinct counts the values that are there, by how they are written.
+// distinct counts how often each non-missing value occurs. The keys are the formatted values.
 func (c *column) distinct() map[string]int {
 	n := map[string]int{}
 	for i, ok := range c.present {
@@ -201,25 +202,25 @@ func (c *column) distinct() map[string]int {
 	return n
 }
 
-// facts are what the values of a column have in common.
+// facts summarizes the values of a column.
 type facts struct {
 	n, distinct int
-	whole       bool    // all numbers are
-	rising      bool    // each is greater than the one before, in each part
-	steady      bool    // nearly all are by one greater than the one before
-	sorted      bool    // hardly any is less than the one before
-	wide        bool    // some whole numbers are too large for a float64 to hold each
-	unit        float64 // of numbers that are Unix times: how many make a second; 0: they are none
+	whole       bool    // all numbers are integers
+	rising      bool    // within each partition, every value is greater than the previous value
+	steady      bool    // nearly every value equals the previous value plus 1
+	sorted      bool    // at most 5 % of the values are less than the previous value
+	wide        bool    // some integers are too large for a float64 to represent exactly
+	unit        float64 // units per second if the numbers are Unix times; otherwise 0
 	low, high   float64
 	mean, sd    float64
-	times       bool    // all text is of times
-	clocks      bool    // all text is of times of day
-	words       float64 // in a text, on average
-	longest     int     // how many words the longest has
-	amounts     bool    // text is of numbers with units, such as "$75.70" or "20%"
+	times       bool    // every text parses as a timestamp
+	clocks      bool    // every text is a time of day
+	words       float64 // mean number of words per text
+	longest     int     // number of words in the longest text
+	amounts     bool    // every text is a number with a unit, such as "$75.70" or "20%"
 }
 
-// factsOf looks at the values; ends are where the sample's parts end.
+// factsOf summarizes the column. ends holds the row index at which each partition of the sample ends.
 func (c *column) factsOf(ends []int) facts {
 	f := facts{whole: true, rising: true, low: math.Inf(1), high: math.Inf(-1), times: true, clocks: true, amounts: true, wide: len(c.exact) > 0}
 	f.distinct = len(c.distinct())
@@ -270,17 +271,18 @@ func (c *column) factsOf(ends []int) facts {
 	return f
 }
 
-// numbersRows reports whether a column of that name counts the rows of a table of so many; 0: how many is not known.
-func (f *facts) numbersRows(name string, rows int) bool {
+// isRowNumber reports whether a column with these facts and this name just numbers the rows of a table. rows is the
+// size of the table, or 0 if it is unknown.
+func (f *facts) isRowNumber(name string, rows int) bool {
 	if !f.whole || f.n < minRising || f.distinct < f.n {
 		return false
 	}
 	dense := rows > 0 && f.high-f.low < 1.5*float64(rows)
-	nameless := name == "c0" // as a frame's row numbers are in csv, also once its rows were shuffled
-	return f.rising && (f.steady || dense || idLike(name)) || framed(name) || nameless && dense && f.n >= minUnique
+	nameless := name == "c0" // a data frame's index column has no name in CSV, and may have been shuffled
+	return f.rising && (f.steady || dense || idLike(name)) || indexName(name) || nameless && dense && f.n >= minUnique
 }
 
-// text adds one to the facts.
+// text updates the facts with one text value.
 func (f *facts) text(s string) {
 	s = strings.TrimSpace(s)
 	if f.times {
@@ -294,7 +296,7 @@ func (f *facts) text(s string) {
 	f.amounts = f.amounts && amount(s)
 }
 
-// compare orders two rows' numbers, also those that a float64 does not tell apart.
+// compare orders the numbers in rows i and j. It is exact even for integers that round to the same float64.
 func (c *column) compare(i, j int) int {
 	if d := cmp.Compare(c.numbers[i], c.numbers[j]); d != 0 || c.exact[i] == c.exact[j] {
 		return d
@@ -307,17 +309,17 @@ func (c *column) compare(i, j int) int {
 }
 
 const (
-	// minUnique is how many different texts say that each row has its own.
+	// minUnique is the number of rows needed to conclude that a column is unique in every row.
 	minUnique = 100
-	// minRising is how many values in a row say that a number rises with each row.
+	// minRising is the number of values needed to conclude that a column rises with every row.
 	minRising = 10
 )
 
-// unixUnit returns how many of a column's numbers make a second, if they are Unix times, or 0. A column with another name than one of times has to rise
-// as a log's times do, and lie between 2000 and 2039.
+// unixUnit returns the units per second if a column's numbers are Unix times, and 0 otherwise. Unless the column's name
+// suggests a time, its values must be nearly sorted and lie between the years 2000 and 2039.
 func unixUnit(name string, f *facts) float64 {
-	low, high := 315_532_800.0, 4_102_444_800.0 // 1980 to 2100
-	if !timely(name) {
+	low, high := 315_532_800.0, 4_102_444_800.0 // the years 1980 to 2100
+	if !timeLike(name) {
 		low, high = 946_684_800, 2_177_452_800
 		if !f.sorted || idLike(name) || f.steady {
 			return 0
@@ -331,14 +333,14 @@ func unixUnit(name string, f *facts) float64 {
 	return 0
 }
 
-// idLike reports whether a column's name is one of ids, codes and numbers of things.
+// idLike reports whether a column's name suggests an id, a code or a serial number.
 func idLike(name string) bool {
 	last := strings.FieldsFunc(name, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	if len(last) == 0 {
 		return false
 	}
 	word := last[len(last)-1]
-	for _, end := range []string{"Id", "ID", "Key", "No", "Nr"} { // as in userId
+	for _, end := range []string{"Id", "ID", "Key", "No", "Nr"} { // camel-case suffixes, as in userId
 		if rest, ok := strings.CutSuffix(word, end); ok && rest != "" && unicode.IsLower(rune(rest[len(rest)-1])) {
 			return true
 		}
@@ -350,8 +352,8 @@ func idLike(name string) bool {
 	return false
 }
 
-// framed reports whether a column has the name that tools give to the numbers of a table's rows: pandas, Arrow, R.
-func framed(name string) bool {
+// indexName reports whether a column has a name that pandas, Arrow or R gives to row numbers.
+func indexName(name string) bool {
 	switch strings.ToLower(strings.TrimSpace(name)) {
 	case "", "unnamed: 0", "unnamed: 0.1", "unnamed:0", "index", "level_0", "__index_level_0__", "rownames", "row.names", "row_names", "rowname", "row_number", "rownumber", "rownum", "rowid", "row_id", "row":
 		return true
@@ -359,8 +361,8 @@ func framed(name string) bool {
 	return false
 }
 
-// timely reports whether a column's name is one of times.
-func timely(name string) bool {
+// timeLike reports whether a column's name suggests a time.
+func timeLike(name string) bool {
 	name = strings.ToLower(name)
 	for _, w := range []string{"time", "date", "_at", "_ts", "epoch"} {
 		if strings.Contains(name, w) {
@@ -380,9 +382,9 @@ func clock(s string) bool {
 	return false
 }
 
-// amount reports whether s is a number with a sign of its unit before or after it.
+// amount reports whether s is a number with a currency or percent sign before or after it.
 func amount(s string) bool {
 	bare := strings.TrimFunc(s, func(r rune) bool { return strings.ContainsRune("$€£¥% ", r) })
 	_, err := strconv.ParseFloat(strings.ReplaceAll(bare, ",", ""), 64)
-	return err == nil && strings.ContainsAny(s, "$€£¥%") // text without them is codes, such as 02139
+	return err == nil && strings.ContainsAny(s, "$€£¥%") // digits without such a sign are a code, such as 02139
 }

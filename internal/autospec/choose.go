@@ -16,10 +16,10 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Sample is some rows of a topic: for each partition, parts of it in the order of their offsets.
+// Sample holds some rows of a topic. For each partition it has record batches in offset order.
 type Sample [][]arrow.RecordBatch
 
-// Release frees all parts.
+// Release releases all record batches of the sample.
 func (s Sample) Release() {
 	for _, p := range s {
 		for _, r := range p {
@@ -28,30 +28,33 @@ func (s Sample) Release() {
 	}
 }
 
-// Limits of what a model is given. Second readings of numbers are dropped beyond mostInputs, whole columns beyond
-// mostColumns.
+// Limits on the size of a model. Beyond maxInputs, numeric columns are no longer used as categories too. Beyond
+// maxColumns, whole columns are dropped.
 const (
-	mostInputs  = 256
-	mostColumns = 2000
-	perNumber   = 4 // inputs that a number becomes
+	maxInputs  = 256
+	maxColumns = 2000
+	perNumber  = 4 // number of model inputs that one numeric column becomes
 )
 
-// These reasons in a Choice mark what the job has asked for, as opposed to what was inferred. They are stored with jobs, so they must not change.
+// These reasons in a Choice mark settings that the job stated, as opposed to inferred settings. They are stored with
+// jobs, so they must not change.
 const (
 	whyIgnored = "the job ignores it"
 	whyGiven   = ", as the job says"
 )
 
-// Ignored reports whether a column was left out because the job asked for that.
+// Ignored reports whether a column was left out because the job lists it under ignore.
 func Ignored(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLeftOut && u.Why == whyIgnored }
 
 // TaskGiven reports whether the job has set the label's type.
 func TaskGiven(c *tidemill.Choice) bool { return strings.HasSuffix(c.Label, whyGiven) }
 
-// Choose fills in what s leaves open: the label's type and classes, an architecture, and features of every column that can
-// help, with s.Choice, which says why. labels counts the label's values, where more rows than the sample's were looked at; nil: the sample's are
-// counted. With an empty sample the schema alone decides. The error wraps tidemill.ErrInvalid and says which part of the spec
-// it is about.
+// Choose infers the settings that s omits: the label's type and classes, the architecture, and features for every
+// usable column. It records its reasons in s.Choice.
+//
+// labels holds counts of the label's values, which may cover more rows than the sample. If it is nil, the sample's
+// labels are counted. With an empty sample, the schema alone decides. The error wraps tidemill.ErrInvalid and names the
+// part of the spec that is wrong.
 func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Labels) error {
 	var parts []arrow.RecordBatch
 	var ends []int
@@ -63,7 +66,7 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 		ends = append(ends, n)
 	}
 	c := &chooser{s: s, choice: &tidemill.Choice{Rows: n}, ends: ends}
-	if err := c.named(schema); err != nil {
+	if err := c.checkNamed(schema); err != nil {
 		return err
 	}
 	target := schema.Field(schema.FieldIndices(s.Label.Column)[0])
@@ -93,7 +96,7 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 			c.use(f.Name, tidemill.AsLabel, c.choice.Label)
 			continue
 		case f.Name == s.Weight:
-			c.use(f.Name, tidemill.AsWeight, "how much each row counts")
+			c.use(f.Name, tidemill.AsWeight, "the weight of each row")
 			continue
 		case slices.Contains(s.Ignore, f.Name):
 			c.use(f.Name, tidemill.AsLeftOut, whyIgnored)
@@ -112,13 +115,13 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 		if use.As == tidemill.AsLeftOut {
 			continue
 		}
-		if share := leaks.explains(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= giveaway {
+		if share := leaks.explains(f, use.As == tidemill.AsTime || use.As == tidemill.AsDate); share >= leakShare {
 			use.Tells = share
-			c.note("column %q alone tells %.0f %% of the label: if it is known only once the label is, leave it out with ignore: [%s]", f.Name, 100*share, f.Name)
+			c.note("column %q alone explains %.0f %% of the label, so it may leak the label. If its value is not known at prediction time, exclude it with ignore: [%s]", f.Name, 100*share, f.Name)
 		}
 	}
 	if len(c.found) == 0 {
-		return &tidemill.InputError{What: fmt.Sprintf("no column beside the label %q can help to predict it", s.Label.Column), Remedy: "list features in the job, or give rows with more columns"}
+		return &tidemill.InputError{What: fmt.Sprintf("no column other than the label %q is usable as a feature", s.Label.Column), Remedy: "list features in the job, or provide rows with more columns"}
 	}
 	if s.Architecture.Kind == "" {
 		s.Architecture.Kind = c.learner()
@@ -129,8 +132,8 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 	return nil
 }
 
-// named checks that the columns that the spec names are there.
-func (c *chooser) named(schema *arrow.Schema) error {
+// checkNamed checks that the label column and the ignored columns exist in the schema.
+func (c *chooser) checkNamed(schema *arrow.Schema) error {
 	var names []string
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
@@ -139,7 +142,7 @@ func (c *chooser) named(schema *arrow.Schema) error {
 		if slices.Contains(names, want) {
 			continue
 		}
-		remedy := "it has " + strings.Join(names[:min(len(names), 12)], ", ")
+		remedy := "its columns are " + strings.Join(names[:min(len(names), 12)], ", ")
 		if len(names) > 12 {
 			remedy += fmt.Sprintf(" and %d more", len(names)-12)
 		}
@@ -151,25 +154,25 @@ func (c *chooser) named(schema *arrow.Schema) error {
 	return nil
 }
 
-// chooser is a choice under way.
+// chooser holds the state of one call to Choose.
 type chooser struct {
 	s      *tidemill.Spec
 	choice *tidemill.Choice
-	ends   []int // of the partitions' rows in the sample
-	rows   int   // of the topic, as far as they were counted
+	ends   []int // row index at which each partition of the sample ends
+	rows   int   // number of the topic's rows whose labels were counted, including missing labels
 	found  []found
 }
 
-// found is a column that becomes features.
+// found describes a column from which features will be made.
 type found struct {
 	name     string
 	as       string
 	subtract float64
-	parts    []string // of a time
-	years    string   // the expression of a time as a number of years; "": it does not count as one
-	clock    bool     // text is of times of day
-	length   bool     // the length of a text is a number too
-	elements int      // the vector's length, if it is one
+	parts    []string // parts of a time to use, such as hour and weekday
+	years    string   // expression that converts the time to years; "" if the time is not used as a number
+	clock    bool     // the texts are times of day
+	length   bool     // the length of the text is also used, as a numeric feature
+	elements int      // length of the vector; 0 if the column is not a vector
 }
 
 func (c *chooser) use(name, as, why string) {
@@ -180,13 +183,14 @@ func (c *chooser) note(format string, args ...any) {
 	c.choice.Notes = append(c.choice.Notes, fmt.Sprintf(format, args...))
 }
 
-// add takes a column for as.
+// add records that a column is used as f.as, and the reason.
 func (c *chooser) add(f found, why string) {
 	c.use(f.name, f.as, why)
 	c.found = append(c.found, f)
 }
 
-// vector uses a column of lists of floats if they all have the same length, and the job's vectors stay within mostColumns numbers.
+// vector uses a column of float lists as a vector. All lists must have the same length, and the job's vectors may have
+// at most maxColumns elements in total.
 func (c *chooser) vector(name string, parts []arrow.RecordBatch) {
 	var lists []arrow.Array
 	for _, part := range parts {
@@ -201,28 +205,28 @@ func (c *chooser) vector(name string, parts []arrow.RecordBatch) {
 	}
 	switch {
 	case length == 0 || !same:
-		c.use(name, tidemill.AsLeftOut, "lists of numbers without one length; a vector has the same length in every row")
-	case total > mostColumns:
-		c.use(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; list it under features to use more than %d", length, mostColumns))
+		c.use(name, tidemill.AsLeftOut, "lists of numbers that are empty or differ in length; a vector needs the same length in every row")
+	case total > maxColumns:
+		c.use(name, tidemill.AsLeftOut, fmt.Sprintf("a vector of %d numbers; to use more than %d numbers in all, list it under features", length, maxColumns))
 	default:
 		c.add(found{name: name, as: tidemill.AsVector, elements: length}, fmt.Sprintf("a list of %d numbers in every row", length))
 	}
 }
 
-// column decides what a column is.
+// column infers how a column is used.
 func (c *chooser) column(f arrow.Field, col *column) {
 	facts := col.factsOf(c.ends)
 	empty := ""
 	if facts.n == 0 && col.len() > 0 {
-		empty = "; none of the rows looked at has a value"
+		empty = "; empty in all sampled rows"
 	}
 	switch col.kind {
 	case other:
-		c.use(f.Name, tidemill.AsLeftOut, fmt.Sprintf("models do not read the type %s", f.Type))
+		c.use(f.Name, tidemill.AsLeftOut, fmt.Sprintf("the type %s is not supported as a feature", f.Type))
 	case list:
 		c.add(found{name: f.Name, as: tidemill.AsWords}, "a list of values"+empty)
 	case boolean:
-		c.add(found{name: f.Name, as: tidemill.AsNumber}, "true and false"+empty)
+		c.add(found{name: f.Name, as: tidemill.AsNumber}, "true or false"+empty)
 	case moment:
 		facts.unit = 1
 		c.time(f.Name, col, facts, "times")
@@ -236,36 +240,36 @@ func (c *chooser) column(f arrow.Field, col *column) {
 func (c *chooser) number(name string, col *column, f facts, empty string) {
 	switch {
 	case f.n == 0 && col.whole:
-		c.add(found{name: name, as: tidemill.AsBoth}, "whole numbers, by their type"+empty)
+		c.add(found{name: name, as: tidemill.AsBoth}, "an integer type"+empty)
 		return
 	case f.n == 0:
-		c.add(found{name: name, as: tidemill.AsNumber}, "numbers, by their type"+empty)
+		c.add(found{name: name, as: tidemill.AsNumber}, "a floating-point type"+empty)
 		return
 	case f.unit > 0:
 		c.time(name, col, f, "Unix times")
 		return
-	case f.numbersRows(name, c.rows):
-		c.use(name, tidemill.AsLeftOut, "it counts the rows")
+	case f.isRowNumber(name, c.rows):
+		c.use(name, tidemill.AsLeftOut, "a row number")
 		return
 	case f.wide && f.distinct < f.n:
-		c.add(found{name: name, as: tidemill.AsCategory}, fmt.Sprintf("whole numbers of up to %d digits, %d different in %d rows: ids", len(short(max(f.high, -f.low))), f.distinct, f.n))
+		c.add(found{name: name, as: tidemill.AsCategory}, fmt.Sprintf("integer ids of up to %d digits, %d distinct values in %d rows", len(short(max(f.high, -f.low))), f.distinct, f.n))
 		return
 	}
 	found := found{name: name, as: tidemill.AsNumber}
 	if math.Abs(f.mean) > 1e4*f.sd && f.sd > 0 {
-		// Models compute in 32 bits, in which small differences of large numbers are lost.
+		// Models compute in float32, which loses small differences between large numbers.
 		found.subtract = math.Round(f.mean)
 	}
 	why := fmt.Sprintf("numbers from %s to %s", short(f.low), short(f.high))
 	switch {
 	case f.distinct == 1:
-		why = fmt.Sprintf("always %s so far", short(f.low))
+		why = fmt.Sprintf("%s in all sampled rows", short(f.low))
 	case f.distinct > 2 && f.whole:
 		found.as = tidemill.AsBoth
 		why = fmt.Sprintf("whole numbers from %s to %s", short(f.low), short(f.high))
 	case f.distinct > 2 && f.distinct*20 <= f.n:
 		found.as = tidemill.AsBoth
-		why = fmt.Sprintf("%d different numbers", f.distinct)
+		why = fmt.Sprintf("numbers with only %d distinct values", f.distinct)
 	}
 	c.add(found, why)
 }
@@ -273,33 +277,33 @@ func (c *chooser) number(name string, col *column, f facts, empty string) {
 func (c *chooser) text(name string, col *column, f facts, empty string) {
 	switch {
 	case f.n == 0:
-		c.add(found{name: name, as: tidemill.AsCategory}, "text, by its type"+empty)
+		c.add(found{name: name, as: tidemill.AsCategory}, "a text type"+empty)
 	case f.times:
 		c.time(name, col, f, "times")
 	case f.clocks && f.distinct > 2:
-		c.add(found{name: name, as: tidemill.AsTime, clock: true}, "times of day: the hour counts, and the time as a number of hours")
+		c.add(found{name: name, as: tidemill.AsTime, clock: true}, "times of day: uses the hour, and the time as a number of hours")
 	case f.words > 1.2 && f.distinct > 20:
 		found, why := found{name: name, as: tidemill.AsWords}, fmt.Sprintf("text of %.1f words on average", f.words)
 		if 2*f.distinct <= f.n {
-			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d different in %d rows", why, f.distinct, f.n)
+			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)
 		}
-		// A computed column cannot be made of another one.
+		// A computed column cannot refer to another computed column.
 		found.length = found.as == tidemill.AsWords && cmp.Or(c.s.Rules, tidemill.RulesNow) >= tidemill.RulesLanes && !computed(c.s, name)
 		if most := c.words(); f.longest > most {
-			why += fmt.Sprintf("; the first %d of a text count, the longest has %d", most, f.longest)
+			why += fmt.Sprintf("; only the first %d words of each text are used, and the longest has %d", most, f.longest)
 		}
 		c.add(found, why)
 	case f.distinct == f.n && f.n >= minUnique:
-		c.add(found{name: name, as: tidemill.AsCategory}, "text, another one in each row: it helps only if values come again")
+		c.add(found{name: name, as: tidemill.AsCategory}, "text, unique in every sampled row: useful only if values repeat later")
 	default:
 		if f.amounts && f.distinct > 2 {
-			c.note("column %q is text such as %q: written as plain numbers it would be read by its size", name, col.first())
+			c.note("column %q holds text such as %q and is used as a category; to use it as a number, remove the unit from its values", name, col.first())
 		}
-		c.add(found{name: name, as: tidemill.AsCategory}, fmt.Sprintf("text, %d different in %d rows", f.distinct, f.n))
+		c.add(found{name: name, as: tidemill.AsCategory}, fmt.Sprintf("text, %d distinct values in %d rows", f.distinct, f.n))
 	}
 }
 
-// seconds returns the Unix time of row i. unit is how many of the column's numbers make a second; 0: it is text.
+// seconds returns the Unix time of row i. unit is the column's units per second, or 0 for a text column.
 func (c *column) seconds(i int, unit float64) float64 {
 	if c.kind == text {
 		t, _ := tidemill.ParseTime(strings.TrimSpace(c.texts[i]))
@@ -308,8 +312,8 @@ func (c *column) seconds(i int, unit float64) float64 {
 	return c.numbers[i] / unit
 }
 
-// time takes those parts of a time that are not the same in all rows, and of another time than the row's own the years too. f.unit is how many of the
-// column's numbers make a second.
+// time chooses the features of a time column: the parts, such as hour or weekday, that vary in the sample. If the
+// column is not the row's event time, the time in years may be used too. f.unit is the column's units per second.
 func (c *chooser) time(name string, col *column, f facts, what string) {
 	const day, year = 86400, 365.2425 * 86400
 	hours, days, months := map[int]bool{}, map[int]bool{}, map[time.Month]bool{}
@@ -339,27 +343,28 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		found.parts = append(found.parts, tidemill.PartWeekday)
 	}
 	own := 20*falls <= f.n
-	if len(found.parts) > 0 && (own || len(months) != 1) { // of a log that began lately, months are to come
+	if len(found.parts) > 0 && (own || len(months) != 1) { // a young log spans only one month so far, but more will follow
 		found.parts = append(found.parts, tidemill.PartWeek, tidemill.PartMonth)
 	}
 	if len(found.parts) == 0 {
 		c.use(name, tidemill.AsLeftOut, what+ofOneHour)
 		return
 	}
-	why := fmt.Sprintf("%s: the %s count", what, listed(found.parts))
-	if !own && high-low >= leastYears*year {
+	why := fmt.Sprintf("%s: uses the %s", what, listed(found.parts))
+	if !own && high-low >= minYears*year {
 		found.as, found.years = tidemill.AsDate, yearsOf(name, col.kind, f.unit)
-		why += ", and the time as a number of years, as rows do not come in its order"
+		why += ", and the time as a number of years, because the rows are not sorted by it"
 	} else {
-		why += neverAgain
+		why += partsOnly
 	}
 	c.add(found, why)
 }
 
-// neverAgain ends the reason for using only the parts of a time.
-const neverAgain = ", the time itself never comes again"
+// partsOnly is the end of the reason that is given when only the parts of a time are used.
+const partsOnly = ", but not the time itself, which never repeats"
 
-// ofOneHour ends the reason for leaving out a column whose times in the sample all lie in one hour.
+// ofOneHour is the end of the reason for leaving out a column whose sampled times all lie in one hour. HoldsTimes
+// searches stored jobs for it, so it must not change.
 const ofOneHour = " of one hour: later ones will be others"
 
 // HoldsTimes reports whether a column may be the rows' event time, even if the model does not use it.
@@ -367,7 +372,8 @@ func HoldsTimes(u tidemill.ColumnUse) bool {
 	return u.As == tidemill.AsTime || u.As == tidemill.AsLeftOut && strings.HasSuffix(u.Why, ofOneHour)
 }
 
-// TimeColumns returns the columns that hold dates or moments in a sample: as timestamps, as text or as Unix times.
+// TimeColumns returns the columns of a sample that hold dates or times, whether as timestamps, as text or as Unix
+// times.
 func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []string) {
 	for _, f := range schema.Fields() {
 		col := read(f, sample)
@@ -381,10 +387,10 @@ func TimeColumns(schema *arrow.Schema, sample []arrow.RecordBatch) (names []stri
 	return names
 }
 
-// leastYears is how many years the times of a column span whose number may tell something.
-const leastYears = 2
+// minYears is the number of years that a time column must span before it is used as a number.
+const minYears = 2
 
-// yearsOf is the expression of a time as years since 1970.
+// yearsOf returns the expression that converts a time column to years since 1970.
 func yearsOf(name string, k kind, unit float64) string {
 	seconds := quoted(name)
 	switch k {
@@ -396,10 +402,10 @@ func yearsOf(name string, k kind, unit float64) string {
 	return seconds + " / " + strconv.FormatFloat(31_556_952*max(1, unit), 'f', -1, 64)
 }
 
-// quoted is a column's name in an expression.
+// quoted quotes a column's name for use in an expression.
 func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// listed joins words as people do.
+// listed joins words in the form "a, b and c".
 func listed(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
@@ -407,7 +413,7 @@ func listed(words []string) string {
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }
 
-// first is the first value that is there.
+// first returns the first non-missing value, or "" if there is none.
 func (c *column) first() string {
 	for i, ok := range c.present {
 		if ok {
@@ -417,7 +423,7 @@ func (c *column) first() string {
 	return ""
 }
 
-// short writes a number for people.
+// short formats a number for a message.
 func short(x float64) string {
 	if x == math.Trunc(x) && math.Abs(x) < 1e15 {
 		return fmt.Sprintf("%.0f", x)
@@ -425,13 +431,14 @@ func short(x float64) string {
 	return fmt.Sprintf("%.4g", x)
 }
 
-// fit leaves out what a model would not take: second readings first, then whole columns.
+// fit reduces the chosen features to the limits of a model. It first stops using numeric columns as categories, and
+// then drops whole columns.
 func (c *chooser) fit() {
 	inputs := 1
 	for _, f := range c.found {
 		inputs += f.inputs()
 	}
-	if inputs > mostInputs {
+	if inputs > maxInputs {
 		dropped := 0
 		for i := range c.found {
 			if c.found[i].as == tidemill.AsBoth {
@@ -442,16 +449,16 @@ func (c *chooser) fit() {
 			}
 		}
 		if dropped > 0 {
-			c.note("the table is wide: %d columns of whole numbers are read as numbers alone, not as categories too", dropped)
+			c.note("to limit the model's size, %d numeric columns are used only as numbers, not also as categories", dropped)
 		}
 	}
-	if len(c.found) > mostColumns {
-		for _, f := range c.found[mostColumns:] {
+	if len(c.found) > maxColumns {
+		for _, f := range c.found[maxColumns:] {
 			at := slices.IndexFunc(c.choice.Columns, func(u tidemill.ColumnUse) bool { return u.Name == f.name })
-			c.choice.Columns[at].As, c.choice.Columns[at].Why = tidemill.AsLeftOut, fmt.Sprintf("a model takes %d columns", mostColumns)
+			c.choice.Columns[at].As, c.choice.Columns[at].Why = tidemill.AsLeftOut, fmt.Sprintf("beyond the limit of %d columns", maxColumns)
 		}
-		c.note("the table has more columns than a model takes: the first %d are used; list features to choose others", mostColumns)
-		c.found = c.found[:mostColumns]
+		c.note("the table has too many columns, so only the first %d are used; list features to choose others", maxColumns)
+		c.found = c.found[:maxColumns]
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// table reads csv text as a sample of one partition.
+// table parses CSV text into a sample with one partition.
 func table(t *testing.T, text string) (*arrow.Schema, autospec.Sample) {
 	t.Helper()
 	rs, err := file.OpenRows("t.csv", strings.NewReader(text), file.Options{InferRows: 10_000})
@@ -42,7 +42,7 @@ func table(t *testing.T, text string) (*arrow.Schema, autospec.Sample) {
 	return rs.Schema(), sample
 }
 
-// choose has a job with nothing but a label completed, checked and written and read again.
+// choose completes a job that names only a label. It then checks the job, writes it and parses it again.
 func choose(t *testing.T, text string, s tidemill.Spec) *tidemill.Spec {
 	t.Helper()
 	schema, sample := table(t, text)
@@ -67,7 +67,7 @@ func choose(t *testing.T, text string, s tidemill.Spec) *tidemill.Spec {
 	return &s
 }
 
-// rowsOf makes n rows of csv after a header; cell gives those of row i.
+// rowsOf returns CSV text with a header and n rows. cell returns the values of row i.
 func rowsOf(header string, n int, cell func(i int, r *rand.Rand) []any) string {
 	r := rand.New(rand.NewPCG(1, 2))
 	var b strings.Builder
@@ -158,7 +158,7 @@ func TestLabels(t *testing.T) {
 	}
 }
 
-// A column that gives the label away is named, whatever it is written like; one that only helps is not.
+// A column that leaks the label is reported, however it is encoded. A column that is merely useful is not reported.
 func TestGiveaways(t *testing.T) {
 	text := rowsOf("helps,twin,code,y", 800, func(_ int, r *rand.Rand) []any {
 		y := r.IntN(2)
@@ -190,8 +190,8 @@ func TestRefused(t *testing.T) {
 	names := rowsOf("x,who", 300, func(i int, r *rand.Rand) []any { return []any{r.Float64(), fmt.Sprintf("user%d", i)} })
 	for _, tt := range []struct{ name, text, label, want string }{
 		{"a misspelt label", "x,clicked\n1,0\n2,1\n", "cliked", `did you mean "clicked"`},
-		{"names", names, "who", "more like names than like classes"},
-		{"nothing else", "y\n0\n1\n", "y", "no column beside the label"},
+		{"names", names, "who", "too many for classes"},
+		{"nothing else", "y\n0\n1\n", "y", "no column other than the label"},
 		{"a date", "x,day\n1,2026-01-01\n2,2026-01-02\n", "day", "label"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -205,7 +205,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// A topic without rows yet has its schema to go by.
+// For an empty topic, features are chosen from the schema.
 func TestNoRows(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "user", Type: arrow.BinaryTypes.String}, {Name: "price", Type: arrow.PrimitiveTypes.Float64}, {Name: "y", Type: arrow.PrimitiveTypes.Int64},

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// WithClasses returns a copy of s with further classes, and a Choice that lists them.
+// WithClasses returns a copy of s with the added classes. The copy's Choice lists them too.
 func WithClasses(s *tidemill.Spec, added []string) *tidemill.Spec {
 	out := *s
 	out.Label.Classes = slices.Concat(s.Label.Classes, added)

@@ -18,48 +18,52 @@ import (
 )
 
 const (
-	minCountRows = 5000 // fewer prove nothing
-	// A key is worth a look where its rows come again leastAgain times on average, and there are leastKeys of it.
-	leastAgain, leastKeys = 3, 30
-	mostKeys              = 3 // that are tried, those with the most values first
-	mostWindows           = 2 // of a key
-	mostName              = 100
-	// A window tells rows apart where between one and the other share of them has a row of its key before it within.
-	fewest, most = 0.02, 0.995
-	// proven is how many standard errors the gain has to be, and leastGain its least share of the loss.
-	proven, leastGain = 3, 0.005
-	// A great gain may be less sure: where one label is rare, few stretches have it.
+	minCountRows = 5000 // a trial on fewer rows is inconclusive
+	// A column is a candidate key if it has at least minKeyValues distinct values, with minRowsPerValue rows each on
+	// average.
+	minRowsPerValue, minKeyValues = 3, 30
+	maxKeys                       = 3 // number of keys to try; keys with the most distinct values come first
+	maxWindows                    = 2 // maximum number of windows per key
+	maxKeyName                    = 100
+	// A window is informative if the share of rows that have an earlier row of the same key within the window lies
+	// between these bounds.
+	minWindowShare, maxWindowShare = 0.02, 0.995
+	// A gain is accepted if it is at least proven standard errors, and at least the share minGain of the loss.
+	proven, minGain = 3, 0.005
+	// A gain of greatGain needs only likely standard errors. If one label is rare, few stretches of rows contain it, so
+	// the standard error is large.
 	likely, greatGain = 2, 0.2
 	stretches         = 40
-	// siftRows are learned first, and what gains less than hopeful standard errors there is left.
-	siftRows, hopeful = 15_000, 1
+	// Keys are first screened on screenRows rows. A key is dropped if its gain there is below promising standard
+	// errors.
+	screenRows, promising = 15_000, 1
 )
 
-// windows are those that are tried, the shortest first.
+// windows returns the window lengths to try, shortest first.
 func windows() []time.Duration {
 	const day = 24 * time.Hour
 	return []time.Duration{time.Minute, 10 * time.Minute, time.Hour, day, 7 * day, 30 * day}
 }
 
-// Keys are columns whose values come again, by the time of their rows.
+// Keys holds the columns whose values repeat over time, which are candidates for windowed counts.
 type Keys struct {
-	Time string // the column with it
-	All  []Key  // those with the fewest rows of a value first
+	Time string // name of the event-time column
+	All  []Key  // candidate keys, ordered by rows per value, fewest first
 	rows int
 }
 
-// Key is one of them.
+// Key is a column whose values repeat, with the windowed counts proposed for it.
 type Key struct {
 	Column string
-	Again  float64 // rows of a value, on average
+	Again  float64 // mean number of rows per distinct value
 	counts []tidemill.MemorySpec
 }
 
-// Columns are those that count the key's rows.
+// Columns returns the windowed aggregates that count rows by this key.
 func (k *Key) Columns() []tidemill.MemorySpec { return k.counts }
 
-// FindKeys looks for keys in rows of one partition, from some offset on. The features of s were chosen, and s.Choice says what its columns
-// are. It finds none where there is no time, or too few rows.
+// FindKeys searches consecutive rows of one partition for candidate keys. Choose must have filled in the features and
+// the Choice of s. The result has no keys if there is no time column or there are too few rows.
 func FindKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*Keys, error) {
 	var times []int64
 	found := &Keys{}
@@ -80,30 +84,32 @@ func FindKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (
 		}
 	}
 	slices.SortStableFunc(found.All, func(a, b Key) int { return cmp.Compare(a.Again, b.Again) })
-	found.All = found.All[:min(len(found.All), mostKeys)]
+	found.All = found.All[:min(len(found.All), maxKeys)]
 	return found, nil
 }
 
-// mayBeKey reports whether a column is one of the topic's own categories.
+// mayBeKey reports whether a column is categorical and comes from the topic, as opposed to being computed.
 func mayBeKey(s *tidemill.Spec, schema *arrow.Schema, c tidemill.ColumnUse) bool {
-	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= mostName && !computed(s, c.Name)
+	return (c.As == tidemill.AsCategory || c.As == tidemill.AsBoth) && schema.HasField(c.Name) && len(c.Name) <= maxKeyName && !computed(s, c.Name)
 }
 
-// computed reports whether a column is one that the job computes: a memory is made of the topic's own.
+// computed reports whether the job computes the named column. Windowed aggregates are proposed only for the topic's own
+// columns.
 func computed(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 }
 
-// Helpful learns the rows that the keys were found in without and with columns that count, and returns the keys whose columns make the
-// loss less, beyond chance, and by which share all of them do. Those that show no sign of it in the first rows are not tried further.
+// Helpful trains on log, the rows in which the keys were found, with and without each key's windowed counts. It returns
+// the keys whose counts lower the loss significantly, and the share by which they lower it together. A key that shows
+// no gain on the first rows is not tried further.
 func (f *Keys) Helpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (helpful []Key, gain float64, err error) {
-	losses, err := f.each(ctx, s, schema, first(log, siftRows))
+	losses, err := f.each(ctx, s, schema, first(log, screenRows))
 	if err != nil {
 		return nil, 0, err
 	}
 	some := Keys{Time: f.Time}
 	for i, k := range f.All {
-		if _, sure := compare(losses[0], losses[i+1]); sure >= hopeful {
+		if _, sure := compare(losses[0], losses[i+1]); sure >= promising {
 			some.All = append(some.All, k)
 		}
 	}
@@ -113,7 +119,7 @@ func (f *Keys) Helpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Sche
 	best := losses[0]
 	for i, k := range some.All {
 		with, got := append(slices.Clone(helpful), k), losses[i+1]
-		if len(helpful) > 0 { // beside those that help already
+		if len(helpful) > 0 { // measure the key together with the keys already accepted
 			if got, err = Losses(ctx, WithCounts(s, f.Time, with), schema, log); err != nil {
 				return nil, 0, err
 			}
@@ -126,7 +132,8 @@ func (f *Keys) Helpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Sche
 	return helpful, gain, nil
 }
 
-// each returns the losses without any key's columns, and then with those of each alone; nothing where there is no key.
+// each returns the losses without any windowed counts, followed by the losses with each single key's counts. It returns
+// nil if there are no keys.
 func (f *Keys) each(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([][]float64, error) {
 	if len(f.All) == 0 {
 		return nil, nil
@@ -136,10 +143,10 @@ func (f *Keys) each(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema,
 	})
 }
 
-// helps reports whether the second losses are lower than the first beyond chance.
+// helps reports whether the second list of losses is significantly lower than the first.
 func helps(without, with []float64) bool {
 	less, sure := compare(without, with)
-	return sure >= proven && less >= leastGain || sure >= likely && less >= greatGain
+	return sure >= proven && less >= minGain || sure >= likely && less >= greatGain
 }
 
 // inParallel runs n trials on all processors, and returns their losses.
@@ -156,7 +163,7 @@ func inParallel(ctx context.Context, n int, trial func(ctx context.Context, i in
 	return out, g.Wait()
 }
 
-// first returns the records of a log that have so many rows together, or all.
+// first returns the shortest prefix of log that has at least the given number of rows, or all of log.
 func first(log []arrow.RecordBatch, rows int64) []arrow.RecordBatch {
 	for i, r := range log {
 		if rows -= r.NumRows(); rows <= 0 {
@@ -173,7 +180,7 @@ func rowsOf(log []arrow.RecordBatch) (n int64) {
 	return n
 }
 
-// WithCounts returns s with the columns that count rows of keys, and features of them.
+// WithCounts returns a copy of s with the windowed counts of keys, and a feature for each count.
 func WithCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Spec {
 	c := *s
 	c.Features, c.Columns = slices.Clone(s.Features), slices.Clone(s.Columns)
@@ -188,7 +195,8 @@ func WithCounts(s *tidemill.Spec, clock string, keys []Key) *tidemill.Spec {
 	return &c
 }
 
-// timeColumn returns the column with the time by which the rows are in order, and their times; none where there is no such column.
+// timeColumn returns the time column by which the rows are sorted, and the time of each row. It returns "" and nil if
+// there is no such column.
 func timeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (string, []int64) {
 	names := []string{s.Time.Column}
 	if s.Time.Column == "" {
@@ -224,12 +232,13 @@ func timeColumn(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch)
 	return "", nil
 }
 
-// keyOf returns a column as a key with the columns that may help, or nil where its values do not come again as those of a key do.
+// keyOf returns the named column as a Key, with the windowed counts worth trying. It returns nil if the column's values
+// do not repeat enough, or if no window is informative.
 func keyOf(name string, schema *arrow.Schema, log []arrow.RecordBatch, times []int64) (*Key, error) {
 	var reader feature.Reader
 	last, n := map[uint64]int64{}, 0
 	spans := windows()
-	within := make([]int, len(spans)) // rows with one of their key before them
+	within := make([]int, len(spans)) // for each window, the number of rows with an earlier row of the same key in it
 	for _, rows := range log {
 		ids := make([]uint64, rows.NumRows())
 		if err := reader.Keys(ids, 1, rows.Column(rows.Schema().FieldIndices(name)[0])); err != nil {
@@ -252,13 +261,13 @@ func keyOf(name string, schema *arrow.Schema, log []arrow.RecordBatch, times []i
 		}
 	}
 	k := &Key{Column: name, Again: float64(n) / float64(max(1, len(last)))}
-	if len(last) < leastKeys || k.Again < leastAgain {
+	if len(last) < minKeyValues || k.Again < minRowsPerValue {
 		return nil, nil
 	}
 	whole := slices.Max(times) - slices.Min(times)
 	for i, w := range spans {
 		share := float64(within[i]) / float64(n)
-		if share < fewest || share > most || 3*w.Milliseconds() > whole || len(k.counts) == mostWindows {
+		if share < minWindowShare || share > maxWindowShare || 3*w.Milliseconds() > whole || len(k.counts) == maxWindows {
 			continue
 		}
 		if m := (tidemill.MemorySpec{Name: name + "_" + windowed.Span(w), Count: windowed.AllRows, By: []string{name}, Within: w}); !schema.HasField(m.Name) {
@@ -271,8 +280,9 @@ func keyOf(name string, schema *arrow.Schema, log []arrow.RecordBatch, times []i
 	return k, nil
 }
 
-// compare returns by which share the second half of the rows lost less with than without, and how many standard errors that is. Rows that
-// follow one another are alike, so it goes by stretches of them.
+// compare returns the share by which the losses in with are lower than those in without, over the second half of the
+// rows. It also returns that gain in standard errors. Consecutive rows are correlated, so the standard error is
+// estimated from stretches of rows.
 func compare(without, with []float64) (gain, sure float64) {
 	from := len(without) / 2
 	var n, mean, square, less, loss float64

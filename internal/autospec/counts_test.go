@@ -20,8 +20,8 @@ var schema = arrow.NewSchema([]arrow.Field{
 	{Name: "amount", Type: arrow.PrimitiveTypes.Float64}, {Name: "fraud", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// payments are those of cards in all shops. Where bursts tell, who has stolen a card pays again and again within minutes; else fraud is
-// a matter of chance.
+// payments returns n card payments at many shops. If bursts is set, a stolen card is used repeatedly within minutes.
+// Otherwise fraud is random.
 func payments(t *testing.T, n int, bursts bool) []arrow.RecordBatch {
 	t.Helper()
 	r := rand.New(rand.NewPCG(3, 4))
@@ -51,7 +51,7 @@ func payments(t *testing.T, n int, bursts bool) []arrow.RecordBatch {
 	return []arrow.RecordBatch{rows}
 }
 
-// chosen is a job that names nothing but its label, with features.
+// chosen returns a job that names only its label, with features inferred from log.
 func chosen(t *testing.T, log []arrow.RecordBatch) *tidemill.Spec {
 	t.Helper()
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "payments"}, Label: tidemill.LabelSpec{Column: "fraud"}}
@@ -63,7 +63,7 @@ func chosen(t *testing.T, log []arrow.RecordBatch) *tidemill.Spec {
 	return s
 }
 
-// Counts by the key that tells something are offered, and no others.
+// Windowed counts are proposed for the key that predicts the label, and for no other key.
 func TestHelpful(t *testing.T) {
 	for _, tells := range []bool{true, false} {
 		log := payments(t, 12_000, tells)
@@ -100,7 +100,7 @@ func TestHelpful(t *testing.T) {
 	}
 }
 
-// Without a time by which rows are in order, without keys that come again, or with few rows nothing is found.
+// No keys are found if the rows are not in time order, if no values repeat, or if there are few rows.
 func TestNothingToFind(t *testing.T) {
 	log := payments(t, 12_000, true)
 	s := chosen(t, log)

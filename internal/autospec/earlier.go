@@ -19,23 +19,23 @@ import (
 
 const (
 	minEarlierRows = 400
-	// A window in event time is long enough for about so many rows, or so many rows of a key.
+	// A window in event time is sized to hold about windowRows rows, or that many rows of one key.
 	windowRows = 12
-	// mostLabelKeys is the number of keys that are tried, those with the most values first.
-	mostLabelKeys = 2
-	// A young model pays for each further input, so a trial understates the gain. A gain of youngGain therefore needs to be only
-	// youngSure standard errors.
+	// maxLabelKeys is the number of keys to try. Keys with the most distinct values come first.
+	maxLabelKeys = 2
+	// Each extra input costs a barely trained model some loss, so a trial understates the gain. A gain of youngGain is
+	// therefore accepted at only youngSure standard errors.
 	youngGain, youngSure = 0.05, 0.5
 )
 
-// Earlier is a choice of windows over the label.
+// Earlier is a set of windowed aggregates over the labels of earlier rows.
 type Earlier struct {
 	Columns []tidemill.MemorySpec
-	Time    string  // the column with the event time; "" if all windows are in rows
-	Gain    float64 // the share by which they lowered the loss
+	Time    string  // name of the event-time column; "" if all windows are measured in rows
+	Gain    float64 // share by which the aggregates lowered the loss
 }
 
-// With returns s with the windows, and features of them.
+// With returns a copy of s with the windowed aggregates, and a feature for each.
 func (e *Earlier) With(s *tidemill.Spec) *tidemill.Spec {
 	c := withDefaults(s)
 	c.Columns, c.Time.Column = append(c.Columns, e.Columns...), cmp.Or(e.Time, s.Time.Column)
@@ -50,7 +50,7 @@ func (e *Earlier) With(s *tidemill.Spec) *tidemill.Spec {
 	return c
 }
 
-// Describe says in words which labels a window holds.
+// Describe returns a short English description of a windowed aggregate over the label.
 func Describe(m *tidemill.MemorySpec) string {
 	text := "the last label"
 	switch {
@@ -67,8 +67,8 @@ func Describe(m *tidemill.MemorySpec) string {
 	return text
 }
 
-// TryEarlier learns the rows of a log with and without windows over the label, and returns the windows that lower the loss.
-// The features of s were chosen. The result has no columns if none helps.
+// TryEarlier trains on log with and without windows over the label, and returns the windows that lower the loss. Choose
+// must have filled in the features of s. The result has no columns if no window helps.
 func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (Earlier, error) {
 	sets, err := labelWindows(s, schema, log)
 	if err != nil || len(sets) == 0 || rowsOf(log) < minEarlierRows {
@@ -100,7 +100,7 @@ func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log
 // labelWindows returns the sets of windows that are worth a trial: one over all rows, then one for each key.
 func labelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]Earlier, error) {
 	label, delay := s.Label.Column, s.Label.Delay
-	if delay.Forever || len(label) > mostName {
+	if delay.Forever || len(label) > maxKeyName {
 		return nil, nil
 	}
 	var sets []Earlier
@@ -145,7 +145,7 @@ func labelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatc
 	return sets, err
 }
 
-// labelKey is a column whose values recur.
+// labelKey is a column whose values repeat, so that earlier labels can be grouped by it.
 type labelKey struct {
 	column string
 	values int
@@ -169,11 +169,11 @@ func labelKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, 
 			}
 			rest = rest[rows.NumRows():]
 		}
-		if gap, values := typicalGap(ids, times); values > 1 && len(ids) >= leastAgain*values {
+		if gap, values := typicalGap(ids, times); values > 1 && len(ids) >= minRowsPerValue*values {
 			keys = append(keys, labelKey{c.Name, values, gap})
 		}
 	}
-	// Text names a thing more often than a number does, which may be a measurement.
+	// Prefer categorical columns: text usually identifies an entity, while a number may be a measurement.
 	text := func(k labelKey) int {
 		if slices.ContainsFunc(s.Choice.Columns, func(c tidemill.ColumnUse) bool { return c.Name == k.column && c.As == tidemill.AsCategory }) {
 			return 1
@@ -181,7 +181,7 @@ func labelKeys(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, 
 		return 0
 	}
 	slices.SortStableFunc(keys, func(a, b labelKey) int { return cmp.Or(text(b)-text(a), b.values-a.values) })
-	return keys[:min(len(keys), mostLabelKeys)], nil
+	return keys[:min(len(keys), maxLabelKeys)], nil
 }
 
 // typicalGap returns the median time between a row and the one before it with the same id, and the number of different ids.

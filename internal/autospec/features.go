@@ -8,18 +8,19 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// mostWords is how many different words of a text are used, and allWords how many architecture auto reads, which weighs them by how rare they are.
-const mostWords, allWords = 64, 256
+// maxWords is the number of distinct words that are used of each text. autoWords is the limit for architecture auto,
+// which weights words by rarity.
+const maxWords, autoWords = 64, 256
 
-// words is how many words of a text the job will read.
+// words returns the number of words that the job reads of each text.
 func (c *chooser) words() int {
 	if k := c.s.Architecture.Kind; k != "" && k != tidemill.Auto {
-		return mostWords
+		return maxWords
 	}
-	return allWords
+	return autoWords
 }
 
-// features writes the columns found as features, in the form that the job's architecture wants.
+// features converts the chosen columns to features, in the form that the job's architecture needs.
 func (c *chooser) features() []tidemill.FeatureSpec {
 	b := builder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: map[string]bool{}}
 	for _, u := range c.choice.Columns {
@@ -40,18 +41,18 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 			if f.as == tidemill.AsNamed {
 				b.add(tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Hash: &tidemill.HashSpec{}})
 			}
-			b.add(tidemill.FeatureSpec{Name: b.free(f.name + ".words"), Column: f.name, MultiHot: &tidemill.MultiHot{Max: mostWords}})
+			b.add(tidemill.FeatureSpec{Name: b.free(f.name + ".words"), Column: f.name, MultiHot: &tidemill.MultiHot{Max: maxWords}})
 			if f.length && b.auto {
-				c.made(&b, f.name+".length", "LENGTH("+quoted(f.name)+")")
+				c.addComputedNumber(&b, f.name+".length", "LENGTH("+quoted(f.name)+")")
 			}
 		case tidemill.AsTime, tidemill.AsDate:
 			if f.years != "" {
-				c.made(&b, f.name+".years", f.years)
+				c.addComputedNumber(&b, f.name+".years", f.years)
 			}
 			if f.clock {
 				at := "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoted(f.name) + ") AS TIMESTAMP)) / 3600"
-				c.made(&b, f.name+".hours", at)
-				b.add(tidemill.FeatureSpec{Column: c.make(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
+				c.addComputedNumber(&b, f.name+".hours", at)
+				b.add(tidemill.FeatureSpec{Column: c.addColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
 			}
 			for _, part := range f.parts {
 				b.add(tidemill.FeatureSpec{Name: b.free(f.name + "." + part), Column: f.name, Part: part})
@@ -61,28 +62,28 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 	return b.out
 }
 
-// make has the job compute a column and returns its name, which is near the one wanted.
-func (c *chooser) make(b *builder, want, expr string) string {
+// addColumn adds a computed column to the job and returns its name, which is want or a variant of it.
+func (c *chooser) addColumn(b *builder, want, expr string) string {
 	name := b.free(want)
 	c.s.Columns = append(slices.Clip(c.s.Columns), tidemill.MemorySpec{Name: name, Expr: expr})
 	return name
 }
 
-// made has the job compute a column of numbers, which becomes a feature.
-func (c *chooser) made(b *builder, want, expr string) {
-	b.number(found{name: c.make(b, want, expr)})
+// addComputedNumber adds a computed numeric column to the job, and a feature for it.
+func (c *chooser) addComputedNumber(b *builder, want, expr string) {
+	b.number(found{name: c.addColumn(b, want, expr)})
 }
 
 type builder struct {
 	auto  bool
 	rows  int
-	names map[string]bool // in use, or kept for a column
+	names map[string]bool // names that a feature or a column already has
 	out   []tidemill.FeatureSpec
 }
 
 func (b *builder) add(f tidemill.FeatureSpec) {
 	if b.auto && f.MultiHot != nil {
-		f.MultiHot = &tidemill.MultiHot{Words: true, Max: allWords}
+		f.MultiHot = &tidemill.MultiHot{Words: true, Max: autoWords}
 	}
 	if f.Name == f.Column {
 		f.Name = ""
@@ -90,8 +91,8 @@ func (b *builder) add(f tidemill.FeatureSpec) {
 	b.out = append(b.out, f)
 }
 
-// number adds a number: as it is for an architecture that sees to the rest itself, else standardized and in buckets too, with
-// which a linear model bends.
+// number adds a numeric feature. Architecture auto takes the number unchanged. Other architectures get it standardized,
+// and also in buckets, which let a linear model fit a curve.
 func (b *builder) number(f found) {
 	x := tidemill.FeatureSpec{Name: b.plain(f.name), Column: f.name, Subtract: f.subtract}
 	if b.auto {
@@ -103,7 +104,7 @@ func (b *builder) number(f found) {
 	b.add(tidemill.FeatureSpec{Name: b.free(f.name + ".bucket"), Column: f.name, Bucketize: &tidemill.Bucketize{Quantiles: buckets, LearnRows: 200}})
 }
 
-// plain is the name of a column's own feature: the column's, where that can be one.
+// plain returns the name for a column's main feature: the column's own name, if that is a valid feature name.
 func (b *builder) plain(name string) string {
 	if valid(name) {
 		return name
@@ -111,7 +112,7 @@ func (b *builder) plain(name string) string {
 	return b.free(name)
 }
 
-// free returns a name that no other feature has, near the one wanted.
+// free returns a variant of want that is a valid feature name and not yet in use.
 func (b *builder) free(want string) string {
 	name := strings.Map(func(r rune) rune {
 		if r < ' ' || r == utf8.RuneError {
@@ -130,7 +131,7 @@ func (b *builder) free(want string) string {
 	return name
 }
 
-// maxName is the most bytes of a feature's name.
+// maxName is the maximum length of a feature's name, in bytes.
 const maxName = 128
 
 func valid(name string) bool {

@@ -14,24 +14,24 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// mostLabels is how many different label values are told apart.
-const mostLabels = 10_000
+// maxLabels is the largest number of distinct label values that are counted separately.
+const maxLabels = 10_000
 
 // Labels counts a label's values over many rows.
 type Labels struct {
-	// Former is the label of the model's former version, whose meaning stays; nil: there is none.
+	// Former is the label spec of the model's previous version, whose meaning is preserved. It is nil for a new model.
 	Former *tidemill.LabelSpec
 
 	column  string
-	counts  map[string]int // by how a spec writes them
-	rows    int            // with a label
+	counts  map[string]int // number of rows per label value, keyed by the value as a spec writes it
+	rows    int            // number of rows that have a label
 	missing int
-	many    bool           // there are more than mostLabels
-	whole   bool           // all are whole numbers
-	mean    float64        // of numbers
-	square  float64        // the sum of their squared differences from it
-	words   map[string]int // of the missing ones, how often each word such as NA stands for that
-	kept    *labelSample   // nil: none are kept
+	many    bool           // the label has more than maxLabels distinct values
+	whole   bool           // all numeric labels are integers
+	mean    float64        // mean of the numeric labels
+	square  float64        // sum of the squared deviations of the numeric labels from their mean
+	words   map[string]int // number of rows per placeholder for a missing label, such as NA
+	kept    *labelSample   // sample of rows for the leak check; nil unless Keeping was called
 }
 
 // NewLabels returns empty counts for a column.
@@ -39,13 +39,14 @@ func NewLabels(column string) *Labels {
 	return &Labels{column: column, counts: map[string]int{}, whole: true, words: map[string]int{}}
 }
 
-// Keeping has l keep some rows of each label, however rare it is, from which Choose sees whether a column gives the label away.
+// Keeping makes l keep a sample of rows for each label value, however rare. Choose uses the sample to find columns that
+// leak the label.
 func (l *Labels) Keeping() *Labels {
 	l.kept = newLabelSample()
 	return l
 }
 
-// Add counts the rows of a record, which may lack the column.
+// Add counts the labels in rec. If rec lacks the label column, its rows count as unlabelled.
 func (l *Labels) Add(rec arrow.RecordBatch) {
 	at := rec.Schema().FieldIndices(l.column)
 	if len(at) == 0 {
@@ -75,7 +76,7 @@ func (l *Labels) Add(rec arrow.RecordBatch) {
 		if l.many {
 			continue
 		}
-		if l.counts[v]++; len(l.counts) > mostLabels {
+		if l.counts[v]++; len(l.counts) > maxLabels {
 			l.many = true
 		}
 	}
@@ -91,11 +92,12 @@ func (l *Labels) times() bool {
 	return len(l.counts) > 0
 }
 
-// Rows returns how many rows have a label, and how many have none.
+// Rows returns the numbers of rows with and without a label.
 func (l *Labels) Rows() (with, without int) { return l.rows, l.missing }
 
-// classesAmongMissing takes a word such as NA for a class where it looks like all others: a region among AS and EU, sodium among Ca and Fe, a minus
-// among pluses. Beside yes and no, or names of another form, it stands for no label.
+// classesAmongMissing treats a placeholder such as NA as a class if it has the same form as all other labels. Examples
+// are NA among the regions AS and EU, Na among Ca and Fe, and "-" next to "+". Next to yes and no, or to names of
+// another form, it still means a missing label.
 func (l *Labels) classesAmongMissing() {
 	if l.many || len(l.counts) == 0 {
 		return
@@ -103,7 +105,7 @@ func (l *Labels) classesAmongMissing() {
 	for _, w := range byCount(l.words) {
 		alike := strings.TrimSpace(w) == w && (strings.EqualFold(w, "na") || w == "-")
 		for v := range l.counts {
-			alike = alike && sameForm(w, v) && !meant(positives, v) && !meant(negatives, v)
+			alike = alike && sameForm(w, v) && !oneOf(positives, v) && !oneOf(negatives, v)
 		}
 		if alike {
 			l.counts[w] = l.words[w]
@@ -113,7 +115,8 @@ func (l *Labels) classesAmongMissing() {
 	}
 }
 
-// sameForm reports whether v could be a code of the same list as w: both are signs, or short words in the same letters.
+// sameForm reports whether v and w could be codes from the same list: both are symbols, or both are short words in the
+// same letter case.
 func sameForm(w, v string) bool {
 	if w == "-" {
 		return len(v) == 1 && !unicode.IsLetter(rune(v[0])) && !unicode.IsDigit(rune(v[0]))
@@ -127,15 +130,15 @@ func sameForm(w, v string) bool {
 	case strings.ToLower(w):
 		return len(v) == 2 && v == strings.ToLower(v) && strings.ContainsFunc(v, unicode.IsLetter)
 	}
-	return len(v) <= 2 && unicode.IsUpper(rune(v[0])) && v[1:] == strings.ToLower(v[1:]) // Na, as sodium is written
+	return len(v) <= 2 && unicode.IsUpper(rune(v[0])) && v[1:] == strings.ToLower(v[1:]) // w is capitalized like the element symbol Na
 }
 
-// meant reports whether a label is one of the words.
-func meant(words []string, v string) bool {
+// oneOf reports whether the label v is in words, ignoring case and surrounding spaces.
+func oneOf(words []string, v string) bool {
 	return slices.Contains(words, strings.ToLower(strings.TrimSpace(v)))
 }
 
-// deviation is the standard deviation of labels that are numbers.
+// deviation returns the standard deviation of the numeric labels.
 func (l *Labels) deviation() float64 { return math.Sqrt(l.square / float64(max(1, l.rows))) }
 
 // offset returns a round number near the labels if they lie so far from 0 that a float32 has fewer than 256 values within their
@@ -149,8 +152,8 @@ func (l *Labels) offset() float64 {
 	return math.Round(l.mean/unit) * unit
 }
 
-// chooseOffset gives a numeric label an offset where it needs one. A model keeps the offset that it had, so that it can go on from
-// what it has learned.
+// chooseOffset sets label.offset for a regression label that needs it. An existing model keeps its offset, so that it
+// can warm start.
 func (c *chooser) chooseOffset(l *Labels) {
 	s := &c.s.Label
 	if s.Type != tidemill.Regression || s.Offset != 0 {
@@ -160,17 +163,18 @@ func (c *chooser) chooseOffset(l *Labels) {
 		s.Offset = l.Former.Offset
 	}
 	if s.Offset != 0 {
-		c.note("the labels lie far from 0 and close together: the model learns their difference from %s (label.offset), and answers in 64 bits",
+		c.note("the labels vary little compared with their size, so the model learns their difference from %s (label.offset) and predicts 64-bit numbers",
 			strconv.FormatFloat(s.Offset, 'f', -1, 64))
 	}
 }
 
-// Plain reports whether nearly all labels are 0 or 1, or true or false; so it is where there are none.
+// Plain reports whether at least 95 % of the labels are 0, 1, true or false. It also returns true if there are no
+// labels.
 func (l *Labels) Plain() bool {
 	return 20*(l.counts["0"]+l.counts["1"]+l.counts["true"]+l.counts["false"]) >= 19*l.rows
 }
 
-// Words that say which of two classes is the one to find.
+// Words that identify the positive or the negative class of a binary label.
 var (
 	positives = []string{
 		"1", "yes", "y", "true", "t", "positive", "pos", "spam", "fraud", "attack", "anomaly", "malicious", "malignant", "churn", "churned", "default",
@@ -182,40 +186,40 @@ var (
 	}
 )
 
-// label decides the task.
+// label infers the task (binary, multiclass or regression) and completes the label spec.
 func (c *chooser) label(f arrow.Field, l *Labels) error {
 	s, k := &c.s.Label, kindOf(f.Type)
 	if k == list || k == other || k == moment {
-		return tidemill.Invalid("column %q is of type %s and cannot be a label", "name a column of numbers, words, or true and false", f.Name, f.Type)
+		return tidemill.Invalid("column %q is of type %s and cannot be a label", "choose a numeric, text or boolean column", f.Name, f.Type)
 	}
 	if k == text && l.times() {
-		return tidemill.Invalid("column %q holds times, which cannot be a label", "name a column of numbers, words, or true and false", f.Name)
+		return tidemill.Invalid("column %q holds times, which cannot be a label", "choose a numeric, text or boolean column", f.Name)
 	}
 	if s.Missing == "" {
 		s.Missing = tidemill.MissingSkip
 	}
 	l.classesAmongMissing()
 	if l.missing > 0 && l.rows > 0 {
-		c.note("%d of %d rows have no label: they are passed over", l.missing, l.missing+l.rows)
+		c.note("%d of %d rows have no label and are skipped", l.missing, l.missing+l.rows)
 	}
 	values := byCount(l.counts)
-	said := s.Type != "" || len(s.Positive)+len(s.Negative) > 0 || s.AtLeast != nil || len(s.Classes) > 0
+	specified := s.Type != "" || len(s.Positive)+len(s.Negative) > 0 || s.AtLeast != nil || len(s.Classes) > 0
 	switch {
 	case s.Type == tidemill.Regression || s.AtLeast != nil || len(s.Classes) > 0 || len(s.Positive)+len(s.Negative) > 0:
-		// The job says it all.
+		// The job specifies the label completely.
 	case s.Type == tidemill.Multiclass:
 		return c.classes(k, values, l)
-	case !said && k == number && len(values) == 0 && c.s.Rules >= tidemill.RulesLanes:
+	case !specified && k == number && len(values) == 0 && c.s.Rules >= tidemill.RulesLanes:
 		if s.Type = tidemill.Regression; arrow.IsInteger(f.Type.ID()) {
 			s.Type = tidemill.Binary
 		}
-		c.note("no row has a label yet, so column %q is assumed to be a %s label by its type; label.type says otherwise", f.Name, s.Type)
+		c.note("no row has a label yet, so column %q is assumed to be a %s label because of its type; set label.type to override this", f.Name, s.Type)
 		if s.Type == tidemill.Binary {
 			return c.binary(k, values, l)
 		}
-	case s.Type == tidemill.Binary || !said && (k == boolean || len(values) <= 2 && !l.many && !c.sparse(k, values, l)):
+	case s.Type == tidemill.Binary || !specified && (k == boolean || len(values) <= 2 && !l.many && !c.sparse(k, values, l)):
 		return c.binary(k, values, l)
-	case k == number && !c.classed(values, l):
+	case k == number && !c.numbersAreClasses(values, l):
 		s.Type = tidemill.Regression
 	case k == number || k == text:
 		return c.classes(k, values, l)
@@ -230,21 +234,22 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 	case s.Type == tidemill.Regression:
 		c.choice.Label = "a number to predict (regression)"
 	case s.AtLeast != nil:
-		c.choice.Label = fmt.Sprintf("yes or no (binary): positive from %s on", short(*s.AtLeast))
+		c.choice.Label = fmt.Sprintf("yes or no (binary): values of %s or more are positive", short(*s.AtLeast))
 	default:
 		c.choice.Label = s.Type + whyGiven
 	}
 	return nil
 }
 
-// sparse reports whether two different numbers are no classes: a few rows of fractions say nothing.
+// sparse reports whether a numeric label has too little data to be called binary: no rows at all, or fewer than 20 rows
+// that include fractions.
 func (c *chooser) sparse(k kind, values []string, l *Labels) bool {
 	return k == number && (len(values) == 0 || !l.whole && l.rows < 20)
 }
 
-// classed reports whether numbers are names of classes: few whole ones from 0 on without a gap, none much rarer than others.
-// Ratings, counts and sizes have an order that regression uses.
-func (c *chooser) classed(values []string, l *Labels) bool {
+// numbersAreClasses reports whether numeric labels are class ids: a few consecutive integers from 0, none much rarer
+// than the others. Ratings, counts and sizes are better learned by regression, which uses their order.
+func (c *chooser) numbersAreClasses(values []string, l *Labels) bool {
 	if l.many || !l.whole || len(values) < 3 || len(values) > 100 || len(values)*5 > l.rows {
 		return false
 	}
@@ -268,11 +273,11 @@ func (c *chooser) binary(k kind, values []string, l *Labels) error {
 	switch {
 	case len(values) == 0:
 		if k == text {
-			return tidemill.Invalid("no row looked at has a label in column %q, so the words to tell apart are not known", "list them: label: {column: …, positive: [yes]}", s.Column)
+			return tidemill.Invalid("no sampled row has a label in column %q, so its classes are unknown", "list them: label: {column: …, positive: [yes]}", s.Column)
 		}
 		values = []string{"0", "1"}
 	case len(values) > 2 || l.many:
-		return tidemill.Invalid("column %q has %d different values, not two", "list those that count as positive, or take another label.type", s.Column, len(values))
+		return tidemill.Invalid("column %q has %d different values, but a binary label needs two", "list the positive values in label.positive, or choose another label.type", s.Column, len(values))
 	}
 	yes, why := positive(k, values)
 	s.Positive, s.Negative = []string{yes}, nil
@@ -282,22 +287,22 @@ func (c *chooser) binary(k kind, values []string, l *Labels) error {
 		}
 	}
 	if s.Negative == nil {
-		c.note("every row looked at has the label %q: no model can learn from one class", yes)
-		c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q, anything else is not", yes)
+		c.note("all sampled rows have the label %q; a model needs at least two classes to learn", yes)
+		c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q; all other values are negative", yes)
 		return nil
 	}
 	if len(l.counts) == 1 {
-		c.note("every row looked at has the label %q: no model can learn from one class", byCount(l.counts)[0])
+		c.note("all sampled rows have the label %q; a model needs at least two classes to learn", byCount(l.counts)[0])
 	}
-	c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q, %s; the other is %q", yes, why, s.Negative[0])
+	c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q (%s), negative is %q", yes, why, s.Negative[0])
 	return nil
 }
 
-// positive returns which of one or two values is the positive class. It does not look at how often each is there: what a model's number says must
-// not turn round from one month's rows to the next.
+// positive picks the positive class from one or two values, and returns the reason. It ignores their frequencies, so
+// that the meaning of a prediction cannot flip when the data changes.
 func positive(k kind, values []string) (yes, why string) {
 	if len(values) == 1 {
-		return values[0], "the only one"
+		return values[0], "the only value"
 	}
 	a, b := values[0], values[1]
 	if k == number {
@@ -312,26 +317,26 @@ func positive(k kind, values []string) (yes, why string) {
 		a, b = b, a
 	}
 	switch {
-	case denies(a, b):
-		return b, "which the other denies"
-	case denies(b, a):
-		return a, "which the other denies"
-	case meant(positives, a) != meant(positives, b):
-		if meant(positives, a) {
-			return a, "by its meaning"
+	case negates(a, b):
+		return b, "the other value is its negation"
+	case negates(b, a):
+		return a, "the other value is its negation"
+	case oneOf(positives, a) != oneOf(positives, b):
+		if oneOf(positives, a) {
+			return a, "a usual name for the positive class"
 		}
-		return b, "by its meaning"
-	case meant(negatives, a) != meant(negatives, b):
-		if meant(negatives, a) {
-			return b, "by the other's meaning"
+		return b, "a usual name for the positive class"
+	case oneOf(negatives, a) != oneOf(negatives, b):
+		if oneOf(negatives, a) {
+			return b, "the other value is a usual name for the negative class"
 		}
-		return a, "by the other's meaning"
+		return a, "the other value is a usual name for the negative class"
 	}
-	return b, "the later one by the alphabet"
+	return b, "last in alphabetical order"
 }
 
-// denies reports whether one label is the other with a word such as "not" before it.
-func denies(no, yes string) bool {
+// negates reports whether the label no is the label yes with a prefix such as "not".
+func negates(no, yes string) bool {
 	no, yes = strings.ToLower(strings.TrimSpace(no)), strings.ToLower(strings.TrimSpace(yes))
 	rest, ok := strings.CutSuffix(no, yes)
 	return ok && yes != "" && slices.Contains([]string{"not", "no", "non", "un", "in", "dis", "never", "without"}, strings.TrimRight(rest, " _-."))
@@ -342,11 +347,11 @@ func (c *chooser) classes(k kind, values []string, l *Labels) error {
 	const most = 1000
 	switch {
 	case l.many || len(values) > most:
-		return tidemill.Invalid("label column %q has more than %d different values, which is more like names than like classes", "name another label, or list label.classes", s.Column, min(most, len(values)-1))
+		return tidemill.Invalid("label column %q has more than %d different values, which is too many for classes", "choose another label column, or list label.classes", s.Column, min(most, len(values)-1))
 	case k == text && len(values)*2 > l.rows && l.rows > 4:
-		return tidemill.Invalid("label column %q has %d different values in %d rows, which is more like names than like classes", "name another label, or list label.classes", s.Column, len(values), l.rows)
+		return tidemill.Invalid("label column %q has %d different values in %d rows, which is too many for classes", "choose another label column, or list label.classes", s.Column, len(values), l.rows)
 	case len(values) < 2:
-		return tidemill.Invalid("the rows looked at have %d different labels in column %q, and classes cannot be told", "list them: label: {column: …, type: multiclass, classes: […]}", len(values), s.Column)
+		return tidemill.Invalid("the sampled rows have %d different labels in column %q, which is too few to infer the classes", "list them: label: {column: …, type: multiclass, classes: […]}", len(values), s.Column)
 	}
 	s.Type = tidemill.Multiclass
 	slices.SortFunc(values, func(a, b string) int {
@@ -362,7 +367,7 @@ func (c *chooser) classes(k kind, values []string, l *Labels) error {
 	return nil
 }
 
-// shown lists the first classes.
+// shown formats the first six classes for a message.
 func shown(classes []string) string {
 	out := strings.Join(classes[:min(len(classes), 6)], ", ")
 	if len(classes) > 6 {
@@ -371,8 +376,8 @@ func shown(classes []string) string {
 	return out
 }
 
-// keep has a label that was completed from data mean what it meant to the model's former version: the positive class stays the positive one, classes
-// keep their places, behind which new ones come, and what was a number stays one.
+// keep makes an inferred label consistent with the model's previous version. The positive class stays positive. Known
+// classes keep their positions, and new classes are appended. A regression label stays a regression label.
 func (c *chooser) keep(former *tidemill.LabelSpec) {
 	s := &c.s.Label
 	if former == nil || former.Column != s.Column || former.AtLeast != nil {
@@ -387,14 +392,14 @@ func (c *chooser) keep(former *tidemill.LabelSpec) {
 			}
 		}
 		s.Type, s.Classes, s.Positive, s.Negative = tidemill.Regression, nil, nil, nil
-		c.choice.Label = "a number to predict (regression), as it was before"
+		c.choice.Label = "a number to predict (regression), as in the previous version"
 	case former.Type == tidemill.Binary && s.Type == tidemill.Binary:
 		known := slices.Concat(former.Positive, former.Negative)
 		if len(former.Positive) != 1 || len(former.Negative) != 1 || slices.ContainsFunc(values, func(v string) bool { return !slices.Contains(known, v) }) || slices.Equal(s.Positive, former.Positive) {
 			return
 		}
 		s.Positive, s.Negative = slices.Clone(former.Positive), slices.Clone(former.Negative)
-		c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q, as it was before; the other is %q", s.Positive[0], s.Negative[0])
+		c.choice.Label = fmt.Sprintf("yes or no (binary): positive is %q (as in the previous version), negative is %q", s.Positive[0], s.Negative[0])
 	case former.Type == tidemill.Multiclass && s.Type != tidemill.Regression:
 		all, known := slices.Clone(former.Classes), 0
 		for _, v := range values {
@@ -408,12 +413,12 @@ func (c *chooser) keep(former *tidemill.LabelSpec) {
 			return
 		}
 		s.Type, s.Classes, s.Positive, s.Negative = tidemill.Multiclass, all, nil, nil
-		c.choice.Label = fmt.Sprintf("one of %d classes (multiclass), in the order that they had before: %s", len(all), shown(all))
+		c.choice.Label = fmt.Sprintf("one of %d classes (multiclass), in the order of the previous version: %s", len(all), shown(all))
 	}
 }
 
-// Task completes s from counts of the label's values alone, as Choose does, and returns what it took the label for. The
-// error wraps tidemill.ErrInvalid.
+// Task completes s from the counts of the label's values, as Choose does. It returns a description of the inferred
+// task. The error wraps tidemill.ErrInvalid.
 func Task(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes []string, err error) {
 	c := &chooser{s: &tidemill.Spec{Label: *s}, choice: &tidemill.Choice{}}
 	if err = c.label(f, l); err == nil {
@@ -423,8 +428,8 @@ func Task(s *tidemill.LabelSpec, f arrow.Field, l *Labels) (label string, notes 
 	return c.choice.Label, c.choice.Notes, err
 }
 
-// Numbers returns the labels of rows as numbers, by what a label was completed to: 1 for the positive class and 0 for the other, the number itself, or
-// that of the class from 0; NaN where there is none.
+// Numbers returns the label of each row as a number, according to a completed label spec. A binary label becomes 1 or
+// 0, a regression label stays as it is, and a class becomes its index. A missing or unknown label becomes NaN.
 func Numbers(label *tidemill.LabelSpec, rec arrow.RecordBatch) []float64 {
 	out := make([]float64, rec.NumRows())
 	at := rec.Schema().FieldIndices(label.Column)

@@ -9,25 +9,26 @@ import (
 )
 
 const (
-	// mostStrata is how many different labels rows are kept of apart, and perStratum how many of each.
-	mostStrata, perStratum = 16, 400
-	// mostKept is how many are kept of all together, where there are more labels.
-	mostKept = 2000
+	// Up to maxStrata label values are sampled separately, with perStratum rows each.
+	maxStrata, perStratum = 16, 400
+	// maxKept is the size of the unstratified sample, which is used if there are more label values.
+	maxKept = 2000
 )
 
-// labelSample are some rows of a table with what their label is: the same number of each label, so that a rare one has its part.
+// labelSample is a sample of labelled rows. It keeps the same number of rows for each label value, so that rare labels
+// are represented.
 type labelSample struct {
 	columns map[string]*column
-	prior   map[string]*column // the numbers of the row before, where it came in the same record
-	before  []string           // the label of the row before
+	prior   map[string]*column // numeric columns of each kept row's predecessor, if that was in the same record batch
+	before  []string           // label of each kept row's predecessor
 	random  *rand.Rand
-	strata  map[string]*stratum // nil: there are too many labels
+	strata  map[string]*stratum // one reservoir per label value; nil if there are too many values
 	all     stratum
 	last    string
 	rows    int
 }
 
-// stratum is where the rows of a label are kept, each with the same chance.
+// stratum is a reservoir sample of the rows with one label value. Every such row has the same chance of being kept.
 type stratum struct {
 	seen int
 	at   []int
@@ -37,7 +38,7 @@ func newLabelSample() *labelSample {
 	return &labelSample{columns: map[string]*column{}, prior: map[string]*column{}, random: rand.New(rand.NewPCG(0x7469, 0x6465)), strata: map[string]*stratum{}}
 }
 
-// add keeps some rows of a record, whose label is column at, read as y.
+// add samples rows from rec. The label is column at of rec, and y holds its values.
 func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 	for i, ok := range y.present {
 		if !ok {
@@ -47,7 +48,7 @@ func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 		before := w.last
 		w.last = label
 		if w.strata != nil && w.strata[label] == nil {
-			if len(w.strata) == mostStrata {
+			if len(w.strata) == maxStrata {
 				w.strata = nil
 			} else {
 				w.strata[label] = &stratum{}
@@ -58,13 +59,14 @@ func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 				w.put(to, rec, i, before)
 			}
 		}
-		if to := w.all.place(w.random, mostKept, w.rows); to >= 0 {
+		if to := w.all.place(w.random, maxKept, w.rows); to >= 0 {
 			w.put(to, rec, i, before)
 		}
 	}
 }
 
-// place returns where the next row of the stratum is kept, next if that is a place of its own; -1: it is not.
+// place returns the slot in which to keep the stratum's next row, or -1 if the row is not sampled. While the stratum is
+// not full, the slot is next, a new slot.
 func (s *stratum) place(r *rand.Rand, most, next int) int {
 	s.seen++
 	if len(s.at) < most {
@@ -77,7 +79,7 @@ func (s *stratum) place(r *rand.Rand, most, next int) int {
 	return -1
 }
 
-// put keeps row i of a record in a place.
+// put stores row i of rec in slot to.
 func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	if to == w.rows {
 		w.rows++
@@ -92,7 +94,7 @@ func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	}
 }
 
-// of returns a column of as many rows as are kept.
+// of returns the column for field f in all, creating it if needed and padding it to the number of kept rows.
 func (w *labelSample) of(all map[string]*column, f arrow.Field) *column {
 	c := all[f.Name]
 	if c == nil {
@@ -105,7 +107,7 @@ func (w *labelSample) of(all map[string]*column, f arrow.Field) *column {
 	return c
 }
 
-// keep sets row to from row i of an array, if it has one.
+// keep copies row i of an array to row to of the column. A negative i stores a missing value.
 func (c *column) keep(to int, a arrow.Array, i int) {
 	if i < 0 {
 		c.set(to, 0, "", false)
@@ -115,7 +117,8 @@ func (c *column) keep(to int, a arrow.Array, i int) {
 	c.set(to, x, s, present)
 }
 
-// chosen returns the places of the rows that a label of many values, or one of few, is judged by, with how many rows each stands for.
+// chosen returns the slots of the rows for the leak check, and the number of original rows that each represents. If few
+// is set, it prefers the stratified sample.
 func (w *labelSample) chosen(few bool) (at []int, weights []float64) {
 	take := func(s *stratum) {
 		for _, i := range s.at {

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// told returns the columns that are said to give the label away.
-func told(s *tidemill.Spec) []string {
+// leaking returns the columns that are reported as leaking the label.
+func leaking(s *tidemill.Spec) []string {
 	var out []string
 	for _, u := range s.Choice.Columns {
 		if u.Tells > 0 {
@@ -22,7 +22,8 @@ func told(s *tidemill.Spec) []string {
 	return out
 }
 
-// What is filled in once the label is known is named where 20 rows in 20,000 are positive, be it a time, a text, a word of a text or a number.
+// A column that is filled in after the label is known is reported, even if only 20 of 20,000 rows are positive. The
+// leak may be a time, a text, one word of a text, or a number.
 func TestRareGiveaways(t *testing.T) {
 	text := rowsOf("amount,refunded_at,note,log,fee,shop,fraud", 20_000, func(i int, r *rand.Rand) []any {
 		fraud := i%1000 == 7
@@ -34,12 +35,13 @@ func TestRareGiveaways(t *testing.T) {
 		return row
 	})
 	s := choose(t, text, tidemill.Spec{Label: tidemill.LabelSpec{Column: "fraud"}})
-	if got, want := told(s), []string{"fee", "log", "note", "refunded_at"}; !slices.Equal(got, want) {
+	if got, want := leaking(s), []string{"fee", "log", "note", "refunded_at"}; !slices.Equal(got, want) {
 		t.Errorf("%v are said to give the label away, want %v", got, want)
 	}
 }
 
-// In a series the hour before, the date and what changes as slowly are honest columns; the same number in another unit is not.
+// In a time series, the previous hour's value, the date and other slowly changing columns are not leaks. The label in
+// another unit is a leak.
 func TestSeriesGivesNothingAway(t *testing.T) {
 	last := 10.0
 	text := rowsOf("when,before,dew,fahrenheit,temperature", 4000, func(i int, r *rand.Rand) []any {
@@ -51,10 +53,10 @@ func TestSeriesGivesNothingAway(t *testing.T) {
 		}
 	})
 	s := choose(t, text, tidemill.Spec{Label: tidemill.LabelSpec{Column: "temperature"}})
-	if got := told(s); !slices.Equal(got, []string{"fahrenheit"}) {
+	if got := leaking(s); !slices.Equal(got, []string{"fahrenheit"}) {
 		t.Errorf("%v are said to give the temperature away", got)
 	}
-	state := 0 // a machine's state lasts, and the last one known is a fair column
+	state := 0 // a machine's state persists, so its previous state is a legitimate feature
 	text = rowsOf("when,last,load,broken", 4000, func(i int, r *rand.Rand) []any {
 		was := state
 		if r.IntN(100) == 0 {
@@ -62,7 +64,7 @@ func TestSeriesGivesNothingAway(t *testing.T) {
 		}
 		return []any{fmt.Sprintf("2026-%02d-%02d %02d:00:00", 1+i/24/28%12, 1+i/24%28, i%24), was, r.Float64(), state}
 	})
-	if got := told(choose(t, text, tidemill.Spec{Label: tidemill.LabelSpec{Column: "broken"}})); len(got) > 0 {
+	if got := leaking(choose(t, text, tidemill.Spec{Label: tidemill.LabelSpec{Column: "broken"}})); len(got) > 0 {
 		t.Errorf("%v are said to give the state away", got)
 	}
 }

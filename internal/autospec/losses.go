@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	mostBatch = 128 // rows that are learned together
-	growth    = 32  // rows that come before a batch for each of its own
-	mostPages = 1 << 20
+	maxBatch = 128 // maximum number of rows in a batch
+	growth   = 32  // a batch grows by one row for every growth rows already learned
+	maxPages = 1 << 20
 )
 
-// Losses learns the rows of one partition in their order and returns what each lost when it was predicted, before it was learned; NaN
-// for rows that no job would learn. s has its defaults, and architecture auto.
+// Losses trains on the rows of one partition in order, and returns each row's loss from a prediction made before the
+// row was learned. Bad rows get NaN. s must have its defaults filled in and use architecture auto.
 func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([]float64, error) {
 	return lossesUntil(ctx, s, schema, log, math.MaxInt64)
 }
 
-// lossesUntil is Losses for a job that ends before row end. Its last version predicts the remaining rows. The losses of the rows
-// before end are NaN, unless the job never ends.
+// lossesUntil is like Losses, but training stops before row end, and the final model predicts the remaining rows. The
+// losses of the rows before end are NaN, unless end is math.MaxInt64.
 func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64) ([]float64, error) {
 	m, err := model.Compile(s, schema)
 	if err != nil {
@@ -42,7 +42,7 @@ func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, lo
 	l.end = end
 	var pages *windowed.Pages
 	if m.Memory != nil {
-		pages = m.Memory.Pages(mostPages)
+		pages = m.Memory.Pages(maxPages)
 	}
 	var losses []float64
 	for _, rows := range log {
@@ -64,27 +64,27 @@ func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, lo
 	return losses, nil
 }
 
-// learner is a job without a cluster.
+// learner trains a model in this process, without a cluster.
 type learner struct {
 	m       *model.Model
 	learned engine.Learned
 	step    engine.Deriver
 	tables  []table
 	dense   [][]float32
-	states  [][]float32 // of dense
-	done    int         // rows
-	end     int64       // the first row that is not learned
+	states  [][]float32 // optimizer state of each dense tensor
+	done    int         // number of rows processed so far
+	end     int64       // offset of the first row that is predicted but not learned
 
 	work    *feature.Workspace
 	in      engine.Inputs
-	look    []engine.Lookup
+	lookups []engine.Lookup
 	scratch engine.Scratch
 	params  engine.Params
 	public  []byte
 	losses  []float32
 }
 
-// table holds rows by id, whose state follows their weights.
+// table holds parameter rows by id. Each row has its weights, followed by their optimizer state.
 type table struct {
 	rule  optim.Rule
 	dim   int
@@ -96,7 +96,7 @@ type table struct {
 func newLearner(m *model.Model) (*learner, error) {
 	e, ok := m.Engine.(engine.Learner)
 	if !ok {
-		return nil, tidemill.Invalid("architecture %s cannot be rehearsed", "use auto", m.Spec.Architecture.Kind)
+		return nil, tidemill.Invalid("architecture %s does not support trial training on a sample", "use auto", m.Spec.Architecture.Kind)
 	}
 	l := &learner{m: m, learned: e.NewLearned(), step: e.NewStepper().(engine.Deriver), work: m.Plan.NewWorkspace()}
 	for i, t := range e.Tables() {
@@ -114,7 +114,7 @@ func newLearner(m *model.Model) (*learner, error) {
 	return l, nil
 }
 
-// learn learns the rows of b, which it releases, and writes what each lost to losses, by its offset.
+// learn trains on the rows of b and releases them. It writes each row's loss to losses, indexed by offset.
 func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64) error {
 	defer b.Rows.Release()
 	bad := map[int]bool{}
@@ -134,7 +134,7 @@ func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n := min(mostBatch, 1+l.done/growth, len(offsets)-from)
+		n := min(maxBatch, 1+l.done/growth, len(offsets)-from)
 		before, _ := slices.BinarySearch(offsets[from:], l.end)
 		if before > 0 {
 			n = min(n, before)
@@ -154,7 +154,7 @@ func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64)
 	return nil
 }
 
-// batch predicts rows and returns the loss of each. With learn, it then learns them.
+// batch predicts rows and returns the loss of each. If learn is set, it then trains on them.
 func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
 	var err error
 	if trees, ok := l.learned.(engine.Freezer); ok {
@@ -179,23 +179,24 @@ func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
 		return nil, err
 	}
 	in := l.step.Derive(&l.in)
-	l.look = engine.Lookups(l.look, &l.scratch, in, l.m.Engine)
+	l.lookups = engine.Lookups(l.lookups, &l.scratch, in, l.m.Engine)
 	for t := range l.tables {
-		l.params.Rows[t] = l.tables[t].gather(l.params.Rows[t][:0], l.look[t].Unique)
+		l.params.Rows[t] = l.tables[t].gather(l.params.Rows[t][:0], l.lookups[t].Unique)
 	}
-	// As a version answers: progressive predictions also follow what the last rows' labels were, which requests do not have.
+	// Predict as a served version would. Progressive predictions also adapt to the most recent labels, which are not
+	// available to requests.
 	if l.losses = l.losses[:0]; !learn || l.end == math.MaxInt64 {
-		l.losses = append(l.losses, l.step.Evaluate(in, l.look, &l.params).Losses...)
+		l.losses = append(l.losses, l.step.Evaluate(in, l.lookups, &l.params).Losses...)
 	}
 	if !learn {
 		return l.losses, nil
 	}
-	res := l.step.Step(in, l.look, &l.params)
+	res := l.step.Step(in, l.lookups, &l.params)
 	if err := l.step.Err(); err != nil {
 		return nil, err
 	}
 	for t := range l.tables {
-		l.tables[t].apply(l.look[t].Unique, res.RowGrads[t])
+		l.tables[t].apply(l.lookups[t].Unique, res.RowGrads[t])
 	}
 	for k, w := range l.dense {
 		l.m.Engine.(engine.Learner).TensorRule(k).Apply(w, l.states[k], res.DenseGrads[k], 1)
@@ -203,7 +204,7 @@ func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
 	return l.losses, l.learned.Merge(res.Delta)
 }
 
-// gather appends the weights of ids, 0 where there are none yet.
+// gather appends the weights of ids to dst. A new id starts with weights of 0.
 func (t *table) gather(dst []float32, ids []uint64) []float32 {
 	for _, id := range ids {
 		at, ok := t.at[id]
@@ -218,7 +219,7 @@ func (t *table) gather(dst []float32, ids []uint64) []float32 {
 	return dst
 }
 
-// apply changes the rows of ids, which were gathered, by their gradients.
+// apply updates the rows of ids with their gradients. The ids must have been passed to gather before.
 func (t *table) apply(ids []uint64, grads []float32) {
 	for i, id := range ids {
 		row := t.rows[t.at[id]:][:t.width]

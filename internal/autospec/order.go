@@ -11,50 +11,51 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Order says whether a table's rows stand in an order that says something of their labels without being that of time: blocks of one label, rows sorted by
-// the number to predict, or by a column that tells much of it. A model that learns row by row would take the order for knowledge that new rows lack.
+// Order detects whether a table is sorted in a way that reveals its labels but is not time order. Examples are blocks
+// of one label, rows sorted by the regression label, and rows sorted by a column that largely determines the label. An
+// online model would learn from that order, which new rows do not have.
 type Order struct {
 	label   string
 	columns []*sequence
-	rows    int     // with a label
-	changes int     // of them whose label differs from the one before
-	steps   float64 // squared differences from one label to the next
-	mean    float64 // of the labels that are numbers
-	square  float64 // squared differences from it
+	rows    int     // number of rows that have a label
+	changes int     // number of rows whose label differs from the previous row's
+	steps   float64 // sum of the squared differences between consecutive labels
+	mean    float64 // mean of the numeric labels
+	square  float64 // sum of the squared deviations of the labels from their mean
 }
 
-// sequence is how the values of a column follow one another.
+// sequence holds statistics on the order of one column's values.
 type sequence struct {
 	name            string
 	kind            kind
 	n, falls, rises int
-	behind          int     // values that are less than an earlier one
-	x, most         float64 // the last value, and the greatest
+	behind          int     // number of values that are less than some earlier value
+	x, most         float64 // the latest value, and the greatest value so far
 	s, mostText     string
-	tried, times    int       // texts, and how many of them are times
-	low, high       float64   // of numbers
-	trail           []float64 // every stride-th number or time
+	tried, times    int       // number of texts tested, and how many of them parsed as times
+	low, high       float64   // smallest and largest numeric value
+	trail           []float64 // evenly spaced sample of the numbers or times: every stride-th value
 	stride          int
-	usual           float64 // with usualText, the candidate of a majority vote (Boyer and Moore) on the values
-	usualText       string
-	lead            int // the candidate's votes: it has at least so many rows
+	majority        float64 // with majorityText, the current candidate in a Boyer-Moore majority vote on the values
+	majorityText    string
+	lead            int // the candidate's vote count, a lower bound on its number of rows
 }
 
 const (
-	// fewOut is the share of steps that may go against an order.
-	fewOut = 0.002
-	// leastRows is from how many rows on an order is one.
-	leastRows = 50
-	// longTrail is how many values are kept to see in which order all stand.
-	longTrail = 512
-	// readTimes is of how many texts of a column it is tried whether they are times.
-	readTimes = 200
+	// maxUnsorted is the share of row-to-row steps that may violate the order in a column that still counts as sorted.
+	maxUnsorted = 0.002
+	// minOrderRows is the number of rows needed to detect an order.
+	minOrderRows = 50
+	// maxTrail is the number of values that are sampled to estimate a column's overall order.
+	maxTrail = 512
+	// maxTimesTried is the number of texts per column that are tested for being times.
+	maxTimesTried = 200
 )
 
-// NewOrder returns that of a table without rows.
+// NewOrder returns an Order that has seen no rows. label is the name of the label column.
 func NewOrder(label string) *Order { return &Order{label: label} }
 
-// Add looks at the next rows.
+// Add updates the statistics with the next rows of the table.
 func (o *Order) Add(rec arrow.RecordBatch) {
 	for k, f := range rec.Schema().Fields() {
 		at := slices.IndexFunc(o.columns, func(m *sequence) bool { return m.name == f.Name })
@@ -79,15 +80,16 @@ func (o *Order) Add(rec arrow.RecordBatch) {
 				continue
 			}
 			if m.name == o.label {
-				o.follow(m, x, s)
+				o.addLabel(m, x, s)
 			}
 			m.add(x, s)
 		}
-		m.s, m.mostText, m.usualText = strings.Clone(m.s), strings.Clone(m.mostText), strings.Clone(m.usualText) // the record's memory is its own
+		// the strings must not keep pointing into the record's memory
+		m.s, m.mostText, m.majorityText = strings.Clone(m.s), strings.Clone(m.mostText), strings.Clone(m.majorityText)
 	}
 }
 
-// add goes on to the next value.
+// add updates the statistics with the column's next value.
 func (m *sequence) add(x float64, s string) {
 	if m.n > 0 {
 		switch step := cmp.Or(cmp.Compare(x, m.x), cmpText(m.kind, s, m.s)); {
@@ -104,27 +106,27 @@ func (m *sequence) add(x float64, s string) {
 	}
 	switch {
 	case m.lead == 0:
-		m.usual, m.usualText, m.lead = x, s, 1
-	case x == m.usual && s == m.usualText:
+		m.majority, m.majorityText, m.lead = x, s, 1
+	case x == m.majority && s == m.majorityText:
 		m.lead++
 	default:
 		m.lead--
 	}
-	if m.kind == text && m.tried < readTimes {
+	if m.kind == text && m.tried < maxTimesTried {
 		m.tried++
 		if _, err := tidemill.ParseTime(strings.TrimSpace(s)); err == nil {
 			m.times++
 		}
 	}
 	if m.stride > 0 && m.n%m.stride == 0 {
-		m.leave(x, s)
+		m.sample(x, s)
 	}
 	m.n, m.x, m.s = m.n+1, x, s
 	m.low, m.high = min(m.low, x), max(m.high, x)
 }
 
-// leave adds to the trail, half of which goes where it is full.
-func (m *sequence) leave(x float64, s string) {
+// sample appends a value to the trail. If the trail is full, it first drops every second entry.
+func (m *sequence) sample(x float64, s string) {
 	if m.kind == text {
 		t, err := tidemill.ParseTime(strings.TrimSpace(s))
 		if err != nil {
@@ -132,11 +134,11 @@ func (m *sequence) leave(x float64, s string) {
 		}
 		x = float64(t.Unix())
 	}
-	if len(m.trail) == longTrail {
-		for i := range longTrail / 2 {
+	if len(m.trail) == maxTrail {
+		for i := range maxTrail / 2 {
 			m.trail[i] = m.trail[2*i]
 		}
-		m.trail, m.stride = m.trail[:longTrail/2], 2*m.stride
+		m.trail, m.stride = m.trail[:maxTrail/2], 2*m.stride
 		if m.n%m.stride != 0 {
 			return
 		}
@@ -144,8 +146,9 @@ func (m *sequence) leave(x float64, s string) {
 	m.trail = append(m.trail, x)
 }
 
-// against returns the share of pairs of values that stand against their order, of those that differ: 0 where all rise, 1 where all fall.
-func (m *sequence) against() float64 {
+// inversions returns the share of unequal pairs in the trail that are in descending order: 0 if the values rise, 1 if
+// they fall. It returns NaN if there are too few pairs.
+func (m *sequence) inversions() float64 {
 	var up, down float64
 	for i, a := range m.trail {
 		for _, b := range m.trail[i+1:] {
@@ -157,13 +160,13 @@ func (m *sequence) against() float64 {
 			}
 		}
 	}
-	if up+down < leastRows {
+	if up+down < minOrderRows {
 		return math.NaN()
 	}
 	return down / (up + down)
 }
 
-// cmpText compares texts, or the digits of whole numbers that a float64 does not tell apart.
+// cmpText compares two texts, or the digits of two integers that round to the same float64.
 func cmpText(k kind, a, b string) int {
 	if k == text {
 		return cmp.Compare(a, b)
@@ -171,8 +174,8 @@ func cmpText(k kind, a, b string) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
 }
 
-// follow counts how a label follows the one before.
-func (o *Order) follow(m *sequence, x float64, s string) {
+// addLabel updates the label statistics with the next row's label.
+func (o *Order) addLabel(m *sequence, x float64, s string) {
 	if m.n > 0 && (x != m.x || s != m.s) {
 		o.changes++
 		o.steps += (x - m.x) * (x - m.x)
@@ -183,27 +186,28 @@ func (o *Order) follow(m *sequence, x float64, s string) {
 	o.square += d * (x - o.mean)
 }
 
-// Verdict is what to do about a table's order.
+// Verdict states whether and how a table's rows must be reordered before training.
 type Verdict struct {
-	// By is the column that the rows are sorted by, or the label where they stand in blocks of it or rise with it; "": they stay as they are.
+	// By names the column by which the rows are sorted. It is the label column if the rows are grouped or sorted by
+	// label. It is "" if the rows can keep their order.
 	By string
-	// Time is the column with the rows' own times, in whose order they belong; "": there is none, and they are shuffled.
+	// Time names the event-time column by which the rows should be sorted. If it is "", the rows should be shuffled.
 	Time string
 }
 
-// Judge returns what to do about the order of the rows that were added, of which l has counted the labels.
+// Judge decides whether the added rows must be reordered. l holds the label counts of the same rows.
 func (o *Order) Judge(l *Labels, task string) Verdict {
-	if o.rows < leastRows || len(l.counts) < 2 {
+	if o.rows < minOrderRows || len(l.counts) < 2 {
 		return Verdict{}
 	}
 	time, against := o.time()
 	switch {
-	case time != "" && against < 0.1 && o.sequence(time).ascends(): // a series, in which labels last
+	case time != "" && against < 0.1 && o.sequence(time).ascends(): // a time series, where runs of equal labels are natural
 		return Verdict{}
-	case time != "" && against > 0.9: // the newest row first
+	case time != "" && against > 0.9: // the rows are sorted newest first
 		return Verdict{By: time, Time: time}
 	}
-	// How often a label would differ from the one before, or by how much, if rows came in no order.
+	// rate compares how often, or how much, consecutive labels differ with the expectation for rows in random order.
 	rate := 0.0
 	if task == tidemill.Regression {
 		rate = o.steps / (2 * o.square)
@@ -227,7 +231,7 @@ func (o *Order) Judge(l *Labels, task string) Verdict {
 		return Verdict{}
 	}
 	for _, m := range o.columns {
-		if by == "" && m != label && m.ordered() && (birth(m.name) || !m.timed() && !serial(m.name)) && !m.counts(o.rows) {
+		if by == "" && m != label && m.ordered() && (birth(m.name) || !m.timed() && !serial(m.name)) && !m.isRowNumber(o.rows) {
 			by = m.name
 		}
 	}
@@ -241,32 +245,33 @@ func (o *Order) sequence(name string) *sequence {
 	return o.columns[slices.IndexFunc(o.columns, func(m *sequence) bool { return m.name == name })]
 }
 
-// ordered reports whether hardly any value goes against the order of the others, rising or falling. Equal neighbours are no evidence of
-// an order in a column that mostly has one value, so there only the steps that change count.
+// ordered reports whether the column is almost entirely sorted, ascending or descending. If most rows have the same
+// value, equal neighbours are no evidence of order, so only the steps that change the value are counted.
 func (m *sequence) ordered() bool {
 	against, changes, steps := min(m.falls, m.rises), m.falls+m.rises, m.n
 	if 2*m.lead > m.n {
 		steps = changes
 	}
-	return m.n >= leastRows && changes >= 2 && 4*against <= changes && float64(against) <= fewOut*float64(steps)
+	return m.n >= minOrderRows && changes >= 2 && 4*against <= changes && float64(against) <= maxUnsorted*float64(steps)
 }
 
-// ascends reports whether nearly every value is no less than all before: rows may also come in order from month to month, and in blocks within.
+// ascends reports whether nearly every value is at least as large as all earlier values. Comparing neighbours is not
+// enough, because rows may be in order from month to month but grouped in blocks within a month.
 func (m *sequence) ascends() bool { return 20*m.behind <= m.n }
 
-// counts reports whether the column has a number for each of so many rows.
-func (m *sequence) counts(rows int) bool {
+// isRowNumber reports whether the column just numbers the rows of a table with the given number of rows.
+func (m *sequence) isRowNumber(rows int) bool {
 	return m.kind == number && m.rises == m.n-1 && m.high-m.low < 1.5*float64(rows)
 }
 
 // timed reports whether the column's values are times.
 func (m *sequence) timed() bool {
-	return m.kind == moment || m.kind == text && m.times > 0 && m.times == m.tried || m.kind == number && timely(m.name) && m.low >= 315_532_800
+	return m.kind == moment || m.kind == text && m.times > 0 && m.times == m.tried || m.kind == number && timeLike(m.name) && m.low >= 315_532_800
 }
 
-// serial reports whether a column's name says that its order is that of time, as years and ids are.
+// serial reports whether a column's name suggests that its values grow with time, as years and ids do.
 func serial(name string) bool {
-	if timely(name) || idLike(name) || framed(name) {
+	if timeLike(name) || idLike(name) || indexName(name) {
 		return true
 	}
 	name = strings.ToLower(name)
@@ -275,17 +280,17 @@ func serial(name string) bool {
 	})
 }
 
-// time returns the column with the rows' own times, and the share of pairs of rows that stand against its order. A time whose order has nothing to do with
-// that of the rows is theirs only by its name.
+// time returns the event-time column, and the share of row pairs that are out of order by it. A time column that is
+// unrelated to the row order qualifies only if its name suggests an event time.
 func (o *Order) time() (name string, against float64) {
-	const related = 0.4 // a time that has nothing to do with the order has half of the pairs against it
+	const related = 0.4 // with an unrelated time, about half of the pairs are out of order
 	for _, m := range o.columns {
 		if m.name == o.label || !m.timed() || birth(m.name) || m.falls+m.rises < 10 || 20*m.n < 19*o.rows {
 			continue
 		}
-		share := m.against()
+		share := m.inversions()
 		far := math.Abs(share - 0.5)
-		if !(far > 0.5-related) && (!timely(m.name) || another(m.name)) {
+		if !(far > 0.5-related) && (!timeLike(m.name) || secondaryTime(m.name)) {
 			continue
 		}
 		if name == "" || far > math.Abs(against-0.5) {
@@ -295,14 +300,15 @@ func (o *Order) time() (name string, against float64) {
 	return name, against
 }
 
-// birth reports whether a column's name is that of dates of birth, which are no row's own time in whatever order they stand.
+// birth reports whether a column's name suggests a date of birth. Such a column is never the event time, even if the
+// rows are sorted by it.
 func birth(name string) bool {
 	name = strings.ToLower(name)
 	return strings.Contains(name, "birth") || strings.Contains(name, "born") || strings.Contains(name, "dob")
 }
 
-// another reports whether a column's name is that of a time beside the row's own.
-func another(name string) bool {
+// secondaryTime reports whether a column's name suggests a time other than the event time, such as an expiry date.
+func secondaryTime(name string) bool {
 	name = strings.ToLower(name)
 	return slices.ContainsFunc([]string{"expir", "valid", "due", "hire", "join", "since", "contract", "deadline", "until"}, func(w string) bool {
 		return strings.Contains(name, w)

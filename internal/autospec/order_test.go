@@ -2,7 +2,8 @@ package autospec
 
 import "testing"
 
-// A column that is 0 but for some spells is no sort key, while a sorted one stays one with ties and with a stray row.
+// A column that is 0 except for a few runs does not count as sorted. A sorted column counts even with ties and a stray
+// row.
 func TestOrdered(t *testing.T) {
 	const n = 3000
 	spells := func(length int, starts ...int) func(int) int {

@@ -12,11 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/autospec"
 )
 
-// What a column is taken for, where a look at it may mislead.
+// Column types are inferred correctly even if the values resemble another type.
 func TestReadings(t *testing.T) {
 	ids := make([]int64, 40)
 	for i := range ids {
-		ids[i] = 1_790_000_000_123_456_000 + int64(i) // as large as a time in nanoseconds
+		ids[i] = 1_790_000_000_123_456_000 + int64(i) // these ids are as large as Unix times in nanoseconds
 	}
 	rise := 0
 	text := rowsOf("user,at,stamp,c0,income,invoice,town,born,opens,y", 1000, func(i int, r *rand.Rand) []any {
@@ -55,7 +55,7 @@ func TestReadings(t *testing.T) {
 	}
 }
 
-// The positive class does not depend on which is rarer, and a former version's stays.
+// The positive class does not depend on which class is rarer, and the previous version's positive class is kept.
 func TestPositiveClassStays(t *testing.T) {
 	for _, tt := range []struct{ a, b, positive string }{
 		{"left", "stayed", "left"}, {"spam", "not spam", "spam"}, {"un-happy", "happy", "happy"}, {"blue", "red", "red"}, {"<=50K", ">50K", ">50K"}, {"Y", "N", "Y"},
@@ -112,7 +112,7 @@ func TestPositiveClassStays(t *testing.T) {
 	}
 }
 
-// NA is a class among codes like it, and stands for no label elsewhere.
+// NA is a class among similar codes, and means a missing label elsewhere.
 func TestClassCalledNA(t *testing.T) {
 	for text, class := range map[string]bool{"AS EU NA": true, "APAC EMEA LATAM NA": true, "Ca Fe Na": true, "na us uk": true, "yes no NA": false, "setosa virginica NA": false, "LOW MID HIGH NA": false, "A B C NA": false} {
 		values := strings.Fields(text)

@@ -2,12 +2,12 @@ package autospec
 
 import "github.com/apache/arrow-go/v18/arrow"
 
-// Counting lists columns of whole numbers that rise with every row.
+// Counting returns the integer columns that just number the rows.
 func Counting(schema *arrow.Schema, rows []arrow.RecordBatch) []string {
 	var out []string
 	for _, f := range schema.Fields() {
 		if c := read(f, rows); c.kind == number {
-			if facts := c.factsOf(nil); facts.numbersRows(f.Name, 0) {
+			if facts := c.factsOf(nil); facts.isRowNumber(f.Name, 0) {
 				out = append(out, f.Name)
 			}
 		}
@@ -15,5 +15,5 @@ func Counting(schema *arrow.Schema, rows []arrow.RecordBatch) []string {
 	return out
 }
 
-// Values returns how many different values the label has; more than mostLabels are not told apart.
+// Values returns the number of distinct label values. Counting stops once it exceeds maxLabels.
 func (l *Labels) Values() int { return len(l.counts) }

@@ -14,27 +14,28 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// The parts of a time repeat, so they cannot show growth or a new level: last year's week stands for this year's. The time as a number
-// can, but it also lets a model mistake one season for a trend. This file decides between the two by a trial.
+// The parts of a time, such as the week, repeat every year, so they cannot express growth or a level shift. The time as
+// a number can, but a model may then mistake a season for a trend. This file runs a trial to decide whether to add it.
 
 const (
 	minTrendRows = 1000
-	// The sample is cut into trendParts parts. Each of the last two is predicted by a job that ends before it. The trend must lower
-	// their loss by trendGain, and raise that of neither by more than trendHarm.
+	// The sample is split into trendParts parts. Each of the last two is predicted by a model trained on the rows
+	// before it. The trend must lower their total loss by the share trendGain, and must not raise either part's loss by
+	// more than trendHarm.
 	trendParts           = 5
 	trendGain, trendHarm = 0.01, 0.1
 )
 
-// Trend is the event time as a number.
+// Trend describes a feature that holds the event time as a number of years.
 type Trend struct {
-	Time   string // the topic's column
+	Time   string // name of the topic's event-time column
 	Column tidemill.MemorySpec
-	Gain   float64 // the share by which it lowered the loss of the newest rows
+	Gain   float64 // share by which the trend lowered the loss on the newest rows
 
-	begin float64 // about its first value
+	begin float64 // value near the middle of the sample, which is subtracted from the feature
 }
 
-// With returns s with the trend's column, and a feature of it.
+// With returns a copy of s with the trend's computed column, and a feature for it.
 func (t *Trend) With(s *tidemill.Spec) *tidemill.Spec {
 	c := withDefaults(s)
 	c.Columns, c.Features = append(c.Columns, t.Column), append(c.Features, tidemill.FeatureSpec{Column: t.Column.Name, Subtract: t.begin})
@@ -42,12 +43,12 @@ func (t *Trend) With(s *tidemill.Spec) *tidemill.Spec {
 	return c
 }
 
-// WithTrend changes the reason for using a time, once its trend is used too.
+// WithTrend extends why, the reason given for a time column, to state that its trend is used too.
 func WithTrend(why string, gain float64) string {
-	return fmt.Sprintf("%s, and the time as a number of years, with which the loss of the newest rows was %.0f %% smaller", strings.TrimSuffix(why, neverAgain), 100*gain)
+	return fmt.Sprintf("%s, and the time as a number of years, which lowered the loss on the newest rows by %.0f %%", strings.TrimSuffix(why, partsOnly), 100*gain)
 }
 
-// withDefaults returns a copy of s that has its defaults.
+// withDefaults returns a copy of s with its defaults filled in.
 func withDefaults(s *tidemill.Spec) *tidemill.Spec {
 	c := *s
 	c.Features, c.Columns = slices.Clone(s.Features), slices.Clone(s.Columns)
@@ -55,7 +56,8 @@ func withDefaults(s *tidemill.Spec) *tidemill.Spec {
 	return &c
 }
 
-// TryTrend returns the trend if it helps to predict the newest rows of a sample in time order, and else nil. The features of s were chosen.
+// TryTrend returns the trend if it helps to predict the newest rows of a time-ordered sample, and nil otherwise. Choose
+// must have filled in the features of s.
 func TryTrend(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, sample []arrow.RecordBatch) (*Trend, error) {
 	t, n := trendOf(s, schema, sample), rowsOf(sample)
 	if t == nil {
@@ -83,7 +85,8 @@ func TryTrend(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, sampl
 	return nil, nil
 }
 
-// trendOf returns the trend of the time by which the sample is in order. It is nil if there is no such time, or too few rows.
+// trendOf returns the trend of the time column by which the sample is sorted. It returns nil if there is no such column
+// or there are too few rows.
 func trendOf(s *tidemill.Spec, schema *arrow.Schema, sample []arrow.RecordBatch) *Trend {
 	name, times := timeColumn(s, schema, sample)
 	times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })

@@ -21,7 +21,8 @@ var sensors = arrow.NewSchema([]arrow.Field{
 	{Name: "load", Type: arrow.PrimitiveTypes.Float64}, {Name: "y", Type: arrow.PrimitiveTypes.Float64},
 }, nil)
 
-// readings returns hourly rows of five sensors in random order, and a job whose features were chosen. A label is the load plus the level.
+// readings returns hourly rows from five sensors in random order, and a job with inferred features. Each label is the
+// load plus the level.
 func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, sensor int) float64) (*tidemill.Spec, []arrow.RecordBatch) {
 	t.Helper()
 	r, b := rand.New(rand.NewPCG(1, 2)), array.NewRecordBuilder(memory.DefaultAllocator, sensors)
@@ -40,7 +41,8 @@ func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, 
 	return s, log
 }
 
-// wander returns levels that move a little with each row. Sensors share one level, or each has its own.
+// wander returns a function whose levels drift a little with each row. If shared is set, all sensors have the same
+// level.
 func wander(shared bool, keep float64) func(*rand.Rand, int, int) float64 {
 	var levels [5]float64
 	return func(r *rand.Rand, _, sensor int) float64 {
@@ -56,7 +58,7 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 	for name, c := range map[string]struct {
 		delay tidemill.Delay
 		level func(*rand.Rand, int, int) float64
-		want  string // one of the chosen columns
+		want  string // name of a column that must be chosen
 	}{
 		"one level":                    {tidemill.Delay{}, wander(true, .98), "y_last"},
 		"one level, a delay in rows":   {tidemill.Delay{Rows: 3}, wander(true, .98), "y_last"},

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Losses.
+// Values of architecture.loss.
 const (
 	lossLogistic = "logistic"
 	lossSquared  = "squared"
@@ -56,7 +56,7 @@ func architecture(s *tidemill.Spec) {
 	}
 	or(&a.Dim, 8)
 	if s.Rules >= tidemill.RulesStart && a.Kind == tidemill.DLRM {
-		or(&a.InitScale, 0.1) // products of smaller embeddings hardly differ from 0, and teach them nothing
+		or(&a.InitScale, 0.1) // with smaller embeddings the dot products are near 0, so their gradients vanish
 	}
 	or(&a.InitScale, 0.01)
 	if a.Hidden == nil && deep(a.Kind) {
@@ -86,7 +86,7 @@ func (c *checker) architecture() {
 		c.add("architecture.kind", suggest(a.Kind, kinds), "unknown architecture %q", a.Kind)
 	case a.Kind == tidemill.Graph:
 		c.graph()
-	case a.Kind == tidemill.Auto: // auto checks it
+	case a.Kind == tidemill.Auto: // checker.auto checks this kind
 	default:
 		if a.File != "" {
 			c.add("architecture.file", "leave it out, or set kind: graph", "file has no meaning for kind %s", a.Kind)
@@ -119,14 +119,14 @@ func (c *checker) architecture() {
 	}
 }
 
-// graph checks a graph's keys; what is in its file is checked where that is.
+// graph checks the keys of a graph architecture. The graph file itself is checked where it is read.
 func (c *checker) graph() {
 	a := &c.s.Architecture
 	if a.File == "" {
-		c.add("architecture.file", "add file: PATH of what tidemill.keras.export wrote", "kind graph needs the file of a graph")
+		c.add("architecture.file", "add file: PATH, naming the file that tidemill.keras.export wrote", "kind graph needs a graph file")
 	}
 	if e, known := engine.AbilityOf(c.s.Engine); c.s.Engine != "" && known && !slices.Contains(e.Kinds, tidemill.Graph) {
-		c.add("engine", "leave it out, or use engine: "+engine.For(tidemill.Graph), "engine %s computes no graphs", c.s.Engine)
+		c.add("engine", "leave it out, or use engine: "+engine.For(tidemill.Graph), "engine %s does not support graphs", c.s.Engine)
 	}
 	for _, p := range []struct {
 		key string
@@ -173,7 +173,7 @@ func (c *checker) sizes() {
 	c.layers("hidden", a.Hidden)
 }
 
-// layers checks a list of layers' widths.
+// layers checks a list of layer widths.
 func (c *checker) layers(key string, widths []int) {
 	if len(widths) == 0 || len(widths) > 32 {
 		c.add("architecture."+key, "list the width of each layer, e.g. [64, 32]", "%s needs 1 to 32 layers, not %d", key, len(widths))
@@ -185,13 +185,13 @@ func (c *checker) layers(key string, widths []int) {
 	}
 }
 
-// parts checks what only some deep kinds have.
+// parts checks the keys that apply only to some deep architectures.
 func (c *checker) parts() {
 	a := &c.s.Architecture
 	for _, p := range []struct {
 		key  string
 		set  bool
-		kind string // the only one that has it; empty: every deep kind
+		kind string // the only architecture that has this key; "" if all deep architectures have it
 	}{
 		{"bottom", a.Bottom != nil, tidemill.DLRM},
 		{"cross_layers", a.CrossLayers != 0, tidemill.DCN},
@@ -224,7 +224,7 @@ func (c *checker) parts() {
 	}
 }
 
-// tablesOf lists the tables of a kind, nil for one that is not known.
+// tablesOf returns the table names of an architecture, or nil if they are unknown.
 func tablesOf(kind string) []string {
 	switch kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:

@@ -8,28 +8,29 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// leastAutoBatch is the least default of train.batch for architecture auto where a topic has many partitions.
-const leastAutoBatch = 8
+// minAutoBatch is the lower bound on the default train.batch of architecture auto, for topics with many partitions.
+const minAutoBatch = 8
 
-// ShareBatch divides what one partition has in a batch of architecture auto among several, as long as that is worth a round: rows of one
-// round do not see each other.
+// ShareBatch divides the default batch sizes of architecture auto among the partitions, down to minAutoBatch. This
+// keeps rounds small, which matters because a row does not benefit from other rows of the same round.
 func ShareBatch(t *tidemill.TrainSpec, partitions int) {
-	t.Batch = max(leastAutoBatch, t.Batch/partitions)
-	t.Rest = max(leastAutoBatch, t.Rest/partitions)
+	t.Batch = max(minAutoBatch, t.Batch/partitions)
+	t.Rest = max(minAutoBatch, t.Rest/partitions)
 }
 
 // Defaults of architecture auto.
 const (
-	autoRest  = 32  // rows of a batch while it matters how soon a row is learned from
-	autoBatch = 128 // and long after
-	// autoGrowth is how many rows come before a batch for each of its own: the first rows are learned from one by one.
+	autoRest  = 32  // batch size while it matters how soon a row is learned
+	autoBatch = 128 // batch size in later training
+	// autoGrowth is the number of learned rows after which a batch grows by one row. The first rows are thus learned
+	// one at a time.
 	autoGrowth = 32
-	autoRows   = 1 << 22 // of a table: where ids grow for ever, memory does not
-	// autoForgets is in how many examples a value has to come again, or it makes room for others.
-	autoForgets = 1 << 20
+	autoRows   = 1 << 22 // maximum rows per table, which bounds memory when new ids keep arriving
+	// autoExpiry is the number of examples within which a value must recur, or else its table row is evicted.
+	autoExpiry = 1 << 20
 )
 
-// automatic fills in what architecture auto has instead of other defaults.
+// automatic fills in the defaults that are specific to architecture auto.
 func automatic(s *tidemill.Spec) {
 	or(&s.Train.Batch, autoBatch)
 	or(&s.Train.FirstBatch, 1)
@@ -37,12 +38,12 @@ func automatic(s *tidemill.Spec) {
 	or(&s.Train.Rest, autoRest)
 	or(&s.Train.MaxRows, autoRows)
 	if s.Tables == nil {
-		forget := tidemill.TableChoice{Expire: tidemill.Expiry{Every: autoForgets}}
+		forget := tidemill.TableChoice{Expire: tidemill.Expiry{Every: autoExpiry}}
 		s.Tables = map[string]tidemill.TableChoice{"values": forget, "pairs": forget}
 	}
 }
 
-// auto refuses settings that architecture auto has no use for: it chooses them itself.
+// auto rejects the settings that architecture auto chooses itself.
 func (c *checker) auto() {
 	s := c.s
 	for _, p := range []struct {
@@ -63,11 +64,11 @@ func (c *checker) auto() {
 		}
 	}
 	if e, known := engine.AbilityOf(s.Engine); known && !slices.Contains(e.Kinds, tidemill.Auto) {
-		c.add("engine", "leave it out, or choose another architecture", "engine %s has no architecture auto", e.Name)
+		c.add("engine", "leave it out, or choose another architecture", "engine %s does not support architecture auto", e.Name)
 	}
 	for name, t := range s.Tables {
 		if t.Values != "" && t.Values != tidemill.ValuesFloat32 {
-			c.add("tables."+name+".values", "leave it out", "architecture auto counts in its tables, which takes float32")
+			c.add("tables."+name+".values", "leave it out", "architecture auto stores counts in its tables, so their values must be float32")
 		}
 	}
 	for i, f := range s.Features {
@@ -79,7 +80,7 @@ func (c *checker) auto() {
 			c.add(at+"bucketize", "leave it out, or give edges", "architecture auto learns quantiles by itself")
 		}
 		if f.Vocabulary != nil && f.Vocabulary.LearnRows != 0 {
-			c.add(at+"vocabulary", "write hash: {}, or give values", "architecture auto needs no learned vocabulary: rare values count little")
+			c.add(at+"vocabulary", "write hash: {}, or give values", "architecture auto needs no learned vocabulary, because it already gives rare values little weight")
 		}
 	}
 }

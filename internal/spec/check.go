@@ -17,10 +17,10 @@ import (
 
 var modelNames = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,128}$`)
 
-// problem is one thing wrong, at a path of the spec.
+// problem is one error in a spec, with the path of the key that it concerns.
 type problem = feature.Problem
 
-// suggest is the remedy for a name that is none of valid.
+// suggest returns the remedy for a name that is not in valid.
 func suggest(name string, valid []string) string {
 	if near := tidemill.Nearest(name, valid); near != "" && name != "" {
 		return "did you mean " + near + "?"
@@ -33,7 +33,7 @@ func suggest(name string, valid []string) string {
 
 func itoa(i int) string { return strconv.Itoa(i) }
 
-// check returns everything wrong with s, whose defaults are filled in.
+// check returns all problems of s. The defaults of s must be filled in.
 func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c := checker{s: s}
 	if s.Model == "" {
@@ -64,7 +64,7 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c.between("shards", s.Shards, 1, 1<<14)
 	c.between("rules", s.Rules, tidemill.RulesBare, tidemill.RulesNow)
 	if len(s.Ignore) > 0 && len(s.Features) > 0 {
-		c.add("ignore", "leave one of them out", "ignore has no meaning beside features, which list all that is used")
+		c.add("ignore", "remove ignore or features", "ignore cannot be combined with features, which already lists every column that is used")
 	}
 	c.problems = append(c.problems, windowed.Problems(s, schema)...)
 	schema = windowed.Extend(s, schema)
@@ -74,8 +74,8 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	return append(c.problems, feature.Problems(s, schema)...)
 }
 
-// times refuses columns of times that would be plain numbers: as Unix milliseconds they are so much
-// larger than other inputs that no model learns beside them.
+// times rejects time columns that would be used as plain numbers. Unix milliseconds are so much larger than other
+// inputs that the model could not learn.
 func (c *checker) times(schema *arrow.Schema) {
 	for i, f := range c.s.Features {
 		at := schema.FieldIndices(f.Column)
@@ -84,7 +84,7 @@ func (c *checker) times(schema *arrow.Schema) {
 		}
 		switch schema.Field(at[0]).Type.ID() {
 		case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
-			c.add(fmt.Sprintf("features[%d].column", i), "add standardize: {}, bucketize: {…} or hash: {}", "column %q is a time, which is no plain number", f.Column)
+			c.add(fmt.Sprintf("features[%d].column", i), "add standardize: {}, bucketize: {…} or hash: {}", "column %q is a time and cannot be used as a plain number", f.Column)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (c *checker) atLeast(path string, v, lo int64) {
 	}
 }
 
-// positive checks for a finite number above 0.
+// positive checks that v is finite and above 0.
 func (c *checker) positive(path string, v float64) {
 	if !(v > 0) || math.IsInf(v, 0) {
 		c.add(path, "", "%s must be above 0, not %v", path, v)

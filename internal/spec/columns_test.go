@@ -20,7 +20,7 @@ features: [{column: day_1h, clip: [0, 100]}, {name: busy, column: day_1h, bucket
 architecture: {kind: logistic}
 `
 
-// Features read columns that remember like those of the topic.
+// Features can read windowed aggregates like any column of the topic.
 func TestColumnsThatRemember(t *testing.T) {
 	doc := parse(t, fraud)
 	if c := doc.Spec.Columns; len(c) != 2 || c[0].By[0] != "day" || c[1].Within != 7*24*time.Hour {

@@ -16,15 +16,15 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// decoder fills a Spec from nodes by its yaml tags, notes the place of everything, and
-// carries on after problems.
+// decoder fills a Spec from YAML nodes, using the yaml tags. It records the position of every value, and continues
+// after a problem.
 type decoder struct {
 	doc     *Document
 	errs    []*tidemill.InputError
 	failed  []string // paths whose value could not be read
 	anchors map[string]ast.Node
 	left    allowance
-	raw     map[string]bool // paths of standardize: false
+	raw     map[string]bool // paths at which the file has standardize: false
 }
 
 var (
@@ -35,7 +35,7 @@ var (
 	typeOptimizer = reflect.TypeFor[tidemill.OptimizerChoice]()
 	typeTables    = reflect.TypeFor[map[string]tidemill.OptimizerChoice]()
 	typeChoices   = reflect.TypeFor[map[string]tidemill.TableChoice]()
-	// Written true or false too.
+	// These types may also be written with true or false.
 	typeStandardize = reflect.TypeFor[*tidemill.Standardize]()
 	typeGate        = reflect.TypeFor[tidemill.GateSpec]()
 )
@@ -48,7 +48,7 @@ func (d *decoder) spec(root ast.Node) {
 	d.value("", root, reflect.ValueOf(d.doc.Spec).Elem())
 }
 
-// fail reports a problem and keeps checks of path quiet from now on.
+// fail records a problem and suppresses later problems at path.
 func (d *decoder) fail(path string, at tidemill.Place, what, remedy string) {
 	d.errs = append(d.errs, &tidemill.InputError{Place: at, What: what, Remedy: remedy})
 	d.failed = append(d.failed, path)
@@ -57,7 +57,7 @@ func (d *decoder) fail(path string, at tidemill.Place, what, remedy string) {
 // stopped reports whether reading has ended early, because of too many problems or aliases.
 func (d *decoder) stopped() bool { return d.left.spent() || len(d.errs) >= expr.MaxProblems }
 
-// charge counts the value n against the file's allowance, and reports whether reading goes on.
+// charge counts the value n against the file's expansion limit, and reports whether decoding may continue.
 func (d *decoder) charge(path string, n ast.Node) bool {
 	s, _ := scalarOf(n)
 	d.left.nodes--
@@ -71,8 +71,7 @@ func (d *decoder) charge(path string, n ast.Node) bool {
 	return !d.stopped()
 }
 
-// failedAt reports whether path, a part of it or something around it could not be read, so
-// that a further problem there would only be noise.
+// failedAt reports whether decoding failed at path, below it or above it. A further problem there would only be noise.
 func (d *decoder) failedAt(path string) bool {
 	for _, f := range d.failed {
 		if inside(path, f) || inside(f, path) {
@@ -82,7 +81,7 @@ func (d *decoder) failedAt(path string) bool {
 	return false
 }
 
-// inside reports whether path is outer or a part of it.
+// inside reports whether path equals outer or lies below it.
 func inside(path, outer string) bool {
 	rest, ok := strings.CutPrefix(path, outer)
 	return ok && (rest == "" || outer == "" || rest[0] == '.' || rest[0] == '[')
@@ -103,7 +102,7 @@ func label(path string) string {
 	return path
 }
 
-// resolve follows anchors, aliases and tags. ok is false when it reported a problem.
+// resolve follows anchors, aliases and tags. ok is false if it has reported a problem.
 func (d *decoder) resolve(path string, n ast.Node) (out ast.Node, ok bool) {
 	for range maxDepth {
 		switch t := n.(type) {
@@ -129,11 +128,11 @@ func (d *decoder) resolve(path string, n ast.Node) (out ast.Node, ok bool) {
 			return n, true
 		}
 	}
-	d.fail(path, d.doc.Place(path), "aliases of aliases without end", "")
+	d.fail(path, d.doc.Place(path), "aliases are nested too deeply", "")
 	return nil, false
 }
 
-// value reads n into v. The caller has noted the place of path.
+// value decodes n into v. The caller must have recorded the position of path.
 func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	if d.stopped() {
 		return
@@ -156,7 +155,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	if v.Kind() == reflect.Pointer {
 		v.Set(reflect.New(v.Type().Elem()))
 		if v = v.Elem(); isNull(n) && v.Kind() == reflect.Struct {
-			return // "standardize:" is as good as "standardize: {}"
+			return // "standardize:" means the same as "standardize: {}"
 		}
 	}
 	if isNull(n) {
@@ -193,7 +192,7 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	}
 }
 
-// onOff accepts what YAML 1.1 makes of a bare on or off.
+// onOff maps the gate modes true and false to on and off, because YAML 1.1 reads a bare on or off as a boolean.
 func onOff(g *tidemill.GateSpec) {
 	switch g.Mode {
 	case "true":
@@ -203,7 +202,7 @@ func onOff(g *tidemill.GateSpec) {
 	}
 }
 
-// key returns the YAML key of a struct field, or "" where the file cannot set it.
+// key returns the YAML key of a struct field, or "" if a file cannot set the field.
 func key(f reflect.StructField) string {
 	k := f.Tag.Get("yaml")
 	if k == "-" && f.Type == typeInterval {
@@ -215,7 +214,7 @@ func key(f reflect.StructField) string {
 	return k
 }
 
-// mapping reads a mapping into the struct v; only, where not nil, are the keys allowed.
+// mapping decodes a mapping into the struct v. If only is not nil, it lists the allowed keys.
 func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []string) {
 	pairs, ok := entries(n)
 	if !ok {
@@ -223,7 +222,7 @@ func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []strin
 		return
 	}
 	fields := make(map[string]int)
-	keys := []string{} // not nil, which would allow any
+	keys := []string{} // must not be nil, because nil allows every key
 	for i := range v.NumField() {
 		if k := key(v.Type().Field(i)); k != "" {
 			fields[k] = i
@@ -238,8 +237,8 @@ func (d *decoder) mapping(path string, n ast.Node, v reflect.Value, only []strin
 	d.pairs(path, pairs, keys, func(k, at string, n ast.Node) { d.value(at, n, v.Field(fields[k])) })
 }
 
-// pairs calls read for each pair whose key is allowed (keys nil: any), after noting its place, and reports
-// the others. A key that occurs twice was refused by the parser.
+// pairs records the position of each pair with an allowed key and calls read for it. It reports all other keys. If keys
+// is nil, every key is allowed. The parser has already rejected duplicate keys.
 func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []string, read func(k, path string, n ast.Node)) {
 	for _, pair := range pairs {
 		if d.stopped() {
@@ -265,7 +264,7 @@ func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []strin
 		if !known {
 			remedy, instead := suggest(s.text, keys), at
 			if near := tidemill.Nearest(s.text, keys); near != "" {
-				// Whatever this key was meant to be is not missing as well.
+				// Do not also report the intended key as missing.
 				instead = strings.TrimSuffix(at, s.text) + near
 			}
 			where := ""
@@ -280,8 +279,8 @@ func (d *decoder) pairs(path string, pairs []*ast.MappingValueNode, keys []strin
 	}
 }
 
-// valuePlace is where a problem with a pair's value is shown: the value when it stands on the
-// key's line, else the key.
+// valuePlace returns the position at which to report a problem with a pair's value. That is the value if it is on the
+// key's line, and otherwise the key.
 func (d *decoder) valuePlace(pair *ast.MappingValueNode) tidemill.Place {
 	at := d.place(pair.Key)
 	if isNull(pair.Value) {
@@ -289,7 +288,7 @@ func (d *decoder) valuePlace(pair *ast.MappingValueNode) tidemill.Place {
 	}
 	if v := d.place(pair.Value); v.Line == at.Line {
 		switch pair.Value.(type) {
-		case *ast.MappingValueNode: // its token is the colon
+		case *ast.MappingValueNode: // this node's token is the colon, so use the key's position
 		default:
 			return v
 		}
@@ -310,7 +309,7 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 		d.wrong(path, n, "a list", "write [a, b]")
 		return
 	}
-	// Not nil even when empty: an empty list is not the same as no list.
+	// The slice is non-nil even if it is empty, because an empty list differs from an absent list.
 	v.Set(reflect.MakeSlice(v.Type(), 0, min(len(seq.Values), 1024)))
 	for i, item := range seq.Values {
 		at := fmt.Sprintf("%s[%d]", path, i)
@@ -324,7 +323,7 @@ func (d *decoder) list(path string, n ast.Node, v reflect.Value) {
 	}
 }
 
-// itemPlace is the place of a list's item; of a mapping, that of its first key.
+// itemPlace returns the position of a list item. For a mapping, that is the position of its first key.
 func (d *decoder) itemPlace(path string, item ast.Node) tidemill.Place {
 	if item == nil {
 		return d.doc.Place(path)
@@ -387,7 +386,7 @@ func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
 	d.wrong(path, n, want, remedy)
 }
 
-// line notes how an expression is written, if it stands in one line.
+// line records the source text of an expression that is written on one line.
 func (d *decoder) line(path string, n ast.Node) {
 	if !expression(path) || d.place(n).Line != d.doc.Place(path).Line {
 		return
@@ -402,7 +401,7 @@ func (d *decoder) line(path string, n ast.Node) {
 	d.doc.texts[path] = raw
 }
 
-// expression reports whether what stands at path may be one.
+// expression reports whether the value at path may be an expression.
 func expression(path string) bool {
 	key := path[strings.LastIndexByte(path, '.')+1:]
 	return path == "where" || key == "expr" || strings.HasPrefix(path, "columns[") && (key == "count" || key == "sum" || key == "mean")
@@ -416,7 +415,7 @@ func number(s string) (float64, bool) {
 	return f, err == nil && !math.IsInf(f, 0) && !math.IsNaN(f)
 }
 
-// whole reads a whole number, also one written as 1e6.
+// whole parses an integer, which may also be written like 1e6.
 func whole(s string) (int64, bool) {
 	if i, err := strconv.ParseInt(digits(s), 10, 64); err == nil {
 		return i, true
@@ -445,7 +444,7 @@ func (d *decoder) duration(path string, n ast.Node, v reflect.Value) {
 
 var daysPattern = regexp.MustCompile(`^([0-9]{1,5})d(.*)$`)
 
-// Duration is time.ParseDuration with days before the hours: 7d, 1d12h.
+// Duration is like time.ParseDuration, but also accepts leading days, as in 7d or 1d12h.
 func Duration(text string) (time.Duration, error) {
 	m := daysPattern.FindStringSubmatch(text)
 	if m == nil {
@@ -461,7 +460,7 @@ func Duration(text string) (time.Duration, error) {
 
 var rowsPattern = regexp.MustCompile(`^([0-9][0-9_]*)\s*rows?$`)
 
-// interval reads {every: 2s} or {every: 500 rows}, and keep: N beside it.
+// interval decodes {every: 2s} or {every: 500 rows}, with an optional keep: N.
 func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
 	pairs, ok := entries(n)
 	if !ok {
@@ -469,7 +468,7 @@ func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
 		return
 	}
 	if len(pairs) == 0 {
-		d.fail(path, d.doc.Place(path), path+" says nothing", "write {every: 2s} or {every: 500 rows}")
+		d.fail(path, d.doc.Place(path), path+" is empty", "write {every: 2s} or {every: 500 rows}")
 		return
 	}
 	d.pairs(path, pairs, []string{"every", "keep"}, func(key, at string, n ast.Node) {
@@ -499,7 +498,7 @@ func (d *decoder) interval(path string, n ast.Node, v *tidemill.Interval) {
 	})
 }
 
-// budget reads a number of rows, or a share of them such as 1%.
+// budget decodes a number of rows, or a percentage of rows such as 1%.
 func (d *decoder) budget(path string, n ast.Node, v *tidemill.BadBudget) {
 	const remedy = "write a number of rows such as 1000, or a share of them such as 1%"
 	s, ok := scalarOf(n)

@@ -9,14 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Defaults fills in everything that s leaves out and that has a default, by today's rules. Filling in twice
-// changes nothing more.
+// Defaults fills in every default that s omits. If s names no rules edition, it gets the current edition. Calling
+// Defaults again changes nothing.
 func Defaults(s *tidemill.Spec) {
 	or(&s.Rules, tidemill.RulesNow)
 	complete(s)
 }
 
-// complete is Defaults by the rules that s has.
+// complete fills in the defaults of the rules edition that s names.
 func complete(s *tidemill.Spec) {
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"
@@ -59,7 +59,7 @@ func orText(v *string, def string) {
 	}
 }
 
-// clone copies s as deep as Defaults writes.
+// clone copies s deeply enough that Defaults on the copy does not change the original.
 func clone(s *tidemill.Spec) *tidemill.Spec {
 	c := *s
 	c.Features = slices.Clone(s.Features)
@@ -81,10 +81,10 @@ func clone(s *tidemill.Spec) *tidemill.Spec {
 	return &c
 }
 
-// noZero reports a zero that stands in the file at path, where left out it is def.
+// noZero reports a problem if the file has an explicit zero at path. def is the key's default.
 type noZero func(path string, zero bool, def any, remedy string)
 
-// zeros reports zeros written where a zero would be replaced by another default.
+// zeros reports the explicit zeros that a non-zero default would silently replace.
 func zeros(d *Document) []problem {
 	s := d.Spec
 	c := checker{s: s}

@@ -36,8 +36,8 @@ func (d *decoder) delay(path string, n ast.Node, v *tidemill.Delay) {
 	*v = delay
 }
 
-// delay checks label.delay. A submit may still supply the time column, from a label join or from the data, so that is only required
-// of a spec that is checked against its topic.
+// delay checks label.delay. The time column is required only if withTopic is set, because a submit may still supply it
+// from a label join or from the data.
 func (c *checker) delay(withTopic bool) {
 	const path = "label.delay"
 	switch d := c.s.Label.Delay; {

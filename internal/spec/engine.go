@@ -11,14 +11,14 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// engine checks the engine that a spec asks for, and the device; whether they are there is for who runs the job.
+// engine checks the spec's engine and device. Whether they are available is checked by the node that runs the job.
 func (c *checker) engine() {
 	s := c.s
 	a, known := engine.AbilityOf(s.Engine)
 	switch {
 	case known:
 	case s.Engine == tidemill.DeviceCUDA:
-		c.add("engine", "write device: cuda instead", "cuda is no engine but a device")
+		c.add("engine", "write device: cuda instead", "cuda is a device, not an engine")
 	default:
 		c.add("engine", suggest(s.Engine, engine.Names()), "unknown engine %q", s.Engine)
 	}
@@ -28,11 +28,11 @@ func (c *checker) engine() {
 	number, numbered := strings.CutPrefix(s.Device, tidemill.DeviceCUDA+":")
 	if numbered {
 		if n, err := strconv.Atoi(number); err != nil || n < 0 || n > 255 || strconv.Itoa(n) != number {
-			c.add("device", "write cuda:0 for the first GPU", "device %q names no GPU", s.Device)
+			c.add("device", "write cuda:0 for the first GPU", "device %q is not a valid GPU name", s.Device)
 		}
 	} else if s.Device != "" && !slices.Contains(engine.Devices, s.Device) {
 		remedy := suggest(s.Device, engine.Devices)
-		if strings.HasPrefix(strings.ToLower(s.Device), "gpu") { // one letter from cpu
+		if strings.HasPrefix(strings.ToLower(s.Device), "gpu") { // suggest would propose cpu, which differs by one letter
 			remedy = "write device: " + tidemill.DeviceCUDA
 		}
 		c.add("device", remedy, "unknown device %q", s.Device)
@@ -44,7 +44,7 @@ func (c *checker) engine() {
 	}
 	switch {
 	case len(a.Accelerated) == 0:
-		c.add("device", "leave it out, and start the workers with --device cuda", "the engine %s computes on what its process was started with", a.Name)
+		c.add("device", "leave it out, and start the workers with --device cuda", "the engine %s uses the device that its worker was started with", a.Name)
 	case s.Device != tidemill.DeviceAuto && s.Architecture.Kind != "":
 		c.add("device", "leave it out, or write device: auto", "the job cannot train on a GPU: %s", why)
 	}

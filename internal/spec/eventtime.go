@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// eventTime checks the keys that select rows by their event time. A submit may still infer the time column, so it is only required of
-// a spec that is checked against its topic.
+// eventTime checks the keys that select rows by event time. The time column is required only if withTopic is set,
+// because a submit may still infer it.
 func (c *checker) eventTime(withTopic bool) {
 	s := c.s
 	needs := func(path, value string, column bool) {

@@ -33,7 +33,7 @@ func (c *checker) gate() {
 		c.add("gate.mode", suggest(g.Mode, modes), "unknown gate mode %q", g.Mode)
 	}
 	if proofs := []string{tidemill.ProveLine, tidemill.ProveNotWorse, tidemill.ProveHarm}; !slices.Contains(proofs, g.Prove) {
-		c.add("gate.prove", suggest(g.Prove, proofs), "unknown proof %q", g.Prove)
+		c.add("gate.prove", suggest(g.Prove, proofs), "unknown value %q for gate.prove", g.Prove)
 	}
 	c.positive("gate.margin", g.Margin)
 	if !(g.Alpha > 0 && g.Alpha < 1) {

@@ -22,7 +22,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	for i, b := range k.Brokers {
 		host, port, err := net.SplitHostPort(b)
 		if n, perr := strconv.Atoi(port); err != nil || host == "" || perr != nil || n < 1 || n > 65535 {
-			c.add(fmt.Sprintf("%s.brokers[%d]", path, i), "write HOST:PORT", "%q is no broker's address", b)
+			c.add(fmt.Sprintf("%s.brokers[%d]", path, i), "write HOST:PORT", "%q is not a broker address", b)
 		}
 	}
 	format := cmp.Or(k.Format, tidemill.KafkaArrow)
@@ -53,7 +53,7 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 		c.add(path+".message", "leave it out: with a registry, each record names its message", "message has no meaning without proto")
 	}
 	if u, err := url.Parse(k.Registry); k.Registry != "" && (err != nil || u.Host == "" || u.User != nil) {
-		c.add(path+".registry", "write http://HOST:8081; who signs in belongs into registry_user and registry_password_file", "this is no schema registry's URL")
+		c.add(path+".registry", "write http://HOST:8081, and put credentials in registry_user and registry_password_file", "this is not a valid schema registry URL")
 	}
 	switch registered := k.Registry != "" || k.Confluent; {
 	case format == tidemill.KafkaAvro && k.Avro == "" && !registered:
@@ -105,7 +105,7 @@ func (c *checker) columns(path string, columns []tidemill.ColumnSpec) {
 	}
 }
 
-// CheckKafka checks what was not read from a spec file, as Check does.
+// CheckKafka checks Kafka settings that do not come from a spec file, as Check does for a whole spec.
 func CheckKafka(k *tidemill.KafkaSpec) error {
 	c := checker{s: &tidemill.Spec{}}
 	c.kafka("kafka", k)

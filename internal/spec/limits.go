@@ -10,54 +10,56 @@ import (
 
 // This file bounds the cost of reading a job file. The limits are far above what a job needs.
 
-// MaxBytes bounds a spec file; a vocabulary of ten thousand words stays far below.
+// MaxBytes is the maximum size of a spec file. A vocabulary of ten thousand words is far smaller.
 const MaxBytes = 1 << 20
 
-// Limits on the shape of a file. The YAML parser is recursive, and takes quadratic time or memory beyond the last four.
+// Limits on the shape of a file. The YAML parser is recursive, and the last four limits keep it from taking quadratic
+// time or memory.
 const (
 	maxDepth     = 64
 	maxPerLine   = 1000    // nesting marks and tags on one line
-	maxKeys      = 1000    // of a mapping without braces: the parser copies the later ones for each
-	maxPath      = 512     // bytes of the keys around a value: the parser copies them for each value
-	maxDocuments = 100     // lines with --- or ...
+	maxKeys      = 1000    // keys in a mapping without braces; for each key the parser copies all later keys
+	maxPath      = 512     // total bytes of the keys that enclose a value; the parser copies them for each value
+	maxDocuments = 100     // number of document markers (--- or ...)
 	maxMoves     = 1 << 28 // empty values times tokens: the parser moves the later tokens for each empty value
 )
 
-// Limits on what a file expands to.
+// Limits on the size of a file after its aliases and buckets are expanded.
 const (
-	maxNodes  = 500_000   // values, with aliases written out
-	maxText   = 16 << 20  // bytes of these values
-	maxGrowth = 64        // values, or bytes of expressions, for each byte of the file
-	maxEdges  = 5_000_000 // that all uniform and geometric buckets have together
+	maxNodes  = 500_000   // number of values, with aliases expanded
+	maxText   = 16 << 20  // total bytes of all values, with aliases expanded
+	maxGrowth = 64        // number of values, or bytes of expressions, allowed per byte of the file
+	maxEdges  = 5_000_000 // total number of edges in all uniform and geometric buckets
 )
 
-// level is a mapping or a list that is open at some token.
+// level is a mapping or a list that encloses the current token.
 type level struct {
-	flow   token.Type // the bracket that opened it; token.UnknownType: it is indented
-	column int        // of an indented one
-	list   bool       // its current entry begins with a dash
-	keys   int        // so far; between braces, since the last comma
-	path   int        // bytes of the keys around its current value
+	flow   token.Type // the bracket that opened the level; token.UnknownType for an indented block
+	column int        // column at which an indented block starts
+	list   bool       // the level's current entry begins with a dash
+	keys   int        // number of keys so far; inside braces, the number since the last comma
+	path   int        // total bytes of the keys that enclose the level's current value
 }
 
-// shape follows the nesting of a file's tokens closely enough to apply the limits before the parser runs.
+// shape tracks the nesting of a file's tokens, precisely enough to enforce the limits before the parser runs.
 type shape struct {
-	levels           []level // the first stands for the file
+	levels           []level // stack of open levels; the first entry represents the whole file
 	line, marks      int
 	empty, documents int
-	column           int  // of the first token of the current key
-	key              int  // bytes of the last token that can be a key
-	awaited          bool // a colon or a dash has had no value yet
+	column           int  // column of the first token of the current key
+	key              int  // length in bytes of the last token that could be a key
+	awaited          bool // the last colon or dash is still waiting for its value
 }
 
-// checkShape returns the first token at which the file passes a limit, and a message; nil if it passes none.
+// checkShape returns the first token at which the file exceeds a limit, and a message. The token is nil if the file is
+// within all limits.
 func checkShape(tokens token.Tokens) (*token.Token, string) {
 	s := shape{levels: []level{{}}}
 	for _, t := range tokens {
 		if t.Type == token.CommentType {
 			continue
 		}
-		s.see(t)
+		s.advance(t)
 		switch top := s.top(); {
 		case len(s.levels) > maxDepth+1 || s.marks > maxPerLine:
 			return t, "the file nests too deeply"
@@ -76,8 +78,8 @@ func checkShape(tokens token.Tokens) (*token.Token, string) {
 
 func (s *shape) top() *level { return &s.levels[len(s.levels)-1] }
 
-// see takes the next token.
-func (s *shape) see(t *token.Token) {
+// advance updates the nesting with the next token.
+func (s *shape) advance(t *token.Token) {
 	if t.Position.Line != s.line {
 		s.line, s.marks, s.column = t.Position.Line, 0, 0
 		if top := s.top(); s.awaited && t.Position.Column <= top.column && (top.list || t.Type != token.SequenceEntryType) {
@@ -119,13 +121,14 @@ func (s *shape) see(t *token.Token) {
 		s.documents++
 	default:
 		s.key = max(1, len(t.Value))
-		s.awaited = awaited && t.Prev != nil && t.Prev.Type == token.AnchorType // its name is no value
+		s.awaited = awaited && t.Prev != nil && t.Prev.Type == token.AnchorType // an anchor's name is not a value
 		return
 	}
 	s.key = 0
 }
 
-// enter begins an entry of a mapping or a list at a column, with a key of so many bytes, and returns its level.
+// enter starts an entry of a mapping or a list at the given column, and returns its level. key is the length of the
+// entry's key in bytes.
 func (s *shape) enter(column, key int) *level {
 	for top := s.top(); top.flow == token.UnknownType && top.column > column; top = s.top() {
 		s.levels = s.levels[:len(s.levels)-1]
@@ -135,18 +138,18 @@ func (s *shape) enter(column, key int) *level {
 		s.levels = append(s.levels, level{column: column})
 		top = s.top()
 	}
-	if top.flow != token.UnknownType || key > 0 { // a dash may stand in the column of the key that it belongs to
+	if top.flow != token.UnknownType || key > 0 { // a dash may be in the same column as its parent key
 		top.path = s.levels[len(s.levels)-2].path + key
 	}
 	s.awaited, s.column = true, 0
 	return top
 }
 
-// allowance is how much more a file may expand to by its aliases.
+// allowance is the remaining budget for expanding a file's aliases.
 type allowance struct {
 	nodes   int
-	text    int // bytes
-	columns int // bytes of text under columns, which is compiled
+	text    int // remaining bytes of text
+	columns int // remaining bytes of text under the key columns, which has a lower limit because it is compiled
 }
 
 func allowanceOf(size int) allowance {
@@ -156,7 +159,7 @@ func allowanceOf(size int) allowance {
 
 func (a *allowance) spent() bool { return a.nodes < 0 || a.text < 0 || a.columns < 0 }
 
-// tooCostly returns a problem if the features of s, from a file of size bytes, would cost far more to check than their text does.
+// tooCostly returns a problem if checking the features of s would be far too expensive for a file of size bytes.
 func tooCostly(s *tidemill.Spec, size int) *problem {
 	lengths := map[string]int{}
 	for i := range s.Columns {
@@ -173,7 +176,7 @@ func tooCostly(s *tidemill.Spec, size int) *problem {
 			continue
 		}
 		for _, r := range [][]float64{f.Bucketize.Uniform, f.Bucketize.Geometric} {
-			if len(r) == 3 && r[2] > 0 && r[2] <= maxEdges { // any other is refused at once
+			if len(r) == 3 && r[2] > 0 && r[2] <= maxEdges { // other bucket counts are rejected before any edges are computed
 				edges += r[2]
 			}
 		}

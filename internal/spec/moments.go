@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Moments has features that are a column of times and say nothing more take its weekday, and says so, in a sentence each. A time itself never comes
-// again, and as a plain number it would be so large that no model learns beside it.
+// Moments sets part: weekday on each feature that reads a time column without any transform, and returns one note per
+// changed feature. A raw time never repeats, and as a plain number it is so large that the model could not learn.
 func (d *Document) Moments(schema *arrow.Schema) []string {
 	var notes []string
 	if d.Open() || d.Spec.Architecture.Kind == tidemill.Graph {
@@ -35,7 +35,7 @@ func moment(t arrow.DataType) bool {
 	return t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32 || t.ID() == arrow.DATE64
 }
 
-// plain reports whether a feature is its column as it is.
+// plain reports whether a feature uses its column without any transform.
 func plain(f *tidemill.FeatureSpec) bool {
 	return !feature.Changes(f) && f.Standardize == nil && f.Bucketize == nil && f.Hash == nil && f.Vocabulary == nil && f.Part == "" && f.MultiHot == nil && !f.Raw && f.Length == 0
 }

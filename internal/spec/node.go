@@ -19,11 +19,11 @@ import (
 
 var bareStar = regexp.MustCompile(`\bcount:\s*\*`)
 
-// parseYAML returns the root node of the only document; nil when it is empty.
+// parseYAML returns the root node of the file's only document, or nil if the document is empty.
 func parseYAML(data []byte, file string) (root ast.Node, err error) {
 	place := tidemill.Place{File: file, Line: 1, Column: 1}
 	defer func() {
-		// The parser is not ours, and users give it arbitrary bytes.
+		// The parser is third-party code and may panic on arbitrary input.
 		if r := recover(); r != nil {
 			err = &tidemill.InputError{Place: place, What: "the file is not valid YAML"}
 		}
@@ -34,7 +34,7 @@ func parseYAML(data []byte, file string) (root ast.Node, err error) {
 		return nil, &tidemill.InputError{Place: placeOf(at, file), What: what}
 	}
 	f, err := parser.Parse(tokens, 0)
-	if err != nil && strings.Contains(text, "\u00a0") { // spaces that web pages have in code
+	if err != nil && strings.Contains(text, "\u00a0") { // code copied from a web page often has non-breaking spaces
 		tokens = lexer.Tokenize(strings.ReplaceAll(text, "\u00a0", " "))
 		if at, _ := checkShape(tokens); at == nil {
 			if g, gerr := parser.Parse(tokens, 0); gerr == nil {
@@ -72,8 +72,8 @@ func parseYAML(data []byte, file string) (root ast.Node, err error) {
 	return root, nil
 }
 
-// Plain returns a file's text in UTF-8, without the mark that Windows programs set before it (PowerShell writes UTF-16), and
-// without the ends of a block that was copied from a page in Markdown.
+// Plain converts a file's text to UTF-8 and removes its byte order mark; PowerShell, for example, writes UTF-16. It
+// also removes the fences of a code block that was copied from Markdown.
 func Plain(data []byte) []byte {
 	if b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data); err == nil {
 		data = b
@@ -105,7 +105,7 @@ func scalarOf(n ast.Node) (s scalar, ok bool) {
 	case *ast.LiteralNode:
 		return scalar{strings.TrimSuffix(n.Value.Value, "\n"), false}, true
 	case *ast.IntegerNode:
-		return scalar{fmt.Sprint(n.Value), true}, true // decimal, whatever was written
+		return scalar{fmt.Sprint(n.Value), true}, true // always in decimal, even if the file uses another base
 	case *ast.FloatNode:
 		return scalar{strings.ReplaceAll(n.Token.Value, "_", ""), true}, true
 	case *ast.BoolNode:
@@ -118,7 +118,7 @@ func scalarOf(n ast.Node) (s scalar, ok bool) {
 	return scalar{}, false
 }
 
-// kindOf names what a node is, for messages.
+// kindOf describes a node for an error message.
 func kindOf(n ast.Node) string {
 	switch n.(type) {
 	case *ast.MappingNode, *ast.MappingValueNode:

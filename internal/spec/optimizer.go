@@ -11,9 +11,10 @@ import (
 
 func optimizers(s *tidemill.Spec) {
 	o := &s.Optimizer
-	sparse, dense := chosen(s)
+	sparse, dense := defaultOptimizers(s)
 	if o.Average == nil && o.Dense.Kind == "" && s.Rules >= tidemill.RulesStart && linear(s.Architecture.Kind) {
-		// Correlated numbers need a high rate, and what a high rate leaves of noise goes with the mean.
+		// Correlated numeric features need a high learning rate. Averaging the weights removes the noise that a high
+		// rate causes.
 		o.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
 	}
 	if o.Sparse.Kind == "" {
@@ -24,9 +25,10 @@ func optimizers(s *tidemill.Spec) {
 	}
 }
 
-// chosen returns the optimizers of a job that names none. Rates, and the rows that they fade over, are those with which no
-// kind of model fell behind a constant on made-up and public streams, and which follow one that changes.
-func chosen(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice) {
+// defaultOptimizers returns the optimizers for a job that names none. With these learning rates and memory lengths, no
+// architecture did worse than the constant baseline on synthetic and public streams, and models keep up with a drifting
+// stream.
+func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice) {
 	kind := s.Architecture.Kind
 	fading := func(rate, initial float64) tidemill.OptimizerChoice {
 		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 1000}
@@ -86,9 +88,9 @@ func (c *checker) optimizer(path string, o *tidemill.OptimizerChoice) {
 		switch {
 		case p.Value == 0:
 		case !slices.Contains(keys, p.Key):
-			c.add(at, "it has "+strings.Join(keys, ", "), "%s has no %s", o.Kind, p.Key)
+			c.add(at, "its parameters are "+strings.Join(keys, ", "), "%s has no %s", o.Kind, p.Key)
 		case !(p.Value >= p.Lo && p.Value <= p.Hi):
-			c.add(at, "left out it is "+p.Default, "%s must be %g to %g, not %v", p.Key, p.Lo, p.Hi, p.Value)
+			c.add(at, "the default is "+p.Default, "%s must be %g to %g, not %v", p.Key, p.Lo, p.Hi, p.Value)
 		}
 	}
 	if o.Kind == tidemill.FTRL && o.LR != 0 && o.Alpha != 0 && o.LR != o.Alpha {

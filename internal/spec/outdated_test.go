@@ -8,7 +8,7 @@ import (
 
 func TestOutdated(t *testing.T) {
 	old := "model: m\nstream: {topic: t}\nlabel: {column: y}\nfeatures: [{column: x}]\narchitecture: {kind: logistic}\ngate: {clip: 0.5}\n"
-	want := "job.yaml:6:14: gate.clip has no effect: versions are compared by their whole losses; leave it out"
+	want := "job.yaml:6:14: gate.clip has no effect: versions are compared by their unclipped losses; leave it out"
 	if got := parse(t, old).Outdated(); !slices.Equal(got, []string{want}) {
 		t.Errorf("notes %q", got)
 	}
@@ -17,7 +17,7 @@ func TestOutdated(t *testing.T) {
 	}
 }
 
-// A plain column of times is taken by its weekday, and the job says so from then on.
+// A time column without a transform is used by its weekday, and the spec records that.
 func TestMoments(t *testing.T) {
 	doc := parse(t, "model: m\nstream: {topic: t}\nlabel: {column: class}\nfeatures: [{column: ts}, {name: hour, column: ts, part: hour}, {column: period}]\narchitecture: {kind: logistic}\n")
 	notes := doc.Moments(schema())

@@ -6,7 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// scores writes columns that a file's model makes as the expressions that they are: score: model.txt is SCORE('model.txt').
+// scores rewrites each column that uses the score key as the equivalent expression: score: model.txt becomes
+// SCORE('model.txt').
 func scores(d *Document) []problem {
 	c := checker{s: d.Spec}
 	for i := range d.Spec.Columns {
@@ -14,9 +15,9 @@ func scores(d *Document) []problem {
 		at := fmt.Sprintf("columns[%d]", i)
 		switch {
 		case m.Score == "" && (m.Class != "" || len(m.Inputs) > 0):
-			c.add(at, "add score: model.txt", "class and inputs are those of a model's file")
+			c.add(at, "add score: model.txt", "class and inputs have no meaning without score")
 		case m.Score != "" && m.Expr != "":
-			c.add(at+".score", "give one of them another column", "a column has a score or an expr")
+			c.add(at+".score", "move one of them to another column", "a column cannot have both score and expr")
 		case m.Score != "":
 			m.Expr = expr.Score(m.Score, m.Class, m.Inputs)
 		}

@@ -14,31 +14,32 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Document is a spec with where each of its parts stands in the file.
+// Document is a spec together with the file position of each of its parts.
 type Document struct {
-	Spec    *tidemill.Spec // checked, with all defaults filled in
+	Spec    *tidemill.Spec // the checked spec, with all defaults filled in
 	File    string
 	places  map[string]tidemill.Place
-	texts   map[string]string // expressions as they stand in one line, with their quotes
-	written *tidemill.Spec    // what the file says, without defaults
-	// said is the spec without defaults, of a document that leaves its features open; nil otherwise.
-	said *tidemill.Spec
+	texts   map[string]string // source text of one-line expressions, including their quotes, keyed by path
+	written *tidemill.Spec    // the spec as written in the file, without defaults
+	// pending is the spec without defaults while its features have yet to be inferred. Otherwise it is nil.
+	pending *tidemill.Spec
 }
 
-// Open reports whether the spec names no features, so that they are to be chosen from the data: with Fill.
-func (d *Document) Open() bool { return d.said != nil }
+// Open reports whether the spec names no features, so that Fill must choose them from the data.
+func (d *Document) Open() bool { return d.pending != nil }
 
-// Change changes what the file says, from outside it.
+// Change applies f to the spec, as if the file had contained the change.
 func (d *Document) Change(f func(s *tidemill.Spec)) {
 	f(d.Spec)
-	for _, s := range []*tidemill.Spec{d.said, d.written} {
+	for _, s := range []*tidemill.Spec{d.pending, d.written} {
 		if s != nil {
 			f(s)
 		}
 	}
 }
 
-// By has the file mean what it does by the rules of another job, unless it names its own.
+// By reinterprets the file under the given rules edition, which is that of another job. It does nothing if the file
+// names its own edition.
 func (d *Document) By(rules int) {
 	if d.written == nil || d.Says("rules") || d.Spec.Rules == rules || d.Open() {
 		return
@@ -49,22 +50,22 @@ func (d *Document) By(rules int) {
 	d.Spec = s
 }
 
-// Within lowers the file's rules to an older edition, unless it names its own.
+// Within lowers the file's rules edition to at most rules. It does nothing if the file names its own edition.
 func (d *Document) Within(rules int) {
 	if d.written == nil || d.Says("rules") || d.Spec.Rules <= rules {
 		return
 	}
 	d.written.Rules = rules
-	if d.said != nil {
-		d.said.Rules = rules
+	if d.pending != nil {
+		d.pending.Rules = rules
 	}
 	s := clone(d.written)
 	complete(s)
 	d.Spec = s
 }
 
-// Label has the file say that of its label. What else follows from that changes, too; what was set since the file was read stays,
-// and so does the label's delay.
+// Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
+// the label's delay, and other settings made since the file was read.
 func (d *Document) Label(l tidemill.LabelSpec) {
 	l.Delay = d.Spec.Label.Delay
 	if reflect.DeepEqual(d.Spec.Label, l) {
@@ -87,31 +88,31 @@ func (d *Document) Label(l tidemill.LabelSpec) {
 	}
 }
 
-// Fill has an open spec completed: choose changes what the file says, before defaults and checks. The error is like Parse's, or
-// choose's.
+// Fill completes a spec that names no features. It calls choose on the spec as written, then fills in the defaults and
+// checks the result. It returns the error of choose, or an error like that of Parse.
 func (d *Document) Fill(choose func(s *tidemill.Spec) error) error {
-	s := clone(d.said)
+	s := clone(d.pending)
 	if err := choose(s); err != nil {
 		return err
 	}
 	complete(s)
-	d.Spec, d.said = s, nil
+	d.Spec, d.pending = s, nil
 	return d.Check(nil)
 }
 
-// open reports whether s leaves its features to be chosen. A graph has its own.
+// open reports whether the features of s must be inferred. A graph defines its own inputs.
 func open(s *tidemill.Spec) bool { return s.Features == nil && s.Architecture.Kind != tidemill.Graph }
 
-// left reports whether p is a problem of what is still to be chosen in s, which is open.
-func left(s *tidemill.Spec, p problem) bool {
+// resolvedByFill reports whether p concerns a setting that Fill will choose. s must be a spec without features.
+func resolvedByFill(s *tidemill.Spec, p problem) bool {
 	if k := s.Architecture.Kind; p.Path == "architecture.kind" && k != "" && !slices.Contains(kinds, k) {
 		return false
 	}
 	return slices.Contains([]string{"features", "architecture.kind", "label", "label.classes", "label.max_classes"}, p.Path)
 }
 
-// Parse reads one YAML document. The error joins one *tidemill.InputError per problem, in the
-// order of the file; each wraps tidemill.ErrInvalid. file only names the place of problems.
+// Parse reads one YAML document. The error joins one *tidemill.InputError per problem, in file order, and each wraps
+// tidemill.ErrInvalid. file is used only in error positions.
 func Parse(data []byte, file string) (*Document, error) {
 	if len(data) > MaxBytes {
 		return nil, &tidemill.InputError{Place: tidemill.Place{File: file}, What: "the spec is larger than 1 MiB", Remedy: "learn long vocabularies with learn_rows"}
@@ -134,12 +135,12 @@ func Parse(data []byte, file string) (*Document, error) {
 	}
 	doc.written = clone(doc.Spec)
 	if open(doc.Spec) {
-		doc.said = clone(doc.Spec)
+		doc.pending = clone(doc.Spec)
 	}
 	complete(doc.Spec)
 	problems = append(problems, check(doc.Spec, nil)...)
 	for _, p := range problems {
-		if !d.stopped() && !d.failedAt(p.Path) && !(doc.Open() && left(doc.Spec, p)) {
+		if !d.stopped() && !d.failedAt(p.Path) && !(doc.Open() && resolvedByFill(doc.Spec, p)) {
 			d.errs = append(d.errs, doc.locate(p))
 		}
 	}
@@ -149,9 +150,9 @@ func Parse(data []byte, file string) (*Document, error) {
 	return doc, nil
 }
 
-// Check checks the spec against the schema of its topic: that the columns exist and have
-// types that their transforms can take. What only the schema tells is filled in: numbers are standardized. The error is
-// like Parse's.
+// Check checks the spec against the schema of its topic: the columns must exist and have types that their transforms
+// accept. It also fills in the defaults that depend on the schema, such as standardizing numbers. The error is like
+// that of Parse.
 func (d *Document) Check(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
 	feature.Complete(d.Spec, windowed.Extend(d.Spec, schema))
@@ -161,8 +162,8 @@ func (d *Document) Check(schema *arrow.Schema) error {
 	return joined(errs)
 }
 
-// Place returns where the part of the spec at path stands, e.g. "features[2].clip". For a
-// part that the file leaves out it is the place of the nearest part around it.
+// Place returns the file position of the part of the spec at path, such as "features[2].clip". If the file omits that
+// part, Place returns the position of the nearest enclosing part.
 func (d *Document) Place(path string) tidemill.Place {
 	for {
 		if at, ok := d.places[path]; ok {
@@ -172,7 +173,7 @@ func (d *Document) Place(path string) tidemill.Place {
 	}
 }
 
-// Says reports whether the file itself has a part at path; defaults are not in the file.
+// Says reports whether the file explicitly sets the key at path. Defaults do not count.
 func (d *Document) Says(path string) bool {
 	_, ok := d.places[path]
 	return ok
@@ -186,13 +187,13 @@ func parent(path string) string {
 func (d *Document) locate(p problem) *tidemill.InputError {
 	at := d.Place(p.Path)
 	if raw := d.texts[p.Path]; raw != "" && p.Line == 1 && at.Column > 0 {
-		at.Column += written(raw, p.Column-1)
+		at.Column += sourceOffset(raw, p.Column-1)
 	}
 	return &tidemill.InputError{Place: at, What: p.What, Remedy: p.Remedy}
 }
 
-// written returns how many letters stand before letter n of a text, as it is written in YAML.
-func written(raw string, n int) int {
+// sourceOffset converts character index n in a string to the index in raw, its YAML source with quotes and escapes.
+func sourceOffset(raw string, n int) int {
 	letters := []rune(raw)
 	quote := letters[0]
 	if quote != '"' && quote != '\'' {
@@ -208,7 +209,7 @@ func written(raw string, n int) int {
 	return at
 }
 
-// Columns compiles the columns that the job computes of each row of a topic. The error is like Parse's.
+// Columns compiles the job's computed columns for a topic's schema. The error is like that of Parse.
 func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 	var errs []*tidemill.InputError
 	for _, p := range expr.Problems(d.Spec, schema) {
@@ -220,9 +221,9 @@ func (d *Document) Columns(schema *arrow.Schema) (*expr.Columns, error) {
 	return expr.Of(d.Spec, schema)
 }
 
-// Check checks a spec that has no file, with or without (nil) the schema of its topic. Zero
-// fields stand for their defaults, by the rules that s has; s is not changed. The error joins one
-// *tidemill.InputError per problem, which names the part of the spec.
+// Check checks a spec that has no file. schema is the schema of its topic, and may be nil. Zero fields stand for the
+// defaults of the spec's rules edition; s is not changed. The error joins one *tidemill.InputError per problem, each
+// naming the part of the spec.
 func Check(s *tidemill.Spec, schema *arrow.Schema) error {
 	s = clone(s)
 	complete(s)
@@ -233,7 +234,8 @@ func Check(s *tidemill.Spec, schema *arrow.Schema) error {
 	return joined(errs)
 }
 
-// joined returns errs in the order of their places as one error, or nil. Beyond expr.MaxProblems it says that there may be more.
+// joined sorts errs by position and joins them into one error, or returns nil if there are none. At expr.MaxProblems
+// errors it adds a note that the check stopped.
 func joined(errs []*tidemill.InputError) error {
 	slices.SortStableFunc(errs, func(a, b *tidemill.InputError) int {
 		if a.Place.Line != b.Place.Line {

@@ -44,7 +44,7 @@ func schema() *arrow.Schema {
 	}, nil)
 }
 
-// parse reads a job, and sees that it is the same one after being written and read again.
+// parse parses a job, and checks that writing and parsing it again gives the same job.
 func parse(t *testing.T, text string) *spec.Document {
 	t.Helper()
 	doc, err := spec.Parse([]byte(text), "job.yaml")
@@ -105,7 +105,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// A spec survives JSON, the form it is stored in, and filling in defaults again.
+// A spec is unchanged by a round trip through JSON, its stored form, and by filling in the defaults again.
 func TestDefaultsAreStable(t *testing.T) {
 	s := parse(t, elec2).Spec
 	b, err := json.Marshal(s)
@@ -131,7 +131,7 @@ func TestDefaultsAreStable(t *testing.T) {
 	}
 }
 
-// with is elec2 with lines replaced: each edit is "old\x00new".
+// with returns the elec2 job with text replaced. edits holds pairs of old and new text.
 func with(t *testing.T, edits ...string) string {
 	t.Helper()
 	text := elec2
@@ -221,7 +221,7 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// refusals lists what each edit of elec2 must be refused with, place included.
+// refusals lists edits of elec2, each with the expected error and its position.
 var refusals = []struct {
 	name     string
 	old, new string
@@ -241,7 +241,7 @@ var refusals = []struct {
 	{"bare duration", "linger: 200ms", "linger: 200", []string{`train.linger must be a duration, not "200" (write a number with its unit`}},
 	{"bad cadence", "{every: 2s}", "{every: often}", []string{`train.snapshot.every must be a duration above 0 or a number of rows`}},
 	{"zero cadence", "{every: 2s}", "{every: 0 rows}", []string{`train.snapshot.every must be`}},
-	{"empty cadence", "{every: 2s}", "{}", []string{`train.snapshot says nothing`}},
+	{"empty cadence", "{every: 2s}", "{}", []string{`train.snapshot is empty`}},
 	{"reduction", "staleness: 0", "reduction: som", []string{`unknown reduction "som" (did you mean sum?)`}},
 	{"staleness", "staleness: 0", "staleness: -2", []string{`train.staleness must be at least -1, not -2`}},
 	{"hot rows in rounds", "staleness: 0", "hot_rows: 10", []string{`train.hot_rows keeps rows from batch to batch, which train.staleness 0 does not allow`}},
@@ -250,7 +250,7 @@ var refusals = []struct {
 	{"hot batches alone", "staleness: 0", "staleness: 3, hot_batches: 2", []string{`train.hot_batches has no meaning without train.hot_rows`}},
 	{"hot rows", "staleness: 0", "staleness: 3, hot_rows: -1", []string{`train.hot_rows must be 0 to`}},
 	{"alpha", "gate:   {margin: 0.01, alpha: 0.01", "gate:   {margin: 0.01, alpha: 1.5", []string{`14:31: gate.alpha must lie between 0 and 1, not 1.5`}},
-	{"prove", "gate:   {", "gate:   {prove: hram, ", []string{`unknown proof "hram" (did you mean harm?)`}},
+	{"prove", "gate:   {", "gate:   {prove: hram, ", []string{`unknown value "hram" for gate.prove (did you mean harm?)`}},
 	{"max examples", "min_examples: 1000", "min_examples: 1000, max_examples: 10", []string{`max_examples 10 is below min_examples 1000`}},
 	{"edges", "bucketize: {geometric: [0.01, 0.3, 19]}", "bucketize: {edges: [1, 2, 2]}", []string{`7:64: edge 2 is not above the one before, 2`}},
 	{"geometric", "[0.01, 0.3, 19]", "[0, 0.3, 19]", []string{`7:62: the first of geometric edges must be above 0, not 0`}},
@@ -261,7 +261,7 @@ var refusals = []struct {
 	{"cross", "[price, hour]", "[price, huor]", []string{`10:21: cross of unknown feature "huor" (did you mean "hour"?)`}},
 	{"dense cross", "[price, hour]", "[price, demand]", []string{`feature "demand" is a plain number and cannot be crossed (bucketize or hash it)`}},
 	{"small cross", "[price, hour]", "[price]", []string{`a cross needs at least two features`}},
-	{"duplicate", "name: hour,  ", "name: price,", []string{`feature "price" is there already, as features[0]`, `cross of unknown feature "hour"`}},
+	{"duplicate", "name: hour,  ", "name: price,", []string{`feature "price" is already defined, as features[0]`, `cross of unknown feature "hour"`}},
 	{"label as feature", "column: nswdemand", "column: class", []string{`column "class" is the label`}},
 	{"mixed", "standardize: {}", "standardize: {}, hash: {}", []string{`standardize has no meaning for categories`}},
 	{"no column", "{name: demand, column: nswdemand, standardize: {}}", "{name: demand}", []string{`9:6: the feature names no column`}},
@@ -293,11 +293,11 @@ var refusals = []struct {
 	{"model", "model: elec2", "model: a/b", []string{`2:8: invalid model name "a/b"`}},
 	{"model dots", "model: elec2", "model: ..", []string{`invalid model name ".."`}},
 	{"kind", "kind: logistic", "kind: logstic", []string{`unknown architecture "logstic" (did you mean logistic?)`}},
-	{"engine cuda", "model: elec2", "model: elec2\nengine: cuda", []string{`cuda is no engine but a device (write device: cuda instead)`}},
+	{"engine cuda", "model: elec2", "model: elec2\nengine: cuda", []string{`cuda is a device, not an engine (write device: cuda instead)`}},
 	{"device", "model: elec2", "model: elec2\ndevice: gpu", []string{`unknown device "gpu" (write device: cuda)`}},
-	{"device number", "model: elec2", "model: elec2\ndevice: cuda:x", []string{`device "cuda:x" names no GPU (write cuda:0 for the first GPU)`}},
-	{"device of another engine", "model: elec2", "model: elec2\nengine: tensorflow\ndevice: cuda", []string{`the engine tensorflow computes on what its process was started with (leave it out, and start the workers with --device cuda)`}},
-	{"graph without a file", "kind: logistic", "kind: graph", []string{`kind graph needs the file of a graph (add file: PATH`}},
+	{"device number", "model: elec2", "model: elec2\ndevice: cuda:x", []string{`device "cuda:x" is not a valid GPU name (write cuda:0 for the first GPU)`}},
+	{"device of another engine", "model: elec2", "model: elec2\nengine: tensorflow\ndevice: cuda", []string{`the engine tensorflow uses the device that its worker was started with (leave it out, and start the workers with --device cuda)`}},
+	{"graph without a file", "kind: logistic", "kind: graph", []string{`kind graph needs a graph file (add file: PATH`}},
 	{"graph with layers", "kind: logistic", "kind: graph, file: m.graph, hidden: [8]", []string{`hidden has no meaning for kind graph (leave it out: the graph has its own layers)`}},
 	{"file without a graph", "kind: logistic", "kind: mlp, file: m.graph", []string{`file has no meaning for kind mlp (leave it out, or set kind: graph)`}},
 	{"bottom", "kind: logistic", "kind: dlrm, bottom: [0]", []string{`a bottom layer must have 1 to 65536 units, not 0`}},
@@ -352,7 +352,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Everything wrong is reported at once, in the order of the file.
+// All problems are reported at once, in file order.
 func TestAllAtOnce(t *testing.T) {
 	_, err := spec.Parse([]byte(with(t, "model: elec2", "model: a b", "batch: 512", "batch: x", "0.999", "2")), "j")
 	if err == nil {
@@ -368,7 +368,7 @@ func TestAllAtOnce(t *testing.T) {
 	}
 }
 
-// A file is read the same as a program on Windows saves it.
+// A file that a Windows program saved gives the same job.
 func TestByteOrderMark(t *testing.T) {
 	text := strings.TrimSpace(elec2)
 	got := parse(t, "\uFEFF"+strings.ReplaceAll(text, "\n", "\r\n"))
@@ -376,7 +376,7 @@ func TestByteOrderMark(t *testing.T) {
 	if !reflect.DeepEqual(got.Spec, want.Spec) {
 		t.Errorf("%+v\nwant %+v", got.Spec, want.Spec)
 	}
-	wide := []byte{0xFF, 0xFE} // as PowerShell writes it
+	wide := []byte{0xFF, 0xFE} // UTF-16 with a byte order mark, as PowerShell writes it
 	for _, c := range utf16.Encode([]rune(text)) {
 		wide = append(wide, byte(c), byte(c>>8))
 	}
@@ -401,7 +401,7 @@ func TestColumns(t *testing.T) {
 		{"column: class", "column: clas", `4:18: topic "elec2" has no column "clas" (did you mean "class"?)`},
 		{"column: ts", "column: time", `topic "elec2" has no column "time"`},
 		{"column: nswprice", "column: day", `column "day" is text and has no numeric transforms`},
-		{"column: nswdemand, standardize: {}", "column: ts", `column "ts" is a time, which is no plain number (add standardize: {}`},
+		{"column: nswdemand, standardize: {}", "column: ts", `column "ts" is a time and cannot be used as a plain number (add standardize: {}`},
 		{"column: nswdemand, standardize: {}", "column: ts, standardize: {}", ""},
 		{"column: nswdemand, standardize: {}", "column: tags", `column "tags" is a list (add multi_hot: {})`},
 		{"column: nswdemand, standardize: {}", "column: nswdemand, multi_hot: {}", `multi_hot needs a list or text`},
@@ -428,7 +428,7 @@ func TestColumns(t *testing.T) {
 	}
 }
 
-// Bytes that nest or expand without end are refused, quickly.
+// Input that nests or expands without limit is rejected quickly.
 func TestHostile(t *testing.T) {
 	bomb := "a: &a [x, x, x, x, x, x, x, x, x, x]\n"
 	for c := byte('b'); c < 'k'; c++ {
@@ -479,7 +479,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// A topic in Kafka: what is wrong is told with its place, and what is right is read whole.
+// Invalid Kafka settings are reported with their position, and valid settings are read completely.
 func TestKafka(t *testing.T) {
 	const stream = "stream: {topic: elec2, from: earliest}"
 	whole := `stream:
@@ -502,7 +502,7 @@ func TestKafka(t *testing.T) {
 		t.Error("where the topic is does not count in the spec's hash")
 	}
 	for _, tc := range []struct{ old, new, want string }{
-		{`[a:9092, "[::1]:9093"]`, "[a]", `"a" is no broker's address (write HOST:PORT)`},
+		{`[a:9092, "[::1]:9093"]`, "[a]", `"a" is not a broker address (write HOST:PORT)`},
 		{`[a:9092, "[::1]:9093"]`, "[]", "no Kafka broker is named"},
 		{"format: csv", "format: avr", `unknown record format "avr" (did you mean avro?)`},
 		{"format: csv", "format: arrow", "schema has no meaning for format arrow"},

@@ -21,7 +21,7 @@ func (c *checker) stream() {
 		c.kafka("stream.kafka", s.Kafka)
 	}
 	if s.Follow != "" && !c.s.Remembers() {
-		c.add("stream.follow", "leave it out", "follow has no meaning without columns that remember")
+		c.add("stream.follow", "leave it out", "follow has no meaning without windowed aggregates")
 	}
 	if s.Offsets != nil {
 		if len(s.Offsets) == 0 {
@@ -29,7 +29,7 @@ func (c *checker) stream() {
 		}
 	}
 	switch s.From {
-	case "": // only beside offsets, which win
+	case "": // from is empty only if offsets is set, which takes precedence
 	case "earliest", "latest":
 	default:
 		if _, err := time.Parse(time.RFC3339, s.From); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// tables checks what a job says of its tables' rows.
+// tables checks the job's per-table settings.
 func (c *checker) tables() {
 	for _, name := range slices.Sorted(maps.Keys(c.s.Tables)) {
 		t, path := c.s.Tables[name], "tables."+name
@@ -38,7 +38,8 @@ func (c *checker) tables() {
 	}
 }
 
-// table checks that the architecture has a table; what tables a graph has only its file says.
+// table checks that the architecture has the named table. A graph is not checked, because only its file lists its
+// tables.
 func (c *checker) table(path, name string) {
 	has := tablesOf(c.s.Architecture.Kind)
 	if has == nil || slices.Contains(has, name) {

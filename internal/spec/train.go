@@ -8,13 +8,14 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// DefaultBatch is that of train.batch.
+// DefaultBatch is the default of train.batch.
 const DefaultBatch = 512
 
 func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
 	or(&t.Batch, DefaultBatch)
-	if k := s.Architecture.Kind; s.Rules >= tidemill.RulesStart && k != tidemill.Auto && k != tidemill.Graph { // whose rates were chosen elsewhere, for batches as they are
+	// auto and graph set their own learning rates, which assume their usual batches
+	if k := s.Architecture.Kind; s.Rules >= tidemill.RulesStart && k != tidemill.Auto && k != tidemill.Graph {
 		or(&t.FirstBatch, 1)
 		orText(&t.Reduction, reduction(s))
 	}
@@ -36,8 +37,8 @@ func trainZeros(t *tidemill.TrainSpec, refuse noZero) {
 	refuse("train.linger", t.Linger == 0, "200ms", "give a short time such as 1ms")
 }
 
-// reduction is that of train.reduction. Optimizers that scale gradients take a row for as much in a large batch as in
-// one of its own when they are given the sum; steps of the others, and a norm to clip to, are for the mean.
+// reduction returns the default of train.reduction. It is sum if all optimizers normalize their gradients, because a
+// row then has the same effect in a large batch as on its own. Other optimizers and clip_norm assume the mean.
 func reduction(s *tidemill.Spec) string {
 	o := &s.Optimizer
 	all := o.ClipNorm == 0 && optim.Scales(o.Sparse.Kind) && optim.Scales(o.Dense.Kind)
@@ -70,21 +71,21 @@ func (c *checker) train() {
 	c.atLeast("train.staleness", int64(t.Staleness), -1)
 	c.hot()
 	if t.Snapshot.Rows < 0 || t.Snapshot.Time < 0 || t.Snapshot.Rows > 0 && t.Snapshot.Time > 0 {
-		c.add("train.snapshot", "give rows or a time, above 0", "train.snapshot has no cadence")
+		c.add("train.snapshot", "give either a number of rows or a duration, above 0", "train.snapshot has an invalid interval")
 	}
-	c.between("train.snapshot.keep", t.Snapshot.Keep, 0, 100_000) // 0: the default
+	c.between("train.snapshot.keep", t.Snapshot.Keep, 0, 100_000) // 0 selects the default
 	c.atLeast("train.max_rows", t.MaxRows, 0)
 	c.atLeast("train.parallelism", int64(t.Parallelism), 0)
 	c.atLeast("train.ps", int64(t.PS), 0)
 }
 
-// mostLanes bounds train.lanes.
-const mostLanes = 256
+// maxLanes is the upper limit of train.lanes.
+const maxLanes = 256
 
 // lanes checks the keys of a job that reads its topic as one log.
 func (c *checker) lanes() {
 	t := &c.s.Train
-	c.between("train.lanes", t.Lanes, 0, mostLanes)
+	c.between("train.lanes", t.Lanes, 0, maxLanes)
 	c.between("train.round", t.Round, 0, 1<<20)
 	if all := []string{tidemill.OrderTime, tidemill.OrderOff}; t.Order != "" && !slices.Contains(all, t.Order) {
 		c.add("train.order", suggest(t.Order, all), "unknown order %q", t.Order)
@@ -102,26 +103,26 @@ func (c *checker) lanes() {
 		}
 	}
 	if t.Lanes > 1 && c.s.Dedup.Column != "" {
-		c.add("train.lanes", "leave it out, or drop the repeats in a pipe", "a job with dedup has one lane")
+		c.add("train.lanes", "leave it out, or remove the duplicates in a pipe", "a job with dedup has one lane")
 	} else if t.Lanes > 1 && c.s.Remembers() {
 		c.add("train.lanes", "leave it out; or, if the topic is partitioned by the windows' key, write train.order: off to train each partition by itself",
 			"a job with windowed columns has one lane, because each row's windows need the rows just before it")
 	}
 }
 
-// hot checks what a job says of rows that workers keep.
+// hot checks the settings for the parameter rows that workers cache.
 func (c *checker) hot() {
 	t := &c.s.Train
 	c.between("train.hot_rows", t.HotRows, 0, 10_000_000)
 	c.between("train.hot_batches", t.HotBatches, 0, 1_000_000)
 	switch {
 	case t.HotRows == 0 && t.HotBatches != 0:
-		c.add("train.hot_batches", "say how many rows with train.hot_rows, or leave it out", "train.hot_batches has no meaning without train.hot_rows")
+		c.add("train.hot_batches", "set train.hot_rows, or leave it out", "train.hot_batches has no meaning without train.hot_rows")
 	case t.HotRows == 0:
 	case t.Staleness == 0:
-		c.add("train.hot_rows", "give train.staleness, or leave it out", "train.hot_rows keeps rows from batch to batch, which train.staleness 0 does not allow")
+		c.add("train.hot_rows", "set train.staleness, or leave it out", "train.hot_rows keeps rows from batch to batch, which train.staleness 0 does not allow")
 	case t.Staleness < 0 && t.HotBatches == 0:
-		c.add("train.hot_rows", "say for how many batches a row may be used with train.hot_batches, e.g. 4", "train.hot_rows has no bound at train.staleness -1")
+		c.add("train.hot_rows", "set train.hot_batches to the number of batches for which a cached row may be used, e.g. 4", "train.hot_rows has no bound at train.staleness -1")
 	case t.Staleness > 0 && t.HotBatches > t.Staleness:
 		c.add("train.hot_batches", "", "train.hot_batches must be at most train.staleness %d, not %d", t.Staleness, t.HotBatches)
 	}

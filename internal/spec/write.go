@@ -16,11 +16,13 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Write returns s as a file that Parse reads as the same job, each default written out. Where features were chosen from the
-// data, comments say why. Offsets that from was resolved to are left out: another submit finds its own.
+// Write formats s as a file that Parse reads as the same job, with every default written out. If features were
+// inferred, comments give the reasons. Offsets that were resolved from stream.from are omitted, because another submit
+// resolves them again.
 func Write(s *tidemill.Spec) []byte { return write(s, false) }
 
-// WriteZeroDelay is Write for a job without a label delay whose topic would imply one. The file states the 0.
+// WriteZeroDelay is like Write, but writes label.delay: 0 explicitly. Use it for a job that has no label delay although
+// its topic would imply one.
 func WriteZeroDelay(s *tidemill.Spec) []byte { return write(s, true) }
 
 func write(s *tidemill.Spec, zeroDelay bool) []byte {
@@ -29,13 +31,13 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 		c.Stream.Offsets = nil
 	}
 	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || windowed.Needed(c)) {
-		c.Train.Lanes = 0 // its default
+		c.Train.Lanes = 0 // omit the default number of lanes
 	}
 	if c.Gate.Clip == gateClip {
-		c.Gate.Clip = 0 // it has no effect, and whoever names it is told so
+		c.Gate.Clip = 0 // omit gate.clip, which has no effect and would cause a note
 	}
 	if c.Engine == engine.For(c.Architecture.Kind) {
-		c.Engine = "" // its default
+		c.Engine = "" // omit the default engine
 	}
 	var b bytes.Buffer
 	v := reflect.ValueOf(c).Elem()
@@ -59,17 +61,18 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 	return b.Bytes()
 }
 
-// features writes a line for each, after what was said of its column.
+// features writes one line per feature. A comment before a column's first feature gives the reason for its inferred
+// type.
 func features(b *bytes.Buffer, s *tidemill.Spec) {
 	if s.Features == nil {
 		return
 	}
 	b.WriteString("features:\n")
-	told := map[string]bool{}
+	explained := map[string]bool{}
 	for i := range s.Features {
-		if c := s.Choice; c != nil && !told[s.Features[i].Column] {
+		if c := s.Choice; c != nil && !explained[s.Features[i].Column] {
 			column := s.Features[i].Column
-			told[column] = true
+			explained[column] = true
 			at := slices.IndexFunc(c.Columns, func(u tidemill.ColumnUse) bool { return u.Name == column })
 			if at >= 0 {
 				fmt.Fprintf(b, "  # %s: %s\n", c.Columns[at].As, oneLine(c.Columns[at].Why))
@@ -90,7 +93,7 @@ func features(b *bytes.Buffer, s *tidemill.Spec) {
 	}
 }
 
-// oneLine is text for a comment.
+// oneLine replaces line breaks and control characters with spaces, so that s fits in a YAML comment.
 func oneLine(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f || r == 0x85 || r == 0x2028 || r == 0x2029 || r == 0xfeff {
@@ -100,7 +103,7 @@ func oneLine(s string) string {
 	}, s)
 }
 
-// flow writes a value in one line.
+// flow formats a value on one line, in YAML flow style.
 func flow(v reflect.Value) string {
 	if v.Kind() == reflect.Pointer {
 		v = v.Elem()
@@ -150,7 +153,7 @@ func flow(v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
-// fields writes those of a struct that are not zero. A pointer to zero is something that was said.
+// fields formats the non-zero fields of a struct. A pointer to a zero value counts as set.
 func fields(v reflect.Value) string {
 	var items []string
 	for i := range v.NumField() {
@@ -162,13 +165,13 @@ func fields(v reflect.Value) string {
 }
 
 var (
-	plainWord = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
-	loaded    = []string{"yes", "no", "y", "n", "on", "off", "true", "false", "null", "nan", "inf"}
+	plainWord    = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
+	yamlKeywords = []string{"yes", "no", "y", "n", "on", "off", "true", "false", "null", "nan", "inf"}
 )
 
-// word writes text, in quotes where it could be read as anything else.
+// word formats a string, and quotes it if YAML could read it as another type.
 func word(s string) string {
-	if plainWord.MatchString(s) && !slices.Contains(loaded, strings.ToLower(s)) {
+	if plainWord.MatchString(s) && !slices.Contains(yamlKeywords, strings.ToLower(s)) {
 		return s
 	}
 	return Quote(s)
@@ -185,14 +188,14 @@ func Quote(s string) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// Pair is a key of a job's file with its value.
+// Pair is one key of a job file, with its value.
 type Pair struct {
-	Path  []string // such as gate, margin
-	Value string   // in one line, as the file has it; of a text without quotes
-	Text  bool     // the value is a text
+	Path  []string // components of the key, such as gate and margin
+	Value string   // the value in one-line YAML; a string has no quotes
+	Text  bool     // the value is a string
 }
 
-// Pairs returns what s says apart from its model, topic, columns, condition and features, a key each.
+// Pairs returns one Pair for each key that s sets, except the model, the topic, columns, where and features.
 func Pairs(s *tidemill.Spec) []Pair {
 	var out []Pair
 	v := reflect.ValueOf(s).Elem()
@@ -206,14 +209,14 @@ func Pairs(s *tidemill.Spec) []Pair {
 	return slices.DeleteFunc(out, func(p Pair) bool { return slices.Equal(p.Path, []string{"stream", "topic"}) })
 }
 
-// FeaturePairs returns what a feature says apart from its column and its name.
+// FeaturePairs returns one Pair for each key that a feature sets, except its column and its name.
 func FeaturePairs(f *tidemill.FeatureSpec) []Pair {
 	c := *f
 	c.Name, c.Column = "", ""
 	return pairs(nil, reflect.ValueOf(c), false)
 }
 
-// pairs returns those of a value and of its parts. A zero says nothing, unless it is to be said.
+// pairs returns the pairs for v, descending into structs. A zero value yields no pair unless zero is set.
 func pairs(path []string, v reflect.Value, zero bool) []Pair {
 	if v.IsZero() && !zero {
 		return nil

@@ -13,27 +13,28 @@ import (
 )
 
 const (
-	// giveaway is the share of the label that a single honest column hardly ever explains.
-	giveaway = 0.9
-	// minRarer is how many rows of the rarer class, or of any number, it takes to say so.
+	// leakShare is the share of the label that a single column must explain to be reported as a leak. Legitimate
+	// columns rarely reach it.
+	leakShare = 0.9
+	// minRarer is the number of rows outside the most frequent label value that the leak check needs.
 	minRarer = 10
 	buckets  = 16
-	// mostTried is how many words of a text are looked at one by one.
-	mostTried = 2000
+	// maxWordsTried is the number of distinct words in a text column that are tested individually.
+	maxWordsTried = 2000
 )
 
-// leaks finds columns that give the label away, from rows that were kept.
+// leaks uses a sample of labelled rows to find columns that leak the label.
 type leaks struct {
 	w       *labelSample
 	at      []int
 	weights []float64
-	classes []string  // labels of at; nil: they are numbers
+	classes []string  // label of each row in at; nil for regression
 	numbers []float64 // the labels as numbers
-	changes []int     // of at: rows whose label differs from that of the row before
-	series  *column   // the numbers of the rows before, where they follow one another closely, as temperatures of hours do; else nil
+	changes []int     // indexes into at of the rows whose label differs from the previous row's
+	series  *column   // label of each row's predecessor if labels change slowly, as hourly temperatures do; otherwise nil
 }
 
-// leaks returns nil where too few rows were kept to say anything.
+// leaks prepares the leak check. It returns nil if the sample has too few rows for it.
 func (all *Labels) leaks(task string) *leaks {
 	w := all.kept
 	if w == nil || w.columns[all.column] == nil {
@@ -70,13 +71,14 @@ func (all *Labels) leaks(task string) *leaks {
 		return nil
 	}
 	if l.classes == nil {
-		l.series = l.follow(w.prior[all.column])
+		l.series = l.slowSeries(w.prior[all.column])
 	}
 	return l
 }
 
-// follow returns the labels of the rows before where they are close to those of the rows.
-func (l *leaks) follow(prior *column) *column {
+// slowSeries returns prior, the labels of the preceding rows, if consecutive labels are close to each other. Otherwise
+// it returns nil.
+func (l *leaks) slowSeries(prior *column) *column {
 	var n, mean, square, step float64
 	for k, i := range l.at {
 		if i < prior.len() && prior.present[i] {
@@ -87,15 +89,17 @@ func (l *leaks) follow(prior *column) *column {
 			step += (l.numbers[k] - prior.numbers[i]) * (l.numbers[k] - prior.numbers[i])
 		}
 	}
-	if step < square { // twice as much where the order says nothing
+	if step < square { // in random order, step would be twice square
 		return prior
 	}
 	return nil
 }
 
-// explains returns which share of the label a column alone explains: of the log loss, or of the squared error, that a constant leaves, with each row
-// predicted from the others of its group. Groups are whether there is a value, which value it is, in which range it lies and whether a word is in it; of
-// the row's own time only whether there is one, since what happened at the same time is alike.
+// explains returns the share of the label that one column explains: the reduction in log loss or squared error relative
+// to the constant baseline. Each row is predicted from the other rows of its group.
+//
+// Rows are grouped by whether the column has a value, by the value, by its range, and by whether it contains a certain
+// word. A time column is grouped only by whether it has a value, because rows from the same time tend to be alike.
 func (l *leaks) explains(f arrow.Field, time bool) float64 {
 	if l == nil {
 		return 0
@@ -108,7 +112,7 @@ func (l *leaks) explains(f arrow.Field, time bool) float64 {
 	if time {
 		return best
 	}
-	if l.series != nil { // what changes slowly explains whatever else does: only its steps say whether it is the label
+	if l.series != nil { // any two slowly changing series correlate, so compare only their row-to-row changes
 		if x.kind != number {
 			return best
 		}
@@ -130,7 +134,7 @@ func (l *leaks) explains(f arrow.Field, time bool) float64 {
 	return best
 }
 
-// groups names the group of each row that has a value; the others are one.
+// groups returns the group name of each row. All rows without a value form one group.
 func (l *leaks) groups(name func(i int) string, x *column) []string {
 	out := make([]string, len(l.at))
 	for k, i := range l.at {
@@ -141,7 +145,8 @@ func (l *leaks) groups(name func(i int) string, x *column) []string {
 	return out
 }
 
-// edges are the inner edges of the column's buckets: quantiles of all rows, and of those of each class, which may be few.
+// edges returns the inner bucket edges for a column: the quantiles of all rows, and the range of each class, because a
+// class may have few rows.
 func (l *leaks) edges(x *column) []float64 {
 	of := map[string][]float64{}
 	for k, i := range l.at {
@@ -155,7 +160,7 @@ func (l *leaks) edges(x *column) []float64 {
 	var out []float64
 	for name, v := range of {
 		slices.Sort(v)
-		if name != "" { // below the least, and above the greatest
+		if name != "" { // edges at the class's minimum and just above its maximum
 			out = append(out, v[0], math.Nextafter(v[len(v)-1], math.Inf(1)))
 			continue
 		}
@@ -167,7 +172,7 @@ func (l *leaks) edges(x *column) []float64 {
 	return slices.Compact(out)
 }
 
-// words returns what the word of a text that tells the most explains.
+// words returns the largest share of the label that a single word of a text column explains.
 func (l *leaks) words(x *column) float64 {
 	rows := map[string][]int{}
 	for k, i := range l.at {
@@ -182,7 +187,7 @@ func (l *leaks) words(x *column) float64 {
 	}
 	tried := slices.SortedFunc(maps.Keys(rows), func(a, b string) int { return cmp.Or(cmp.Compare(len(rows[b]), len(rows[a])), cmp.Compare(a, b)) })
 	best, groups := 0.0, make([]string, len(l.at))
-	for _, w := range tried[:min(len(tried), mostTried)] {
+	for _, w := range tried[:min(len(tried), maxWordsTried)] {
 		if len(rows[w]) < minRarer {
 			break
 		}
@@ -202,8 +207,9 @@ func (l *leaks) share(groups []string) float64 {
 	return l.shareOfNumbers(groups)
 }
 
-// shareOfClasses is 0 where the groups say nothing of the rows whose label differs from the one before: then they tell when a row came, or what the last
-// label was, and both are known in time.
+// shareOfClasses returns the share of the log loss that the groups explain, or 0 if that is below leakShare. It also
+// returns 0 if the groups fail on the rows where the label changes. Such groups reveal only the row's time or the
+// previous label, and both are known at prediction time.
 func (l *leaks) shareOfClasses(groups []string) float64 {
 	n := 0.0
 	total, in, both := map[string]float64{}, map[string]float64{}, map[[2]string]float64{}
@@ -221,7 +227,7 @@ func (l *leaks) shareOfClasses(groups []string) float64 {
 		loss -= w * math.Log((both[[2]string{groups[k], y}]-w*(1-p))/in[groups[k]])
 	}
 	share := 1 - loss/base
-	if !(share >= giveaway) {
+	if !(share >= leakShare) {
 		return 0
 	}
 	right, changes := 0.0, 0.0
@@ -262,7 +268,7 @@ func (l *leaks) shareOfNumbers(groups []string) float64 {
 	return 1 - loss/base
 }
 
-// steps is the squared correlation of the label's steps from row to row with those of a column.
+// steps returns the squared correlation between the row-to-row changes of the label and those of a column.
 func (l *leaks) steps(x, before *column) float64 {
 	var n, xx, yy, xy float64
 	for k, i := range l.at {
@@ -279,7 +285,7 @@ func (l *leaks) steps(x, before *column) float64 {
 	return xy * xy / xx / yy
 }
 
-// correlation is the squared correlation of the label with a column of numbers.
+// correlation returns the squared correlation between the label and a numeric column.
 func (l *leaks) correlation(x *column) float64 {
 	var n, mx, my, xx, yy, xy float64
 	for k, i := range l.at {
